@@ -1,8 +1,9 @@
-//! Mistakes that can be planted: those of the limiter and the cluster, of the groups below them, and of the batch service.
+//! Mistakes that can be planted: those of the limiter and the cluster, of the groups below them, of the batch service, and of clients with slices.
 
 use tollgate_jobs as jobs;
 use tollgate_limiter::Planted;
 use tollgate_raft as raft;
+use tollgate_slices as slices;
 
 /// A mistake.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -10,6 +11,7 @@ pub(crate) enum Mistake {
     Cluster(Planted),
     Raft(raft::Planted),
     Jobs(jobs::Planted),
+    Slices(slices::Planted),
 }
 
 impl Mistake {
@@ -20,7 +22,11 @@ impl Mistake {
     pub(crate) fn all() -> impl Iterator<Item = (Self, &'static str)> {
         let of_raft = raft::Planted::ALL.iter().map(|(planted, name)| (Self::Raft(*planted), *name));
         let of_jobs = jobs::Planted::ALL.iter().map(|(planted, name)| (Self::Jobs(*planted), *name));
-        of_raft.chain(of_jobs).chain(Planted::ALL.iter().map(|(planted, name)| (Self::Cluster(*planted), *name)))
+        let of_slices = slices::Planted::ALL.iter().map(|(planted, name)| (Self::Slices(*planted), *name));
+        of_raft
+            .chain(of_jobs)
+            .chain(of_slices)
+            .chain(Planted::ALL.iter().map(|(planted, name)| (Self::Cluster(*planted), *name)))
     }
 
     /// The mistake of this name.
@@ -38,6 +44,7 @@ impl Mistake {
             Self::Cluster(planted) => planted.plant(),
             Self::Raft(planted) => planted.plant(),
             Self::Jobs(planted) => planted.plant(),
+            Self::Slices(planted) => planted.plant(),
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::kernel::{Ms, World};
 use crate::oracles::{Judged, Oracles};
 use crate::providers::Providers;
 use crate::scenario::{FAULTS_UNTIL, LENGTH, Scenario};
+use crate::slices::SlicedClients;
 use crate::swarm;
 use crate::trace::Trace;
 use crate::tripwires;
@@ -48,6 +49,7 @@ impl Plan {
         let mut batches = Batches::new(self.seed, &self.scenario);
         let mut access = Access::new(self.seed);
         let mut providers = Providers::new(self.seed, &self.scenario);
+        let mut slices = SlicedClients::new(self.seed, &self.scenario);
         let mut jobs = Jobs::new(self.seed, &self.scenario);
         let mut oracles = Oracles::new(&self.scenario);
         let mut takeovers = 0;
@@ -63,6 +65,7 @@ impl Plan {
             batches.act(&world);
             access.act(&world);
             providers.act(&world);
+            slices.act(&world);
             jobs.act(&world, |node| !chaos.may_be_removed(node));
             troubles.measure(&world);
             if self.scenario.is_probed_at(world.now) {
@@ -80,6 +83,7 @@ impl Plan {
             batches.look(&world);
             access.look(&world);
             providers.look(&world);
+            slices.look(&world);
             jobs.look(&world);
             oracles.look(&world);
             if world.now.is_multiple_of(LOOK_FOR_THREADS) {
@@ -87,8 +91,12 @@ impl Plan {
             }
         }
 
-        let judged =
-            oracles.judge(&world, &workload.history, &chaos, (&troubles, &batches, &access, &providers, &jobs));
+        let judged = oracles.judge(
+            &world,
+            &workload.history,
+            &chaos,
+            (&troubles, &batches, &access, &providers, &slices, &jobs),
+        );
         let admitted = workload
             .history
             .operations

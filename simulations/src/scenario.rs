@@ -8,6 +8,7 @@ use tollgate_limiter::{Algorithm, Consistency, Limit, LimitName, OnUnavailable, 
 use crate::batches::ENDPOINT;
 use crate::kernel::{MS_NS, Ms};
 use crate::random::Random;
+use crate::slices::sliced_limit;
 
 /// When clients begin to ask.
 pub(crate) const CLIENTS_BEGIN: Ms = 1_000;
@@ -148,6 +149,7 @@ impl Scenario {
         if !general.is_short_of_room() && Random::new(seed, "has inline limits").happens(300_000) {
             general.endpoints.push(INLINE);
         }
+        general.limits.extend(sliced_limit(seed).filter(|_| !general.is_short_of_room()));
         let profile = if random.happens(400_000) { Profile::General } else { *random.one_of(&PROFILES) };
         match profile {
             Profile::General => general,
@@ -334,7 +336,7 @@ fn limits(random: &mut Random) -> Vec<Limit> {
     limits.map(|limit| Limit { reservation_ttl_ns, ..limit }).collect()
 }
 
-fn limit(name: &str, endpoints: &[&str], algorithm: Algorithm) -> Limit {
+pub(crate) fn limit(name: &str, endpoints: &[&str], algorithm: Algorithm) -> Limit {
     let any_of = endpoints.iter().map(|endpoint| Pattern::new(*endpoint)).collect();
     Limit {
         selectors: vec![Selector { label: "endpoint".to_owned(), any_of }],

@@ -98,7 +98,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("llm", &["limiter", "secrets"]),
     ("shard", &["limiter"]),
     ("raft", &["mistakes", "records", "storage"]),
-    ("client", &["api", "table"]),
+    ("client", &["api", "slices", "table"]),
+    ("slices", &["mistakes"]),
     ("middleware", &["api", "client", "limiter", "rules", "shard"]),
     ("access", &[]),
     ("alerts", &[]),
@@ -114,7 +115,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("table", &[]),
     ("measure", &[]),
     ("testing", &[]),
-    ("xtask", &["feedback", "measure", "table", "testing"]),
+    ("xtask", &["api", "client", "feedback", "measure", "table", "testing"]),
     (
         "simulations",
         &[

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::SliceAnswer;
+
 /// The decision on one request. Its figures are those of the most restrictive limit that matched.
 ///
 /// The body of a 200; a 429 says the same and adds a problem document.
@@ -38,6 +40,10 @@ pub struct AcquireAnswer {
     /// in full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// Units for further requests, which the client decides by itself. Only if it asked for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub slice: Option<SliceAnswer>,
 }
 
 /// State of one limit after the decision.

@@ -11,6 +11,9 @@ use crate::{
     validate_prefix,
 };
 
+/// Largest number of requests that a client can ask to decide by itself.
+const MAX_SLICE: u64 = 1_000_000;
+
 /// Prefix of a request that names none.
 pub const DEFAULT_PREFIX: &str = "app";
 /// Longest patience of a request, in milliseconds: ten minutes, beyond which clients and proxies
@@ -52,6 +55,11 @@ pub struct AcquireRequest<'a> {
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit: Option<Box<LimitDocument>>,
+    /// Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this one is allowed and all its limits
+    /// have `slices`, the answer may hold a `slice` of as many or fewer.
+    #[serde(default, deserialize_with = "integer::whole", skip_serializing_if = "is_zero")]
+    #[schema(default = 0, maximum = 1_000_000)]
+    pub slice: u64,
 }
 
 impl<'a> AcquireRequest<'a> {
@@ -65,6 +73,7 @@ impl<'a> AcquireRequest<'a> {
             costs: UnitCosts::default(),
             wait_ms: 0,
             limit: None,
+            slice: 0,
         }
     }
 
@@ -82,12 +91,32 @@ impl<'a> AcquireRequest<'a> {
         // Whether a cost of one was written or left out, the other figure is what was meant.
         self.costs.validate_beside("cost", Some(self.cost).filter(|cost| *cost != DEFAULT_COST))?;
         self.validate_wait()?;
+        if self.slice > MAX_SLICE {
+            return Err(FieldError::new("slice", format!("must be at most {MAX_SLICE}")));
+        }
         self.limit.as_ref().map_or(Ok(()), |limit| validate_inline_limit(limit))
+    }
+
+    /// The same request, which borrows nothing.
+    pub fn into_owned(self) -> AcquireRequest<'static> {
+        AcquireRequest {
+            prefix: Cow::Owned(self.prefix.into_owned()),
+            endpoint: Cow::Owned(self.endpoint.into_owned()),
+            labels: self.labels.into_owned(),
+            costs: self.costs.into_owned(),
+            ..self
+        }
     }
 
     /// The cost in requests.
     pub fn cost_in_requests(&self) -> u64 {
         self.costs.requests.unwrap_or(self.cost)
+    }
+
+    /// The cost in a unit, `None` for requests; 0 if the request has none.
+    pub fn cost_in(&self, unit: Option<&str>) -> u64 {
+        let Some(unit) = unit else { return self.cost_in_requests() };
+        self.costs.others().iter().find(|(other, _)| other == unit).map_or(0, |(_, cost)| *cost)
     }
 
     /// True if it takes nothing and only looks.
@@ -158,9 +187,13 @@ impl<'a> ReserveRequest<'a> {
         if ttl_ms.is_some_and(|ttl_ms| !(MIN_TTL_MS..=MAX_TTL_MS).contains(&ttl_ms)) {
             return Err(FieldError::new("ttl_ms", format!("must be from {MIN_TTL_MS} to {MAX_TTL_MS} (1s to 24h)")));
         }
-        let acquire = AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms, limit };
+        let acquire = AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms, limit, slice: 0 };
         Ok((acquire, ttl_ms.map(Duration::from_millis)))
     }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// Checks an inline limit: its request says itself to whom it applies.

@@ -53,8 +53,17 @@ impl AcquireResult {
 
 /// The fields of an answer.
 fn write_answer(text: &mut Vec<u8>, answer: &AcquireAnswer) {
-    let AcquireAnswer { allowed, remaining, retry_after_ms, reset_after_ms, degraded, limits, reservation, ttl_ms } =
-        answer;
+    let AcquireAnswer {
+        allowed,
+        remaining,
+        retry_after_ms,
+        reset_after_ms,
+        degraded,
+        limits,
+        reservation,
+        ttl_ms,
+        slice,
+    } = answer;
     write_flag(text, b"\"allowed\":", *allowed);
     match remaining {
         Some(remaining) => write_number(text, b",\"remaining\":", *remaining),
@@ -78,6 +87,10 @@ fn write_answer(text: &mut Vec<u8>, answer: &AcquireAnswer) {
         write_value(text, reservation);
     }
     write_some(text, b",\"ttl_ms\":", *ttl_ms);
+    if let Some(slice) = slice {
+        text.extend_from_slice(b",\"slice\":");
+        write_value(text, slice);
+    }
 }
 
 fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {

@@ -24,6 +24,12 @@ impl Labels<'_> {
         }
     }
 
+    /// The same labels, which borrow nothing.
+    pub(crate) fn into_owned(self) -> Labels<'static> {
+        let owned = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
+        Labels(self.0.into_iter().map(|(name, value)| (owned(name), owned(value))).collect())
+    }
+
     /// The value of a label.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(other, _)| other == name).map(|(_, value)| &**value)

@@ -46,6 +46,7 @@ mod redis_import;
 mod secret;
 mod settle;
 mod sizes;
+mod slices;
 mod stats;
 mod tier_document;
 mod token;
@@ -98,6 +99,7 @@ pub use redis_import::{RedisImportAnswer, RedisImportRequest, RedisKey};
 pub use secret::Secret;
 pub use settle::{MAX_RESERVATION_BYTES, SettleAnswer, SettleRequest, SettledUnits};
 pub use sizes::{MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_labels, validate_prefix};
+pub use slices::{Share, SliceAnswer, SlicesDocument};
 pub use stats::{
     BatchStats, BreakerState, BreakerStats, KeyDenials, LaneStats, LatencyStats, LimitDenials, NodeMode, QueueStats,
     StatsAnswer, StatsWindows, WindowStats,

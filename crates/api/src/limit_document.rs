@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::{FieldError, LabelPatterns, Period, integer, sizes, unique_map, validate_prefix};
+use crate::{FieldError, LabelPatterns, Period, SlicesDocument, integer, sizes, unique_map, validate_prefix};
 
 /// A limit as in the configuration file and in `PUT /v1/limits/{name}`.
 ///
@@ -86,6 +86,10 @@ pub struct LimitDocument {
     /// within 300 ms, `on_unavailable` says whether the request is denied; otherwise the cluster decides.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_strict: bool,
+    /// Lets clients that ask often decide by themselves, out of units that were granted ahead. Absent: every request is decided by a node.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub slices: Option<SlicesDocument>,
 }
 
 /// Algorithm of a limit.

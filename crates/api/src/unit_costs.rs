@@ -33,6 +33,20 @@ impl<'a> UnitCosts<'a> {
         &self.others
     }
 
+    /// The same costs, which borrow nothing.
+    pub(crate) fn into_owned(self) -> UnitCosts<'static> {
+        let others = self.others.into_iter().map(|(unit, cost)| (Cow::Owned(unit.into_owned()), cost));
+        UnitCosts { requests: self.requests, others: others.collect() }
+    }
+
+    /// The costs of so many requests of these.
+    #[must_use]
+    pub fn times(&self, requests: u64) -> UnitCosts<'static> {
+        let times = |cost: u64| cost.saturating_mul(requests);
+        let others = self.others.iter().map(|(unit, cost)| (Cow::Owned(unit.to_string()), times(*cost)));
+        UnitCosts { requests: self.requests.map(times), others: others.collect() }
+    }
+
     /// True if no unit is named.
     pub fn is_empty(&self) -> bool {
         self.requests.is_none() && self.others.is_empty()
@@ -77,9 +91,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for UnitCosts<'a> {
 
 /// Reads costs that do not borrow from the body; for `#[serde(deserialize_with)]`.
 pub(crate) fn owned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<UnitCosts<'static>, D::Error> {
-    let UnitCosts { requests, others } = UnitCosts::deserialize(deserializer)?;
-    let others = others.into_iter().map(|(unit, cost)| (Cow::Owned(unit.into_owned()), cost));
-    Ok(UnitCosts { requests, others: others.collect() })
+    UnitCosts::deserialize(deserializer).map(UnitCosts::into_owned)
 }
 
 /// A name in the body.

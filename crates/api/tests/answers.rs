@@ -46,6 +46,7 @@ fn answer(limits: Vec<LimitAnswer>) -> AcquireAnswer {
         limits,
         reservation: None,
         ttl_ms: None,
+        slice: None,
     }
 }
 
@@ -264,6 +265,7 @@ prop_compose! {
         let (reservation, ttl_ms) = reserved.unzip();
         AcquireAnswer {
             allowed: flags.0, remaining, retry_after_ms, reset_after_ms, degraded: flags.1, limits, reservation, ttl_ms,
+            slice: None,
         }
     }
 }

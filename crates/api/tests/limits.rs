@@ -189,6 +189,7 @@ prop_compose! {
             calendar: monthly.then_some(Calendar("utc".into())),
             consistency: if eventual { Consistency::Eventual } else { Consistency::Exact },
             on_unavailable: if deny { OnUnavailable::Deny } else { OnUnavailable::Local },
+            slices: None,
         }
     }
 }

@@ -1,8 +1,10 @@
 //! The calls of the HTTP API, one method each.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName};
 use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
@@ -15,6 +17,7 @@ use tollgate_api::{
 };
 
 use crate::call::Call;
+use crate::local_slices::{Asking, LocalSlices, Next};
 use crate::reply::Reply;
 use crate::target::Target;
 use crate::{BucketQuery, Error};
@@ -26,24 +29,35 @@ use crate::{BucketQuery, Error};
 #[derive(Clone, Debug)]
 pub struct Api<T> {
     pub(crate) target: T,
+    pub(crate) slices: Arc<LocalSlices>,
 }
 
 /// Headers of a decision that a service passes on to whoever made the request.
 const PASSED_ON: [&str; 3] = [RATE_LIMIT_POLICY, RATE_LIMIT, "retry-after"];
 
 impl<T: Target> Api<T> {
+    /// The calls that `target` answers. With `uses_slices` the client decides requests by itself, where limits let it.
+    pub(crate) fn of(target: T, uses_slices: bool) -> Self {
+        Self { target, slices: Arc::new(LocalSlices::new(uses_slices)) }
+    }
+
     /// The same client with another deadline of a call, in place of [`Options::deadline`](crate::Options::deadline). Both share connections and what they know.
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
-        Self { target: self.target.with_deadline(deadline) }
+        Self { target: self.target.with_deadline(deadline), ..self }
     }
 
     /// Asks for units, or with a cost of 0 only looks. A denial is an answer with `allowed: false`.
     ///
+    /// Where a bucket is asked often and all its limits have `slices`, the client is granted units ahead and decides most requests by itself.
+    ///
     /// # Errors
     /// See [`Api`].
     pub async fn acquire(&self, request: &AcquireRequest<'_>) -> Result<AcquireAnswer, Error> {
-        self.take(&Call::acquire(request), request).await.map(|(answer, _)| answer)
+        match self.slices.decide(request) {
+            Next::Pass(passed) => Ok(passed.answer(request)),
+            Next::Ask(asking) => self.ask(request, asking).await.map(|(answer, _)| answer),
+        }
     }
 
     /// Asks for units as [`Api::acquire`] does. Also returns the headers of the answer that a service can pass on to its own clients:
@@ -55,10 +69,23 @@ impl<T: Target> Api<T> {
         &self,
         request: &AcquireRequest<'_>,
     ) -> Result<(AcquireAnswer, HeaderMap), Error> {
-        let (answer, headers) = self.take(&Call::acquire(request), request).await?;
+        let (answer, headers) = match self.slices.decide(request) {
+            Next::Pass(passed) => (passed.answer(request), passed.headers()),
+            Next::Ask(asking) => self.ask(request, asking).await?,
+        };
         let passed_on =
             PASSED_ON.iter().filter_map(|name| Some((HeaderName::from_static(name), headers.get(*name)?.clone())));
         Ok((answer, passed_on.collect()))
+    }
+
+    /// Gives back what is left of the units that the client was granted ahead. To be called before the process ends: else they refill in their
+    /// own time. The client can go on.
+    ///
+    /// # Errors
+    /// See [`Api`]; one of them if several units could not be given back.
+    pub async fn give_back(&self) -> Result<(), Error> {
+        let settled = join_all(self.slices.end_all().iter().map(|slice| self.settle(slice))).await;
+        settled.into_iter().try_for_each(|settled| settled.map(drop))
     }
 
     /// Asks for many at once, at most [`tollgate_api::MAX_REQUESTS`], each decided on its own. A cluster is asked at any node, for
@@ -346,6 +373,34 @@ impl<T: Target> Api<T> {
 
     pub(crate) async fn send(&self, call: &Call) -> Result<Reply, Error> {
         self.target.send(call, None).await
+    }
+
+    /// Asks a node for units, and perhaps for a slice.
+    pub(crate) async fn ask(
+        &self,
+        request: &AcquireRequest<'_>,
+        asking: Option<Asking<'_>>,
+    ) -> Result<(AcquireAnswer, HeaderMap), Error> {
+        let Some(asking) = asking else { return self.take(&Call::acquire(request), request).await };
+        let call = Call::acquire(&AcquireRequest { slice: asking.requests, ..request.clone() });
+        let (mut answer, headers) = self.take(&call, request).await?;
+        if let Some(slice) = answer.slice.take() {
+            let ttl = Duration::from_millis(slice.ttl_ms);
+            let before = asking.granted(slice, answer.clone(), headers.clone());
+            tokio::spawn(self.clone().settle_slices(request.clone().into_owned(), before, ttl));
+        }
+        Ok((answer, headers))
+    }
+
+    /// Settles the slice that has ended, and after `ttl` the present one of this request's bucket. What cannot be settled refills in its own time.
+    async fn settle_slices(self, request: AcquireRequest<'static>, ended: Option<SettleRequest>, ttl: Duration) {
+        if let Some(ended) = ended {
+            let _ = self.settle(&ended).await;
+        }
+        tokio::time::sleep(ttl).await;
+        if let Some(ended) = self.slices.end_if_due(&request) {
+            let _ = self.settle(&ended).await;
+        }
     }
 
     /// Asks for units. A denial is an answer, too.

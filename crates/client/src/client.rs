@@ -53,8 +53,9 @@ impl Client {
             Some(path) => (http.unix_socket(path), parse_base("http://localhost")?),
             None => (http, parse_base(base_url)?),
         };
+        let uses_slices = options.slices;
         let sender = Sender::new(http, base.scheme() == "https", options)?;
-        Ok(Self { target: Node { base: Arc::new(base), sender } })
+        Ok(Self::of(Node { base: Arc::new(base), sender }, uses_slices))
     }
 
     /// Recent measurements of the node: of all its requests, or of those to one endpoint.

@@ -74,7 +74,8 @@ impl ClusterClient {
         let http = reqwest::Client::builder().connect_timeout(CONNECT_DEADLINE);
         let speaks_tls = seeds.iter().any(|seed| seed.scheme() == "https");
         let view = SharedView::new(View::new(seeds));
-        Ok(Self { target: Cluster { sender: Sender::new(http, speaks_tls, options)?, view } })
+        let uses_slices = options.slices;
+        Ok(Self::of(Cluster { sender: Sender::new(http, speaks_tls, options)?, view }, uses_slices))
     }
 }
 
@@ -107,7 +108,7 @@ impl Cluster {
     /// and a later request asks again.
     fn refresh_if_due(&self) {
         if self.view.lock().take_refresh(Instant::now()) {
-            let client = Api { target: self.clone() };
+            let client = Api::of(self.clone(), false);
             tokio::spawn(async move { client.cluster().await });
         }
     }

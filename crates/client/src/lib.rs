@@ -21,6 +21,7 @@ mod cluster_client;
 pub mod command;
 mod environment;
 mod error;
+mod local_slices;
 mod options;
 mod reply;
 mod retries;

@@ -21,6 +21,8 @@ pub struct Options {
     pub ca_file: Option<PathBuf>,
     /// Token by which the node lets the client in, as `tollgate tokens create` prints it.
     pub token: Option<Secret>,
+    /// True if the client may decide requests by itself, out of units that it is granted ahead, where a limit has `slices`.
+    pub slices: bool,
 }
 
 impl Default for Options {
@@ -33,6 +35,7 @@ impl Default for Options {
             backoff: Duration::from_millis(50),
             ca_file: None,
             token: None,
+            slices: true,
         }
     }
 }

@@ -58,6 +58,7 @@ mod tests {
         backoff: Duration::from_millis(50),
         ca_file: None,
         token: None,
+        slices: true,
     };
 
     fn retries() -> Retries {

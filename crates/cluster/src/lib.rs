@@ -15,7 +15,7 @@ pub use alerts::receiver_tests::TestedAlready;
 pub use jobs::client::JobError;
 pub use node::author::acting_for;
 pub use node::dispatcher::PeerService;
-pub use node::handle::Node;
+pub use node::handle::{Node, Slice};
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
 pub use node::peer_calls::{PeerCalls, PeerMessage};

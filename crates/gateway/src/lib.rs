@@ -10,6 +10,7 @@ mod observer;
 mod providers;
 mod secret_store;
 mod shared;
+mod slices;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,9 +7,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tollgate_api::{
     AcquireAnswer, AcquireManyAnswer, AcquireManyRequest, AcquireRequest, AcquireResult, BodyError, FieldError,
-    MAX_REQUESTS, Problem, QuotaExceeded, parse_json,
+    MAX_REQUESTS, Problem, QuotaExceeded, SliceAnswer, parse_json,
 };
-use tollgate_cluster::Verdict;
+use tollgate_cluster::{Slice, Verdict};
 
 use super::access::refusal;
 use super::body::Raw;
@@ -20,6 +20,10 @@ use tollgate_gateway::{Gateway, Grant, costs_of, in_order};
 fn answer_to(gateway: &Gateway, request: &AcquireRequest<'_>, verdict: &Verdict) -> AcquireAnswer {
     let answer = answer(verdict);
     if verdict.holds_permit() { with_reservation(gateway, request, verdict, answer) } else { answer }
+}
+
+fn slice_answer(Slice { requests, ttl, reservation }: Slice) -> SliceAnswer {
+    SliceAnswer { requests, ttl_ms: ttl.as_millis() as u64, reservation }
 }
 
 /// Adds the reservation of what was taken.
@@ -67,7 +71,10 @@ pub(super) async fn answer_acquire(gateway: &Gateway, grant: &Grant, body: &[u8]
     }
 
     match gateway.acquire(&request, None).await {
-        Ok(verdict) => verdict_response(&verdict, answer_to(gateway, &request, &verdict)),
+        Ok(verdict) => {
+            let slice = gateway.slice(&request, &verdict).await.map(slice_answer);
+            verdict_response(&verdict, AcquireAnswer { slice, ..answer_to(gateway, &request, &verdict) })
+        }
         Err(error) => acquire_problem(error).into(),
     }
 }

@@ -38,7 +38,10 @@ pub(super) async fn reserve(
     if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
         return Ok(refusal(&error));
     }
-    let verdict = gateway.acquire(&request, Some(ReserveOptions { ttl })).await.map_err(acquire_problem)?;
+    let verdict = gateway
+        .acquire(&request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
+        .await
+        .map_err(acquire_problem)?;
     let answer = answer(&verdict);
     let answer = if verdict.allowed { with_reservation(&gateway, &request, &verdict, answer) } else { answer };
     Ok(verdict_response(&verdict, answer))

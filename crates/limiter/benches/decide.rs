@@ -51,6 +51,7 @@ impl Shard {
             ttl_ns: None,
             claim: 0,
             inline: None,
+            usable_ns: 0,
         };
         self.leader.decide(&self.state, now, &ask)
     }

@@ -74,6 +74,11 @@ impl<'a> Costs<'a> {
         self.requests.unwrap_or(0)
     }
 
+    /// The costs in units other than requests.
+    pub fn others(&self) -> &'a [UnitCost<'a>] {
+        self.others
+    }
+
     /// The cost in a unit; `None` where there is none, which is not the same as 0.
     pub fn of(&self, unit: &Unit) -> Option<u64> {
         match &unit.0 {

@@ -24,6 +24,8 @@ pub struct AcquireInput {
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
+    /// Longest time from now on in which the units may be used, in nanoseconds: 0 unless a client is granted a slice. They refill from then on.
+    pub usable_ns: i64,
 }
 
 /// Outcome of an [`AcquireInput`].

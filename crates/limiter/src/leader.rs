@@ -312,7 +312,7 @@ impl Leader {
     /// grant is to cover it, too.
     pub fn expect(&mut self, bucket: BucketId, units: u64) {
         if self.stands_here(bucket) {
-            self.wanted.wait_for(bucket, units);
+            self.wanted.wait_for(bucket, units, 0);
         }
     }
 
@@ -778,6 +778,7 @@ mod tests {
             ttl_ns: None,
             claim: 0,
             inline: None,
+            usable_ns: 0,
         };
 
         let now = ShardTime::from_nanos(SECOND);
@@ -826,6 +827,7 @@ mod tests {
                 ttl_ns: None,
                 claim: 0,
                 inline: None,
+                usable_ns: 0,
             };
 
             let decision = leader.decide(&state, ShardTime::from_nanos(SECOND), &ask);
@@ -863,6 +865,7 @@ mod tests {
                         ttl_ns: None,
                         claim: 0,
                         inline: None,
+                        usable_ns: 0,
                     };
 
                     // The commit took a millisecond, so the interval ends before its ceiling does.

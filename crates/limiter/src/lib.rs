@@ -25,6 +25,7 @@
 
 mod bucket_status;
 mod calendar;
+mod client_slices;
 mod clock;
 mod costs;
 mod decision;
@@ -46,6 +47,7 @@ mod zone;
 
 pub use bucket_status::BucketStatus;
 pub use calendar::{Calendar, CalendarUnit};
+pub use client_slices::{ClientSlices, SliceSize};
 pub use clock::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 pub use costs::{Costs, Unit, UnitCost};
 pub use decision::{AcquireInput, Decision, Refusal};

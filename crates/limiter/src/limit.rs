@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BucketStatus, Calendar, LimitError, Pace, Quota, Unit, Zone};
+use crate::{BucketStatus, Calendar, ClientSlices, LimitError, Pace, Quota, Unit, Zone};
 
 /// The name of a limit: 1–64 characters of `[A-Za-z0-9_.-]`, so that it can stand in a path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -108,6 +108,8 @@ pub struct Limit {
     pub reservation_ttl_ns: i64,
     /// The most units that a settlement may charge beyond what was reserved; `None` for ten times what a bucket holds.
     pub max_debt: Option<u64>,
+    /// Slices for clients; `None` if each request is decided here.
+    pub slices: Option<ClientSlices>,
 }
 
 /// A settlement may charge so many times what a bucket holds beyond what was reserved, unless the limit says otherwise: an estimate may be
@@ -136,6 +138,7 @@ impl Limit {
             shadow: false,
             reservation_ttl_ns: Self::RESERVATION_TTL_NS,
             max_debt: None,
+            slices: None,
         }
     }
 

@@ -63,6 +63,8 @@ tollgate_mistakes::planted! {
     OldAnswersLinger = "old-answers-linger",
     /// A bucket that is asked for with other figures forgets what it has spent.
     OtherFiguresForget = "other-figures-forget",
+    /// Units of a slice refill from when they are taken, and not from its end.
+    SlicesRefillEarly = "slices-refill-early",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

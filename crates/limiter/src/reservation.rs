@@ -37,6 +37,14 @@ impl Receipt {
         Self { bucket, units: 0, spent, taken: ShardTime::MIN, leadership: 0, generation: 0 }
     }
 
+    /// Time in which the units may be used, in nanoseconds from when they were taken, where they are wanted for `usable_ns`.
+    pub fn usable_ns(&self, usable_ns: i64) -> i64 {
+        match self.spent {
+            SpentAt::Slice { last_use, .. } => last_use.since(self.taken).min(usable_ns),
+            SpentAt::Interval { .. } | SpentAt::Permit(_) | SpentAt::Nothing | SpentAt::Claim(_) => usable_ns,
+        }
+    }
+
     /// True if it gives back a permit, which outlives the leadership that gave it.
     pub fn is_of_permit(&self) -> bool {
         matches!(self.spent, SpentAt::Permit(_) | SpentAt::Claim(_))
@@ -56,6 +64,8 @@ pub enum SpentAt {
     Slice {
         /// Its start.
         start: ShardTime,
+        /// The latest instant at which the units may be used.
+        last_use: ShardTime,
     },
     /// A permit.
     Permit(PermitId),

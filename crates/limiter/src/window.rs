@@ -95,6 +95,11 @@ impl WindowRule {
         slice
     }
 
+    /// The latest instant at which units may be used that are taken at `now` and wanted for `usable_ns`: they count in the slice that is now.
+    pub(crate) fn last_use(self, now: ShardTime, usable_ns: i64) -> ShardTime {
+        now.plus(usable_ns).min(self.slice(now).end.plus(-1)).max(now)
+    }
+
     /// Until when units that were last spent at `last`, in a slice that ends at `end`, count.
     pub(crate) fn counts_until(self, last: ShardTime, end: ShardTime) -> ShardTime {
         match self {

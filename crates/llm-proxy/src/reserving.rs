@@ -77,7 +77,11 @@ impl Caller {
             unit_costs = costs(usage, model.prices);
             let owned = unit_costs.iter().map(|(unit, cost)| (unit.to_string(), *cost));
             request.costs = owned.collect::<BTreeMap<_, _>>().into();
-            let error = match self.gateway.acquire(&request, Some(ReserveOptions { ttl: Some(ttl) })).await {
+            let error = match self
+                .gateway
+                .acquire(&request, Some(ReserveOptions { ttl: Some(ttl), ..ReserveOptions::default() }))
+                .await
+            {
                 Ok(verdict) => break verdict,
                 Err(error) => error,
             };

@@ -153,6 +153,7 @@ fn answer(rulings: &[Ruling], is_allowed: bool) -> AcquireAnswer {
         limits,
         reservation: None,
         ttl_ms: None,
+        slice: None,
     }
 }
 

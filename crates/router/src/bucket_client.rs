@@ -46,10 +46,24 @@ impl AcquireOptions {
 
     /// Request to the bucket of one limit, by which it holds what is taken under the name `hold`.
     pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> Acquire {
-        let Self { hold_wait, is_part, version, ttl_ns, .. } = *self;
+        let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
+        let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
         let Matched { bucket, cost, .. } = *matched;
         let (consistency, hold_wait_ns, inline) = (matched.limit.consistency, nanos(hold_wait), matched.inline());
-        Acquire { bucket, cost, consistency, patience_ns, version, is_part, hold, hold_wait_ns, ttl_ns, claim, inline }
+        Acquire {
+            bucket,
+            cost,
+            consistency,
+            patience_ns,
+            version,
+            is_part,
+            hold,
+            hold_wait_ns,
+            ttl_ns,
+            claim,
+            inline,
+            usable_ns,
+        }
     }
 
     /// True if it is one part of several that are all asked again when one of them has no leader.

@@ -34,6 +34,8 @@ pub struct Request<'a> {
 pub struct ReserveOptions {
     /// Time to live; `None` for the shortest that its limits allow.
     pub ttl: Option<Duration>,
+    /// Longest time in which the units may be used; zero for those that are used at once.
+    pub usable: Duration,
 }
 
 /// Lifetime of a reservation that meets no limit, in nanoseconds: as long as one of a limit that says nothing of it.

@@ -261,6 +261,7 @@ impl ShardClient {
             ttl_ns: None,
             claim: 0,
             inline: None,
+            usable_ns: 0,
         };
 
         // Whatever it answers, it tells the time of the shard.

@@ -7,10 +7,10 @@
 
 mod to_document;
 
-use tollgate_api::{FieldError, LabelPatterns, LimitDocument, Period, PeriodUnit, TierDocument};
+use tollgate_api::{FieldError, LabelPatterns, LimitDocument, Period, PeriodUnit, SlicesDocument, TierDocument};
 use tollgate_limiter::{
-    Algorithm, Calendar, CalendarUnit, Consistency, Limit, LimitError, LimitName, MAX_UNITS, OnUnavailable, Pace,
-    Pattern, Quota, Selector, Unit, Zone,
+    Algorithm, Calendar, CalendarUnit, ClientSlices, Consistency, Limit, LimitError, LimitName, MAX_UNITS,
+    OnUnavailable, Pace, Pattern, Quota, Selector, Unit, Zone,
 };
 
 pub use to_document::document_from_limit;
@@ -26,6 +26,9 @@ const DAY_NS: i64 = 86_400 * SECOND_NS;
 const DEFAULT_PERMIT_TTL_NS: i64 = MINUTE_NS;
 /// A reservation that ends sooner could not be settled over a network with retries.
 const MIN_RESERVATION_TTL_NS: i64 = SECOND_NS;
+/// Range of the time in which a client may use a slice.
+const MIN_SLICE_NS: i64 = 10_000_000;
+const MAX_SLICE_NS: i64 = 5 * SECOND_NS;
 /// Longest lifetime: what is still out after a week has been forgotten by its owner.
 const MAX_TTL_NS: i64 = 7 * DAY_NS;
 
@@ -75,6 +78,7 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         shadow: document.shadow,
         reservation_ttl_ns: reservation_ttl_ns(document, algorithm)?,
         max_debt: document.max_debt,
+        slices: slices_of(document, algorithm)?,
     })
 }
 
@@ -291,6 +295,25 @@ fn reservation_ttl_ns(document: &LimitDocument, algorithm: Algorithm) -> Result<
         Ok(ttl_ns)
     } else {
         Err(FieldError::new("ttl", "must be from 1s to 7d, for it is how long a reservation can be settled"))
+    }
+}
+
+/// The slices of a limit, which must be one that a client can decide by.
+fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<ClientSlices>, FieldError> {
+    let Some(SlicesDocument { max_share, ttl }) = document.slices else { return Ok(None) };
+    let ttl_ns = length_ns("slices.ttl", ttl)?;
+    if !(MIN_SLICE_NS..=MAX_SLICE_NS).contains(&ttl_ns) {
+        return Err(FieldError::new("slices.ttl", "must be from 10ms to 5s"));
+    }
+    let problem = match algorithm {
+        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => Some("needs a token bucket or a window"),
+        _ if document.shared_strict => Some("does not go with `shared_strict`, where Redis decides every request"),
+        _ if document.consistency == tollgate_api::Consistency::Eventual => Some("needs `consistency: exact`"),
+        _ => None,
+    };
+    match problem {
+        Some(problem) => Err(FieldError::new("slices", problem)),
+        None => Ok(Some(ClientSlices { max_permille: max_share.permille(), ttl_ns })),
     }
 }
 

@@ -2,8 +2,10 @@
 
 use serde::Deserialize;
 use serde::de::value::{Error as ValueError, SeqDeserializer};
-use tollgate_api::{LabelPatterns, LimitDocument, Period, PeriodUnit};
-use tollgate_limiter::{Algorithm, CalendarUnit, Consistency, Limit, OnUnavailable, Pace, Pattern, Selector, Zone};
+use tollgate_api::{LabelPatterns, LimitDocument, Period, PeriodUnit, Share, SlicesDocument};
+use tollgate_limiter::{
+    Algorithm, CalendarUnit, ClientSlices, Consistency, Limit, OnUnavailable, Pace, Pattern, Selector, Zone,
+};
 
 use super::{DAY_NS, MINUTE_NS, SECOND_NS, UTC};
 
@@ -23,11 +25,16 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
         shadow: limit.shadow,
         adaptive: limit.adaptive.is_some(),
         shared_strict: limit.is_shared,
+        slices: limit.slices.map(slices_document),
         ..LimitDocument::default()
     };
 
     let document = with_algorithm(document, limit.adaptive.as_deref().copied().unwrap_or(limit.algorithm));
     if limit.is_ban { banned(document) } else { document }
+}
+
+fn slices_document(ClientSlices { max_permille, ttl_ns }: ClientSlices) -> SlicesDocument {
+    SlicesDocument { max_share: Share::of_permille(max_permille), ttl: period_of(ttl_ns) }
 }
 
 /// The same document with a rate of 0.

@@ -36,8 +36,8 @@ impl<W: Waiter> Pending<W> {
 
     /// The question for the leader, with so many units of others ahead.
     pub(crate) fn ask(&self, ahead: u64) -> AcquireInput {
-        let Acquire { bucket, cost, consistency, ttl_ns, claim, inline, .. } = self.acquire;
-        AcquireInput { bucket, cost, consistency, ahead, permit: self.permit, ttl_ns, claim, inline }
+        let Acquire { bucket, cost, consistency, ttl_ns, claim, inline, usable_ns, .. } = self.acquire;
+        AcquireInput { bucket, cost, consistency, ahead, permit: self.permit, ttl_ns, claim, inline, usable_ns }
     }
 
     /// Status of its bucket without what it asks for, as one that lets the request pass.

@@ -126,6 +126,8 @@ pub struct Acquire {
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
+    /// Longest time in which the units may be used, in nanoseconds; 0 unless they are a slice.
+    pub usable_ns: i64,
 }
 
 /// Decision on an [`Acquire`].

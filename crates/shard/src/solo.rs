@@ -154,6 +154,7 @@ impl SoloAcquire {
             ttl_ns: None,
             claim: 0,
             inline,
+            usable_ns: 0,
         }
     }
 }

@@ -150,6 +150,7 @@ impl Script {
             ttl_ns: None,
             claim: 0,
             inline: None,
+            usable_ns: 0,
         };
         arguments.reject_next()?;
         let client = self.client(name, flags.contains(&"remote"));

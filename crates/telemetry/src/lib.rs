@@ -71,6 +71,7 @@ pub struct Telemetry {
     making: Mutex<()>,
     outcomes: Outcomes,
     shadow_denials: Counter,
+    sliced_requests: Counter,
     degraded: Counter,
     denials: Denials,
     gauges: Gauges,
@@ -123,6 +124,7 @@ impl Telemetry {
             making: Mutex::default(),
             outcomes: Outcomes::new(&registry),
             shadow_denials: registry.counter(&names::SHADOW_DENIALS),
+            sliced_requests: registry.counter(&names::SLICED_REQUESTS),
             degraded: registry.counter(&names::DEGRADED),
             denials: Denials::default(),
             gauges: Gauges::new(&registry),
@@ -184,6 +186,11 @@ impl Telemetry {
         if is_failure {
             self.series.load().endpoint(endpoint).counts.failed();
         }
+    }
+
+    /// Counts a slice of so many requests that a client was granted.
+    pub fn slice_granted(&self, requests: u64) {
+        self.sliced_requests.increment(requests);
     }
 
     /// Counts a request that was invalid.

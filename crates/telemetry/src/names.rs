@@ -27,6 +27,8 @@ pub(crate) const REDIS_LATENCY: Metric =
 pub(crate) const REQUESTS: Metric = metric("tollgate_requests_total", "Requests decided or refused, by outcome.");
 pub(crate) const SHADOW_DENIALS: Metric =
     metric("tollgate_shadow_denials_total", "Requests that a limit in shadow would have denied.");
+pub(crate) const SLICED_REQUESTS: Metric =
+    metric("tollgate_sliced_requests_total", "Requests granted ahead to clients in slices, used or not.");
 pub(crate) const DEGRADED: Metric =
     metric("tollgate_degraded_total", "Requests that were decided without the shard's group.");
 pub(crate) const DECISION_SECONDS: Metric =

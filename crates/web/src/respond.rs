@@ -189,6 +189,7 @@ pub fn answer(verdict: &Verdict) -> AcquireAnswer {
         limits: verdict.limits.iter().map(limit_answer).collect(),
         reservation: None,
         ttl_ms: None,
+        slice: None,
     }
 }
 

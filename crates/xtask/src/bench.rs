@@ -1,6 +1,7 @@
 //! `cargo xtask bench http`: what an answer costs, beside what HTTP itself costs.
 
 mod batching;
+mod client;
 mod cluster;
 mod jobs;
 mod llm;
@@ -22,6 +23,7 @@ use tollgate_table::{Column, Style};
 use crate::command::{cargo, run};
 use crate::prepare::target;
 pub(crate) use batching::{BatchingArgs, batching};
+pub(crate) use client::{ClientArgs, RustClientArgs, client, rust_client};
 pub(crate) use cluster::{ClusterArgs, cluster};
 pub(crate) use jobs::{JobsArgs, jobs};
 pub(crate) use llm::{LlmArgs, llm};

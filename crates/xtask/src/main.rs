@@ -97,6 +97,8 @@ enum Bench {
     /// Messages of batches a second and their CPU on three nodes, beside Celery, RabbitMQ and PostgreSQL in the same run; memory and latencies while
     /// a batch runs.
     Jobs(bench::JobsArgs),
+    /// Decisions a second of the clients with and without slices, beside Python's limiters on Redis in the same run.
+    Client(bench::ClientArgs),
     /// Bytes a bucket, at a million buckets.
     Memory(memory::MemoryArgs),
     /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
@@ -104,6 +106,9 @@ enum Bench {
     /// The bare axum handler that `http` compares with. Prints its address.
     #[command(hide = true)]
     BareAxum,
+    /// The Rust client that `client` measures.
+    #[command(hide = true)]
+    RustClient(bench::RustClientArgs),
 }
 
 fn main() -> Result<()> {
@@ -125,6 +130,8 @@ fn main() -> Result<()> {
         Task::Bench(Bench::Upstream(args)) => bench::upstream(&args),
         Task::Bench(Bench::Llm(args)) => bench::llm(&args),
         Task::Bench(Bench::Jobs(args)) => bench::jobs(&args),
+        Task::Bench(Bench::Client(args)) => bench::client(&args),
+        Task::Bench(Bench::RustClient(args)) => bench::rust_client(&args),
         Task::Bench(Bench::Memory(args)) => memory::memory(&args),
         Task::Bench(Bench::Alerts) => table("alerts", HANGING),
         Task::Bench(Bench::BareAxum) => bench::bare_axum(),

@@ -37,6 +37,9 @@ const LITELLM: &str = "litellm[proxy]";
 /// Python packages of the older batch service.
 const CELERY: [&str; 4] = ["celery==5.*", "psycopg2-binary", "redis", "requests"];
 
+/// Rate limiters that count in Redis, which the clients are compared with.
+const LIMITERS: [&str; 4] = ["limits==5.8.0", "redis==7.4.1", "slowapi==0.1.10", "starlette==1.11.2"];
+
 /// The mail server of the tests, the client by which older limiters count in Redis, and those of AI providers: modules, and their packages.
 const TEST_MODULES: [(&str, &str); 4] = [
     ("aiosmtpd", "aiosmtpd==1.4.6"),
@@ -111,6 +114,16 @@ pub(crate) fn celery() -> Result<PathBuf> {
     let environment = environment("celery")?;
     if !environment.join("bin/celery").is_file() {
         CELERY.iter().try_for_each(|package| install(&environment, package))?;
+    }
+    Ok(environment.join("bin/python"))
+}
+
+/// An interpreter that has the Python package, and other rate limiters.
+pub(crate) fn python_limiters() -> Result<PathBuf> {
+    let environment = environment("python-limiters")?;
+    if !environment.join("bin/limits").exists() {
+        let package = workspace().join("crates/python").display().to_string();
+        [&*package].into_iter().chain(LIMITERS).try_for_each(|package| install(&environment, package))?;
     }
     Ok(environment.join("bin/python"))
 }

@@ -101,11 +101,16 @@ pub(super) fn judge(scenario: &Scenario, history: &History, leaders: &Leaders) -
 
 /// The promise of a limit with a single bucket, of which these units were granted.
 pub(super) fn judge_granted(limit: &Limit, granted: &[Granted], leaders: &Leaders) -> Option<Violation> {
-    let Algorithm::TokenBucket(pace) = limit.algorithm else { return None };
     let taken = |Granted { sent, received, units, returned }: Granted| Taken { sent, received, units, returned };
     let mut taken: Vec<Taken> = granted.iter().copied().map(taken).collect();
     taken.sort_by_key(|taken| (taken.received, taken.sent));
-    let Excess { from, until, admitted, allowed } = paced(&taken, (&[], &[]), &Versions::one(pace), leaders)?;
+    let excess = match limit.algorithm {
+        Algorithm::TokenBucket(pace) => paced(&taken, (&[], &[]), &Versions::one(pace), leaders),
+        Algorithm::SlidingWindow(quota) => windowed(&taken, (&[], &[]), quota, 0, leaders),
+        Algorithm::FixedWindow(quota, _) => windowed(&taken, (&[], &[]), quota, 1, leaders),
+        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => None,
+    };
+    let Excess { from, until, admitted, allowed } = excess?;
     let how = format!("{} admitted {admitted} of {allowed} from {from} to {until}", limit.name.as_str());
     Some(Violation { promise: "never more than the limit", how })
 }

@@ -16,6 +16,7 @@ mod providers;
 mod registers;
 mod replicas;
 mod retries;
+mod slices;
 
 use std::fmt;
 
@@ -29,6 +30,7 @@ use crate::jobs::Jobs;
 use crate::kernel::{Ms, World};
 use crate::providers::Providers;
 use crate::scenario::Scenario;
+use crate::slices::SlicedClients;
 use crate::troubles::Troubles;
 
 /// After how long a change that was not answered is not made any more: what a node takes to give it up, and a leader that it waits for.
@@ -101,7 +103,14 @@ impl<'a> Oracles<'a> {
         world: &World,
         history: &History,
         chaos: &Chaos,
-        (troubles, batches, access, providers, jobs): (&Troubles, &Batches, &Access, &Providers, &Jobs),
+        (troubles, batches, access, providers, slices, jobs): (
+            &Troubles,
+            &Batches,
+            &Access,
+            &Providers,
+            &SlicedClients,
+            &Jobs,
+        ),
     ) -> Judged {
         if self.has_failed() {
             return self.seen;
@@ -112,6 +121,7 @@ impl<'a> Oracles<'a> {
         judged.extend(alone::judge(self.scenario, history, chaos.fewest_nodes(self.scenario.nodes)));
         judged.extend(access::judge(access));
         judged.extend(providers::judge(providers, &self.leaders));
+        judged.extend(slices::judge(slices, &self.leaders));
         judged.extend(jobs::judge(world, jobs, chaos));
         judged.extend(promises::judge(history));
         judged.extend(batches::judge(self.scenario, world, batches, &self.leaders));

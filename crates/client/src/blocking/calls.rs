@@ -12,6 +12,7 @@ use tollgate_api::{
 };
 
 use super::{Api, Client};
+use crate::local_slices::Next;
 use crate::target::Target;
 use crate::{BucketQuery, Error};
 
@@ -29,9 +30,20 @@ macro_rules! calls {
 }
 
 impl<T: Target> Api<T> {
+    /// Blocking form of [`Api::acquire`](crate::Api::acquire). It waits for nothing while the client decides by itself.
+    ///
+    /// # Errors
+    /// As there; [`Error::CannotBlock`].
+    pub fn acquire(&self, request: &AcquireRequest<'_>) -> Result<AcquireAnswer, Error> {
+        match self.api.slices.decide(request) {
+            Next::Pass(passed) => Ok(passed.answer(request)),
+            Next::Ask(asking) => self.driver.wait(self.api.ask(request, asking)).map(|(answer, _)| answer),
+        }
+    }
+
     calls! {
-        acquire(request: &AcquireRequest<'_>) -> AcquireAnswer;
         acquire_with_headers(request: &AcquireRequest<'_>) -> (AcquireAnswer, HeaderMap);
+        give_back() -> ();
         acquire_many(request: &AcquireManyRequest<'_>) -> AcquireManyAnswer;
         reserve(request: &AcquireRequest<'_>) -> AcquireAnswer;
         settle(request: &SettleRequest) -> SettleAnswer;
@@ -97,7 +109,7 @@ mod tests {
         let blocking = include_str!("calls.rs");
         let expected = names(asynchronous, "pub async fn ", '(');
         assert!(expected.contains("acquire") && expected.contains("stats"), "the sources are read: {expected:?}");
-        let found = names(blocking, "", '(');
+        let found = &names(blocking, "", '(') | &names(blocking, "pub fn ", '(');
         let missing: Vec<_> = expected.difference(&found).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }

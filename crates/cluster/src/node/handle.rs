@@ -7,6 +7,7 @@ mod guard;
 mod inline_limits;
 mod membership;
 mod providers;
+mod slices;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ use tollgate_router::router::Router;
 use tollgate_router::settler::{SettleReservationError, Settled};
 use tollgate_router::verdict::{AcquireError, Verdict};
 use tollgate_storage::StorageHealth;
+
+pub use slices::Slice;
 
 use crate::alerts::receiver_tests::ReceiverTests;
 use crate::alerts::samples::Samples;

@@ -16,7 +16,7 @@ fn wide(name: &str) -> Limit {
 
 async fn reserve(fixture: &Fixture, user: &str, cost: u64, ttl: Option<Duration>) -> Verdict {
     let labels = [("user".into(), user.into())];
-    let reserve = Some(ReserveOptions { ttl });
+    let reserve = Some(ReserveOptions { ttl, ..ReserveOptions::default() });
     let request = Request {
         prefix: "app",
         endpoint: "test",

@@ -50,7 +50,7 @@ impl DecisionContext<'_> {
         }
         let waited_for = self.wanted.units_waited_for(bucket);
         let units = if fits(waited_for.saturating_add(self.ask.cost)) { self.ask.cost } else { 0 };
-        self.wanted.wait_for(bucket, units);
+        self.wanted.wait_for(bucket, units, self.ask.usable_ns);
         Decision::Wait(None)
     }
 

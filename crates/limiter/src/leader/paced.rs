@@ -45,14 +45,15 @@ impl DecisionContext<'_> {
         }
 
         // What is spent must have been granted before.
-        let end = pace.end(arrival, now, self.ask.cost);
+        let end = pace.end(arrival, self.last_use(pace), self.ask.cost);
         let is_new = known.is_none() && self.granted.ceiling(key).is_none();
         if !self.has_room(is_new) {
             return Decision::Refused(Refusal::NoRoom);
         }
 
         if !self.draw_on_grant(pace, pace.at(end)) {
-            let fits = |units| pace.wait_ns(pace.end(arrival, now, units), now) == 0;
+            let last_use = self.last_use(pace);
+            let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
             return self.wait_for_grant(is_new, fits);
         }
 
@@ -81,12 +82,19 @@ impl DecisionContext<'_> {
         is_start && Arrivals::is_whole(pace, end) && !is_asked()
     }
 
+    /// The latest instant at which the units may be used. They refill from then on, and must fit now: so whenever they are used, no span of time has
+    /// more of them than the limit allows.
+    fn last_use(&self, pace: Pace) -> Ticks {
+        let usable_ns = if Planted::SlicesRefillEarly.is_made() { 0 } else { self.ask.usable_ns };
+        pace.ticks(self.now.plus(usable_ns))
+    }
+
     /// Nanoseconds until `units` fit; 0 when they fit now.
     fn paced_wait_ns(&self, pace: Pace, passing: Passing, arrival: Ticks, units: u64) -> i64 {
         let now = pace.ticks(self.now);
         let queued = pace.end(arrival, now, self.ask.ahead);
         let wait_ns = match passing {
-            Passing::WithinBurst => pace.wait_ns(pace.end(queued, now, units), now),
+            Passing::WithinBurst => pace.wait_ns(pace.end(queued, self.last_use(pace), units), now),
             Passing::OneByOne => pace.ceil_ns(queued - now),
         };
         if self.ask.ahead > 0 { wait_ns.max(1) } else { wait_ns }
@@ -172,7 +180,7 @@ pub(super) fn lowered_ceiling(
 ) -> Option<ShardTime> {
     let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
     let most = pace.end(arrival.max(pace.ticks(horizon)), by, (pace.burst() / 10).max(1));
-    (pace.ticks(ceiling) > most).then(|| ceiling_for(pace, arrival, 0, options, now))
+    (pace.ticks(ceiling) > most).then(|| ceiling_for(pace, arrival, (0, 0), options, now))
 }
 
 /// The latest ceiling that is of use: a bucket that spends all its burst in 20 commits from now reaches it.
@@ -181,17 +189,17 @@ fn latest_ceiling(pace: Pace, options: &LeaderOptions, now: ShardTime) -> ShardT
     pace.at(pace.end(by, by, pace.burst()))
 }
 
-/// The ceiling for a bucket at which requests wait for `units`; 0 if none waits.
+/// The ceiling for a bucket at which requests wait for `units`, to be used within `usable_ns`; 0 if none waits.
 ///
 /// They are decided once it is committed, and then take an interval that is later by as long as that took.
 pub(super) fn ceiling_for(
     pace: Pace,
     arrival: Ticks,
-    units: u64,
+    (units, usable_ns): (u64, i64),
     options: &LeaderOptions,
     now: ShardTime,
 ) -> ShardTime {
-    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
+    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)).plus(usable_ns));
     let spare = units_a_grant(pace, arrival, options, now).saturating_sub(u64::from(units > 0));
     let most = pace.ticks(latest_ceiling(pace, options, now));
     let ceiling = pace.end(arrival, by, units.saturating_add(spare)).min(most).max(arrival);

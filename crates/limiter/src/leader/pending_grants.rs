@@ -72,6 +72,8 @@ pub(super) struct Committed {
 pub(super) struct Want {
     /// Units that requests wait for.
     pub(super) units: u64,
+    /// Longest time in which one of those requests may use its units, in nanoseconds.
+    pub(super) usable_ns: i64,
     /// The slice after the present one will be used, too.
     pub(super) next_slice: bool,
     /// It was overdrawn by a settlement, which is told to be done when the next entry is.
@@ -237,10 +239,11 @@ impl PendingGrants {
         self.grants.sweep = keys;
     }
 
-    /// A request waits for `units`.
-    pub(super) fn wait_for(&mut self, bucket: BucketId, units: u64) {
+    /// A request waits for `units`, which it may use for `usable_ns`.
+    pub(super) fn wait_for(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
         let want = self.buckets.entry(bucket).or_default();
         want.units = want.units.saturating_add(units);
+        want.usable_ns = want.usable_ns.max(usable_ns);
         self.is_request_waiting = true;
     }
 
@@ -399,7 +402,7 @@ impl PendingGrants {
             !permits.is_empty()
         });
 
-        self.buckets.values_mut().for_each(|want| want.units = 0);
+        self.buckets.values_mut().for_each(|want| (want.units, want.usable_ns) = (0, 0));
         self.is_request_waiting = false;
         self.is_debt_waiting = self.buckets.values().any(|want| want.is_in_debt);
         self.new_buckets_in_flight.clear();

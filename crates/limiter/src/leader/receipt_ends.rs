@@ -64,8 +64,7 @@ pub(super) fn has_passed(granted: &LimitState, generation: u32, end: Ticks, now:
 
 /// The start of the slice in which a receipt's units count by now; `None` when they stopped to count at a change of the limit.
 pub(super) fn slice_now(granted: &LimitState, receipt: &Receipt) -> Option<ShardTime> {
-    let SpentAt::Slice { mut start } = receipt.spent else { return None };
-    let mut taken = receipt.taken;
+    let SpentAt::Slice { mut start, last_use: mut taken } = receipt.spent else { return None };
     for (generation, change) in granted.changes_since(receipt.generation)? {
         // A receipt of before a change is of the window that the change fell into.
         let old = WindowRule::of(&change.from)?;

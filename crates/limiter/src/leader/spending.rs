@@ -349,7 +349,7 @@ impl Spending {
                 let known = arrivals.get(pace, id.key);
                 let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
                 let right = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
-                let ceiling = paced::ceiling_for(pace, arrival, want.units, options, now);
+                let ceiling = paced::ceiling_for(pace, arrival, (want.units, want.usable_ns), options, now);
 
                 // Without an entry the bucket would stand at the new ceiling, as if all of that were spent.
                 if ceiling > right || want.units > 0 || want.is_in_debt {

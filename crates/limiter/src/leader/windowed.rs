@@ -50,7 +50,7 @@ impl DecisionContext<'_> {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        // Units are spent of the slice that is now, if it has grants left.
+        // Units are spent of the slice that is now, if it has grants left, and are used before it ends.
         let slice = rule.slice(now);
         if !self.draw_on_slice(rule, slice, used) {
             return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
@@ -60,9 +60,10 @@ impl DecisionContext<'_> {
             self.claim_room();
         }
 
-        used.spend(rule, units, now);
+        let last_use = rule.last_use(now, self.ask.usable_ns);
+        used.spend(rule, units, last_use);
         debug_assert!(used.units() <= rule.quota().units(), "{} units are spent of {:?}", used.units(), rule.quota());
-        self.admitted(self.windowed_standing(rule, used, 0), units, SpentAt::Slice { start: slice.start })
+        self.admitted(self.windowed_standing(rule, used, 0), units, SpentAt::Slice { start: slice.start, last_use })
     }
 
     /// True if the leader has the right to spend in `slice`; asks for more before that runs out.

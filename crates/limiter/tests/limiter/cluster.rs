@@ -80,6 +80,7 @@ fn asked_for(limit: LimitId, bucket: u8, cost: u64) -> AcquireInput {
         ttl_ns: None,
         claim: 0,
         inline: None,
+        usable_ns: 0,
     }
 }
 

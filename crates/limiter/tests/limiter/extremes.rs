@@ -47,6 +47,7 @@ fn asks() -> Vec<AcquireInput> {
                     ttl_ns: None,
                     claim: 0,
                     inline: None,
+                    usable_ns: 0,
                 });
             }
         }

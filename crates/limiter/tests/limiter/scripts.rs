@@ -180,6 +180,7 @@ impl Player {
             ttl_ns: None,
             claim: 0,
             inline: None,
+            usable_ns: 0,
         };
         let (decision, commits) = self.shard.decide(ask);
         let (word, standing) = match decision {

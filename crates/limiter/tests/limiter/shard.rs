@@ -165,5 +165,6 @@ pub(crate) fn ask(key: Key) -> AcquireInput {
         ttl_ns: None,
         claim: 0,
         inline: None,
+        usable_ns: 0,
     }
 }

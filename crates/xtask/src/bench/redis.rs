@@ -208,13 +208,13 @@ fn node(redis: Option<u16>) -> Result<Server> {
 }
 
 /// A Redis that is killed when it is dropped.
-struct RedisServer {
+pub(super) struct RedisServer {
     child: Child,
     port: u16,
 }
 
 impl RedisServer {
-    fn start() -> Result<Self> {
+    pub(super) fn start() -> Result<Self> {
         let port = free_ports(1)?[0];
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", "/tmp"]);
@@ -224,6 +224,11 @@ impl RedisServer {
             thread::sleep(Duration::from_millis(20));
         }
         Ok(redis)
+    }
+
+    /// The address by which clients reach it.
+    pub(super) fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

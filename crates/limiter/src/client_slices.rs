@@ -1,0 +1,90 @@
+//! Slices for clients: units of a bucket that are granted ahead, for a client to decide by itself for a moment.
+//!
+//! A slice is a reservation whose units may be used until a later instant than the one at which they were taken. They begin to refill at that
+//! instant, or count in the window that holds it. So no span of time has more of them than the limit allows, whatever the client does.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Algorithm, BucketStatus, ShardTime};
+
+/// Slices that a limit gives to clients.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct ClientSlices {
+    /// Largest share of what a bucket holds that one slice takes, in thousandths.
+    pub max_permille: u32,
+    /// Time in which a slice may be used, in nanoseconds.
+    pub ttl_ns: i64,
+}
+
+/// Dimensions of a slice.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct SliceSize {
+    /// Number of units.
+    pub units: u64,
+    /// Time in which they may be used, in nanoseconds.
+    pub ttl_ns: i64,
+}
+
+/// Largest part of the time in which a bucket fills that a slice may last, in thousandths. For so long nothing refills of a bucket that was whole.
+const MAX_TTL_PERMILLE: u32 = 250;
+
+impl ClientSlices {
+    /// The largest slice that a bucket of this status can give; none of its limits give less than a unit.
+    pub fn largest(self, algorithm: &Algorithm, status: BucketStatus) -> Option<SliceSize> {
+        let share = scaled(algorithm.capacity(), self.max_permille);
+        let size = match algorithm {
+            Algorithm::TokenBucket(pace) => {
+                // Until its end, the units of a slice take room that a bucket in little use has.
+                let fills_in = pace.tolerance_ns().unsigned_abs();
+                let longest = scaled(fills_in, self.max_permille.min(MAX_TTL_PERMILLE)).cast_signed();
+                let ttl_ns = self.ttl_ns.min(longest);
+                let refilled = pace.units(pace.ticks(ShardTime::from_nanos(ttl_ns))).saturating_add(1);
+                SliceSize { units: share.min(pace.burst().saturating_sub(refilled)), ttl_ns }
+            }
+            Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => SliceSize { units: share, ttl_ns: self.ttl_ns },
+            Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => return None,
+        };
+        let units = size.units.min(status.remaining);
+        (units > 0 && size.ttl_ns > 0).then_some(SliceSize { units, ..size })
+    }
+}
+
+/// So many thousandths of a number.
+fn scaled(number: u64, permille: u32) -> u64 {
+    let part = u128::from(number) * u128::from(permille) / 1_000;
+    u64::try_from(part).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Pace, Quota};
+
+    const MS: i64 = 1_000_000;
+
+    #[test]
+    fn a_slice_is_a_share_of_what_a_bucket_holds_and_fits_what_is_left() {
+        let bucket = |rate, burst| Algorithm::TokenBucket(Pace::new(rate, 1_000 * MS, burst).expect("a legal pace"));
+        let window = Algorithm::FixedWindow(Quota::new(1_000, 60_000 * MS).expect("a legal quota"), None);
+
+        // (algorithm, units left, thousandths, units and milliseconds of the slice)
+        for (algorithm, remaining, max_permille, expected) in [
+            (bucket(100, 1_000), 1_000, 100, Some((100, 200))),
+            (bucket(100, 1_000), 30, 100, Some((30, 200))),
+            (bucket(100, 1_000), 0, 100, None),
+            (bucket(100, 9), 9, 100, None),
+            // It lasts no longer than a tenth, or at most a quarter, of the time in which the bucket fills.
+            (bucket(1_000, 1_000), 1_000, 100, Some((100, 100))),
+            (bucket(1_000, 100), 100, 1_000, Some((74, 25))),
+            (window, 1_000, 100, Some((100, 200))),
+            (window, 7, 1_000, Some((7, 200))),
+            (Algorithm::LeakyBucket(Pace::new(10, 1_000 * MS, 100).expect("a legal pace")), 100, 100, None),
+            (Algorithm::Concurrency { permits: 100, ttl_ns: 1_000 * MS }, 100, 100, None),
+        ] {
+            let status = BucketStatus { limit: 0, remaining, retry_after_ns: 0, reset_after_ns: 0 };
+            let size = ClientSlices { max_permille, ttl_ns: 200 * MS }.largest(&algorithm, status);
+            let size = size.map(|SliceSize { units, ttl_ns }| (units, ttl_ns / MS));
+            assert_eq!(size, expected, "{algorithm:?}, {remaining} left, {max_permille}");
+        }
+    }
+}
