@@ -33,6 +33,17 @@ pub(crate) struct Moved {
     runs: Vec<Run>,
     /// The latest end that a receipt names.
     until: Ticks,
+    /// The slices that clients were granted, if any.
+    sliced: Option<Sliced>,
+}
+
+/// Bounds of all slices that clients were granted of a bucket.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+struct Sliced {
+    /// The end of the last one's interval, as its receipt names it.
+    end: Ticks,
+    /// The latest instant at which any of them may be used.
+    last_use: Ticks,
 }
 
 /// Refunds of intervals that lie one behind the other, as receipts name them. Of what ended within, nobody has a receipt any more.
@@ -61,6 +72,23 @@ impl Refunds {
     pub(crate) fn end_in_receipt(&mut self, generation: u32, key: Key, end: Ticks) -> Ticks {
         let moved = self.generations.get_mut(&generation).and_then(|buckets| buckets.get_mut(key));
         moved.map_or(end, |moved| moved.name(end))
+    }
+
+    /// Notes that what is spent now, up to `end`, is a slice that its client may use until `last_use`.
+    pub(crate) fn note_slice(&mut self, generation: u32, key: Key, end: Ticks, last_use: Ticks) {
+        debug_assert!(end > last_use, "a slice refills only after its last use");
+        let moved = self.generations.entry(generation).or_default().get_or_insert_with(key, Moved::default);
+        let last_use = moved.sliced.map_or(last_use, |before| before.last_use.max(last_use));
+        moved.sliced = Some(Sliced { end: moved.name(end), last_use });
+    }
+
+    /// The instant from which on an interval can be refunded whose receipt names `end`.
+    ///
+    /// The part before `now` has refilled. A refund also moves all later intervals towards now, and a slice among them must not begin to refill
+    /// while its client may still use it.
+    pub(crate) fn refundable_from(&self, generation: u32, key: Key, end: Ticks, now: Ticks) -> Ticks {
+        let sliced = self.generations.get(&generation).and_then(|buckets| buckets.get(key)?.sliced);
+        sliced.filter(|sliced| sliced.end > end).map_or(now, |sliced| sliced.last_use.max(now))
     }
 
     /// Where the interval ends by now whose receipt names `end`.
@@ -111,7 +139,8 @@ impl Refunds {
 impl Moved {
     /// The bytes that it takes in an entry.
     pub(crate) fn bytes(&self) -> usize {
-        size_of::<u64>() + size_of::<Ticks>() + size_of::<Run>() * self.runs.len()
+        let sliced = 1 + self.sliced.map_or(0, |_| size_of::<Sliced>());
+        size_of::<u64>() + size_of::<Ticks>() + size_of::<Run>() * self.runs.len() + sliced
     }
 
     /// The position that a receipt calls `end`.

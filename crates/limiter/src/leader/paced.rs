@@ -67,6 +67,10 @@ impl DecisionContext<'_> {
             arrivals.set(pace, key, end);
         }
 
+        if self.ask.usable_ns > 0 {
+            refunds.note_slice(self.granted.generation, key, end, self.last_use(pace));
+        }
+
         debug_assert!(pace.wait_ns(end, now) == 0 || passing == Passing::OneByOne || Planted::Canary.is_made());
         let spent = SpentAt::Interval { end: refunds.end_in_receipt(self.granted.generation, key, end) };
         self.admitted(self.paced_status(pace, passing, end, 0), self.ask.cost, spent)

@@ -104,7 +104,7 @@ impl Spending {
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
                 let end = refunds.end_now(generation, key, named).min(latest_end(granted, receipt, pace));
 
-                let lowered = pace.refunded(arrival, end, units, now);
+                let lowered = pace.refunded(arrival, end, units, refunds.refundable_from(generation, key, named, now));
                 if lowered != arrival {
                     let back = arrival - lowered;
                     refunds.note(generation, key, Refund { end: named, arrival, back }, now);

@@ -14,4 +14,5 @@ mod resets;
 mod scripts;
 mod settlements;
 mod shard;
+mod slices;
 mod takeover;
