@@ -60,7 +60,7 @@ assert (importlib.resources.files(tollgate) / "py.typed").is_file()
 
 
 def test_the_load_test_runs_without_failures(node: Node, tmp_path: Path) -> None:
-    options = ["--headless", "--users", "20", "--spawn-rate", "20", "--run-time", "3s", "--host", node.url]
+    options = ["--headless", "--users", "20", "--spawn-rate", "20", "--run-time", "10s", "--host", node.url]
     command = [
         sys.executable,
         "-m",

@@ -137,8 +137,8 @@ OPERATIONS = [
     Operation("GET", "/metrics", "metrics"),
 ]
 
-#: Calls that are written by hand, in `_streams.py`.
-ELSEWHERE = {("GET", "/v1/batches/{batch}/events")}
+#: Calls that are written by hand, in `_streams.py`, and the binary form of `acquire_many`.
+ELSEWHERE = {("GET", "/v1/batches/{batch}/events"), ("POST", "/v1/pipeline")}
 
 #: Answers with a truth value and the RateLimit headers.
 DECISIONS = {"AcquireAnswer"}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import logging
 import os
 import ssl
 import time
@@ -9,14 +11,16 @@ from collections.abc import Sequence
 from random import Random
 from typing import Optional, Union
 
+from tollgate._blocking import BlockingDriver
+from tollgate._call import Call
 from tollgate._exchange import Exchange
 from tollgate._fallback import Policy
 from tollgate._settings import settings, tls_context
+from tollgate._slices import Slices, boot_time
+from tollgate.errors import TollgateError
+from tollgate.models import SettleAnswer
 
-#: Maximum number of idle connections.
-KEPT_CONNECTIONS = 100
-#: Seconds after which an idle connection is closed: earlier than a node closes it.
-KEPT_FOR = 5.0
+logger = logging.getLogger("tollgate")
 
 
 class BaseClient:
@@ -33,6 +37,7 @@ class BaseClient:
         breaker_threshold: int = 5,
         breaker_interval: float = 1.0,
         discover: bool = True,
+        slices: bool = True,
         ca_file: Optional[str] = None,
         ssl_context: Optional[ssl.SSLContext] = None,
     ) -> None:
@@ -54,6 +59,7 @@ class BaseClient:
                 waiting for the nodes.
             breaker_interval: Seconds between the calls that probe the nodes while the circuit breaker is open.
             discover: False to use no other addresses than `url`, for nodes behind a load balancer.
+            slices: False to have a node decide every request, also where a limit has `slices`.
             ca_file: Certificates of the authorities by which those of the nodes are checked, in PEM. Default:
                 TOLLGATE_CA_FILE, or the system's.
             ssl_context: TLS context to use instead, for example with a client certificate.
@@ -63,6 +69,7 @@ class BaseClient:
         breaker = breaker_threshold, breaker_interval
         self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover)
         self._tls = ssl_context or tls_context(self._settings.urls, ca_file)
+        self._uses_slices = slices
         self._start()
 
     def __repr__(self) -> str:
@@ -70,15 +77,33 @@ class BaseClient:
 
     def _start(self) -> None:
         """Initialises the state, in a new client and after a fork."""
-        self._pid = os.getpid()
         self._exchange = Exchange(self._settings, time.monotonic, Random())  # noqa: S311 - jitter
+        # Both kinds of client settle slices in a thread: an event loop may end before they do.
+        self._blocking = BlockingDriver(self._tls)
+        settle = functools.partial(settle_slices, self._exchange, self._blocking)
+        self._slices = Slices(self._exchange, settle, boot_time, is_on=self._uses_slices)
+        # Last, so that no other thread of a forked child takes the slices of the parent for its own.
+        self._pid = os.getpid()
 
     def _own_exchange(self) -> Exchange:
         """State of this process.
 
-        A forked child shares the sockets of its parent, and inherits locks that may be held by threads that it does not
-        have. So it starts with a new state. Closing its copies of the sockets does not affect the parent.
+        A forked child shares the sockets and slices of its parent, and inherits locks that may be held by threads that
+        it does not have. So it starts with a new state. Closing its copies of the sockets does not affect the parent.
         """
         if self._pid != os.getpid():
             self._start()
         return self._exchange
+
+
+def settle_slices(exchange: Exchange, driver: BlockingDriver, settlements: Sequence[Call[SettleAnswer]]) -> None:
+    """Gives back the unused units of slices. Those that cannot be given back refill in their own time."""
+    until = time.monotonic() + exchange.timeout
+    for settlement in settlements:
+        # Otherwise each would wait for its own timeout while the nodes hang.
+        if time.monotonic() >= until:
+            return
+        try:
+            driver.finish(exchange.run(settlement))
+        except TollgateError as error:
+            logger.debug("cannot settle a slice, which now counts in full: %s", error)

@@ -144,6 +144,11 @@ class Exchange:
         # Reentrant, because a signal handler may run in the thread that holds it.
         self._lock = threading.RLock()
 
+    @property
+    def timeout(self) -> float:
+        """Deadline of a call in seconds."""
+        return self._settings.timeout
+
     def due_refreshes(self) -> list[Call[Any]]:
         """Calls that refresh the view of the cluster, to be made in the background if it is time."""
         with self._lock:
@@ -157,8 +162,6 @@ class Exchange:
 
     def run(self, call: Call[T]) -> Generator[Step, Outcome, T]:
         """Makes a call, with retries until its deadline, or lets the fallback decide.
-
-        Decisions that the process can make locally belong here, before the call is sent.
 
         Raises:
             Refused: A node refused the call.

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar, 
 import httpx
 
 from tollgate import calls
-from tollgate._base_client import KEPT_CONNECTIONS, KEPT_FOR, BaseClient
+from tollgate._base_client import BaseClient, settle_slices
+from tollgate._blocking import KEPT_CONNECTIONS, KEPT_FOR
 from tollgate._call import Call
 from tollgate._exchange import Attempt, Outcome, Pause, Reply, Step, deadline_exceeded, failure, is_event_stream
 from tollgate._reservation import Reserved, warn_unsettled
@@ -93,6 +94,20 @@ def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[AsyncClient, P],
     return method
 
 
+def _acquiring(
+    call: Callable[P, Call[AcquireAnswer]],
+) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, AcquireAnswer]]:
+    """A method that looks for a slice first: building the call takes longer than a decision out of one."""
+
+    @functools.wraps(call)
+    async def method(client: AsyncClient, /, *args: Any, **kwargs: Any) -> AcquireAnswer:
+        client._own_exchange()
+        passed = client._slices.take(*args, **kwargs)
+        return await client.send(call(*args, **kwargs)) if passed is None else passed
+
+    return method
+
+
 def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[AsyncClient, P], AsyncReservation]:
     """A method that reserves, for an `async with` block that settles."""
 
@@ -117,10 +132,10 @@ class AsyncClient(BaseClient):
     """
 
     def _start(self) -> None:
-        super()._start()
         self._pools: dict[asyncio.AbstractEventLoop, _Pool] = {}
         # An event loop references its tasks weakly.
         self._refreshes: set[asyncio.Task[None]] = set()
+        super()._start()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -129,8 +144,12 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Closes the connections of this event loop."""
-        self._own_exchange()
+        """Gives back what is left of the slices, and closes the connections of this event loop."""
+        exchange = self._own_exchange()
+        if settlements := self._slices.end():
+            await asyncio.to_thread(settle_slices, exchange, self._blocking, settlements)
+        self._blocking.close()
+
         loop = asyncio.get_running_loop()
         for refresh in list(self._refreshes):
             if refresh.get_loop() is loop:
@@ -147,7 +166,7 @@ class AsyncClient(BaseClient):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)
-        return await self._finish(exchange.run(call))
+        return await self._finish(self._slices.run(call))
 
     async def _finish(self, steps: Generator[Step, Outcome, T]) -> T:
         """Carries out one step after the other."""
@@ -221,7 +240,7 @@ class AsyncClient(BaseClient):
 
     submit_jsonl = _method(submit_jsonl)
     reserve = _reserving(calls.reserve)
-    acquire = _method(calls.acquire)
+    acquire = _acquiring(calls.acquire)
     acquire_many = _method(calls.acquire_many)
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)

@@ -67,6 +67,7 @@ from tollgate.models import (
     SettleAnswer,
     SilenceAnswer,
     SilenceList,
+    SlicesDocument,
     StatsAnswer,
     TestAlertAnswer,
     TokenAnswer,
@@ -88,6 +89,7 @@ def acquire(
     labels: Optional[Mapping[str, str]] = None,
     limit: Optional[LimitDocument] = None,
     prefix: Optional[str] = None,
+    slice: Optional[int] = None,
     wait_ms: Optional[int] = None,
 ) -> Call[AcquireAnswer]:
     """Asks whether a request may pass, and takes its cost from every limit that matches, or from none.
@@ -98,10 +100,14 @@ def acquire(
             same as `costs.requests`.
         costs: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
         labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
-        limit: A limit that comes with the request, beside the configured ones: any fields of a limit but
-            `name`, `prefix` and `match`. It has one bucket for each prefix, endpoint and labels; other
-            figures in the next request keep what was spent.
+        limit: Inline limit, applied beside the configured ones: any fields of a limit but `name`,
+            `prefix`, `match`, `adaptive` and `shared_strict`. There is one bucket for each prefix,
+            endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the
+            figures keeps what was spent.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
+        slice: Number of further requests like this one that the client wants to decide by itself, up to
+            1,000,000. If this one is allowed and all its limits have `slices`, the answer may hold a
+            `slice` of as many or fewer. Only `POST /v1/acquire` grants slices.
         wait_ms: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     """
     return Call(
@@ -116,6 +122,7 @@ def acquire(
                 "labels": labels,
                 "limit": limit,
                 "prefix": prefix,
+                "slice": slice,
                 "wait_ms": wait_ms,
             }
         ),
@@ -250,9 +257,10 @@ def reserve(
             settling. The same as `costs.requests`.
         costs: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
         labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
-        limit: A limit that comes with the request, beside the configured ones: any fields of a limit but
-            `name`, `prefix` and `match`. It has one bucket for each prefix, endpoint and labels; other
-            figures in the next request keep what was spent.
+        limit: Inline limit, applied beside the configured ones: any fields of a limit but `name`,
+            `prefix`, `match`, `adaptive` and `shared_strict`. There is one bucket for each prefix,
+            endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the
+            figures keeps what was spent.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
         ttl_ms: Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default:
             the shortest `ttl` of its limits.
@@ -330,6 +338,7 @@ def put_limit(
     requests_per_minute: Optional[int] = None,
     shadow: Optional[bool] = None,
     shared_strict: Optional[bool] = None,
+    slices: Optional[SlicesDocument] = None,
     ttl: Optional[Period] = None,
     unit: Optional[str] = None,
 ) -> Call[LimitDocument]:
@@ -359,6 +368,8 @@ def put_limit(
         shared_strict: Decided in Redis, together with older limiters that count there: for one endpoint,
             by a sliding window of a minute. While Redis does not answer within 300 ms, `on_unavailable`
             says whether the request is denied; otherwise the cluster decides.
+        slices: Lets clients that ask often decide by themselves, out of units that were granted ahead.
+            Absent: every request is decided by a node.
         ttl: Lifetime of a reservation; for `concurrency`, that of a permit.
         unit: Unit that it counts, `requests` unless another is named. It takes a request's cost in this
             unit, and is not met by a request without one.
@@ -384,6 +395,7 @@ def put_limit(
                 "requests_per_minute": requests_per_minute,
                 "shadow": shadow,
                 "shared_strict": shared_strict,
+                "slices": slices,
                 "ttl": ttl,
                 "unit": unit,
             }

@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 import threading
-import time
-import weakref
-from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING, Callable, Optional, TypeVar, cast
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
 import httpx
 
 from tollgate import calls
-from tollgate._base_client import KEPT_CONNECTIONS, KEPT_FOR, BaseClient
+from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
-from tollgate._deadline_transport import DeadlineTransport
-from tollgate._exchange import Attempt, Outcome, Pause, Reply, Step, failure, is_event_stream
 from tollgate._reservation import Reserved, warn_unsettled
-from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
+from tollgate._streams import batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
 from tollgate.models import AcquireAnswer, BatchProgress
 
@@ -30,18 +25,24 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-def _close(transport: DeadlineTransport, pid: int) -> None:
-    """Closes the connections of a client that is gone, unless they are those of the parent process."""
-    if pid == os.getpid():
-        transport.close()
-
-
 def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[Client, P], T]:
     """A method that makes a call and waits for its answer."""
 
     @functools.wraps(call)
     def method(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return client.send(call(*args, **kwargs))
+
+    return method
+
+
+def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[Client, P], AcquireAnswer]:
+    """A method that looks for a slice first: building the call takes longer than a decision out of one."""
+
+    @functools.wraps(call)
+    def method(client: Client, /, *args: Any, **kwargs: Any) -> AcquireAnswer:
+        client._own_exchange()
+        passed = client._slices.take(*args, **kwargs)
+        return client.send(call(*args, **kwargs)) if passed is None else passed
 
     return method
 
@@ -69,11 +70,6 @@ class Client(BaseClient):
     call, and `Unavailable` when none answers.
     """
 
-    def _start(self) -> None:
-        super()._start()
-        self._transport = DeadlineTransport(self._tls, KEPT_CONNECTIONS, KEPT_FOR)
-        weakref.finalize(self, _close, self._transport, self._pid)
-
     def __enter__(self) -> Client:
         return self
 
@@ -81,61 +77,21 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Gives back what is left of the slices, and closes the connections."""
         self._own_exchange()
-        self._transport.close()
+        settle_slices(self._exchange, self._blocking, self._slices.end())
+        self._blocking.close()
 
     def send(self, call: Call[T]) -> T:
         """Makes any of the `calls`; the methods below do nothing else."""
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes():
             steps = exchange.refresh(refresh)
-            thread = threading.Thread(target=self._finish, args=(steps,), name="tollgate-refresh", daemon=True)
+            thread = threading.Thread(target=self._blocking.finish, args=(steps,), name="tollgate-refresh", daemon=True)
             # A process that ends, or has too many threads, makes do with what the client knows.
             with contextlib.suppress(RuntimeError):
                 thread.start()
-        return self._finish(exchange.run(call))
-
-    def _finish(self, steps: Generator[Step, Outcome, T]) -> T:
-        """Carries out one step after the other."""
-        outcome: Outcome = None
-        while True:
-            try:
-                step = steps.send(outcome)
-            except StopIteration as end:
-                return cast(T, end.value)
-            if isinstance(step, Pause):
-                time.sleep(step.seconds)
-            else:
-                outcome = self._attempt(step)
-
-    def _attempt(self, attempt: Attempt) -> Outcome:
-        deadlines = {"connect": attempt.connect_until, "write": attempt.until, "read": attempt.until}
-        request = httpx.Request(
-            attempt.method,
-            attempt.url,
-            headers=attempt.headers,
-            content=attempt.content,
-            extensions={"timeout": deadlines},
-        )
-        try:
-            if attempt.is_stream:
-                return self._open(request, attempt.connect_until - time.monotonic())
-            response = self._transport.handle_request(request)
-        except httpx.HTTPError as error:
-            return failure(attempt.node, error)
-        return Reply(response.status_code, response.headers, response.content)
-
-    def _open(self, request: httpx.Request, connect_timeout: float) -> Reply:
-        """Sends a request for a stream, which has no end to set a deadline for: here each read has one."""
-        request.extensions = {"timeout": {"connect": max(connect_timeout, 0), "write": SILENCE, "read": SILENCE}}
-        # Keeps no connection, so there is nothing to close but the response.
-        transport = httpx.HTTPTransport(self._tls, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
-        response = transport.handle_request(request)
-        if is_event_stream(response):
-            return Reply(response.status_code, response.headers, b"", response)
-        with contextlib.closing(response):
-            return Reply(response.status_code, response.headers, response.read())
+        return self._blocking.finish(self._slices.run(call))
 
     def batch_events(self, batch: str) -> Iterator[BatchProgress]:
         """Iterates over the progress of a batch: as it is now, then each second, until the batch is over.
@@ -164,7 +120,7 @@ class Client(BaseClient):
 
     submit_jsonl = _method(submit_jsonl)
     reserve = _reserving(calls.reserve)
-    acquire = _method(calls.acquire)
+    acquire = _acquiring(calls.acquire)
     acquire_many = _method(calls.acquire_many)
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)

@@ -83,6 +83,9 @@ RouteOnLimit = Literal["wait", "fallback", "fail"]
 #: Order in which a route's providers are tried.
 RouteStrategy = Literal["priority", "weighted", "least_loaded", "lowest_cost"]
 
+#: Share
+Share = float
+
 #: Why a call should have so many items.
 SizeReason = Literal[
     "start", "best", "growth", "look", "test", "bisection", "ceiling", "ceiling_probe", "headroom", "headroom_probe"
@@ -116,6 +119,8 @@ class AcquireAnswer(Decision):
     #: absent if a ban denies (a limit whose rate is 0). A request with `cost: 0` takes nothing and is answered as one
     #: of a single unit would be.
     retry_after_ms: Optional[int] = None
+    #: Units for further requests, which the client decides by itself. Only if it asked for them.
+    slice: Optional[SliceAnswer] = None
     #: Lifetime of the reservation, in milliseconds from now; then it counts as spent in full.
     ttl_ms: Optional[int] = None
     #: RateLimit and Retry-After headers of the answer, to be passed on to the client of a service.
@@ -209,12 +214,16 @@ class AcquireRequest:
     costs: Optional[dict[str, int]] = None
     #: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
     labels: Optional[dict[str, str]] = None
-    #: A limit that comes with the request, beside the configured ones: any fields of a limit but `name`, `prefix` and
-    #: `match`. It has one bucket for each prefix, endpoint and labels; other figures in the next request keep what
-    #: was spent.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`,
+    #: `adaptive` and `shared_strict`. There is one bucket for each prefix, endpoint and labels (those of `by`, if
+    #: given), kind of algorithm and unit. A change of the figures keeps what was spent.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None
+    #: Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this
+    #: one is allowed and all its limits have `slices`, the answer may hold a `slice` of as many or fewer. Only `POST
+    #: /v1/acquire` grants slices.
+    slice: Optional[int] = None
     #: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     wait_ms: Optional[int] = None
 
@@ -240,6 +249,8 @@ class AcquireResult(Decision):
     reset_after_ms: Optional[int] = None
     #: When to ask again, in milliseconds from now, rounded up; absent where that is not known.
     retry_after_ms: Optional[int] = None
+    #: Units for further requests, which the client decides by itself. Only if it asked for them.
+    slice: Optional[SliceAnswer] = None
     #: Lifetime of the reservation, in milliseconds from now; then it counts as spent in full.
     ttl_ms: Optional[int] = None
     #: Description of this occurrence.
@@ -352,6 +363,8 @@ class AnswerWithStatus:
     #: absent if a ban denies (a limit whose rate is 0). A request with `cost: 0` takes nothing and is answered as one
     #: of a single unit would be.
     retry_after_ms: Optional[int] = None
+    #: Units for further requests, which the client decides by itself. Only if it asked for them.
+    slice: Optional[SliceAnswer] = None
     #: Lifetime of the reservation, in milliseconds from now; then it counts as spent in full.
     ttl_ms: Optional[int] = None
 
@@ -861,6 +874,9 @@ class LimitDocument:
     #: minute. While Redis does not answer within 300 ms, `on_unavailable` says whether the request is denied;
     #: otherwise the cluster decides.
     shared_strict: Optional[bool] = None
+    #: Lets clients that ask often decide by themselves, out of units that were granted ahead. Absent: every request
+    #: is decided by a node.
+    slices: Optional[SlicesDocument] = None
     #: Lifetime of a reservation; for `concurrency`, that of a permit.
     ttl: Optional[Period] = None
     #: Unit that it counts, `requests` unless another is named. It takes a request's cost in this unit, and is not met
@@ -1364,6 +1380,8 @@ class QuotaExceeded:
     #: absent if a ban denies (a limit whose rate is 0). A request with `cost: 0` takes nothing and is answered as one
     #: of a single unit would be.
     retry_after_ms: Optional[int] = None
+    #: Units for further requests, which the client decides by itself. Only if it asked for them.
+    slice: Optional[SliceAnswer] = None
     #: Lifetime of the reservation, in milliseconds from now; then it counts as spent in full.
     ttl_ms: Optional[int] = None
 
@@ -1507,9 +1525,9 @@ class ReserveRequest:
     costs: Optional[dict[str, int]] = None
     #: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
     labels: Optional[dict[str, str]] = None
-    #: A limit that comes with the request, beside the configured ones: any fields of a limit but `name`, `prefix` and
-    #: `match`. It has one bucket for each prefix, endpoint and labels; other figures in the next request keep what
-    #: was spent.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`,
+    #: `adaptive` and `shared_strict`. There is one bucket for each prefix, endpoint and labels (those of `by`, if
+    #: given), kind of algorithm and unit. A change of the figures keeps what was spent.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None
@@ -1710,6 +1728,30 @@ class SizingRequest:
     frozen: bool
     #: Author of the change, for the history.
     by: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class SliceAnswer:
+    """A slice that was granted: the client decides up to `requests` requests like the one that was answered by itself."""
+
+    #: Number of requests.
+    requests: int
+    #: Reservation of their units, for `POST /v1/settle`: with the units that were used, as soon as the slice is over.
+    reservation: str
+    #: Time in which they may pass, in milliseconds, counted from when the client sent its request.
+    ttl_ms: int
+
+
+@dataclass(frozen=True)
+class SlicesDocument:
+    """Slices of a limit for the Tollgate clients. All units of a slice are counted before it is granted, so that no
+    limit is exceeded whatever happens to the client; what a client that dies has not used is lost until it refills.
+    """
+
+    #: Largest share of what a bucket has left that one slice takes.
+    max_share: Optional[Share] = None
+    #: Time in which a client may use a slice: 10 ms to 5 s.
+    ttl: Optional[Period] = None
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,84 @@
+"""Blocking execution of the steps of a call."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import ssl
+import time
+import weakref
+from collections.abc import Generator
+from typing import TypeVar, cast
+
+import httpx
+
+from tollgate._deadline_transport import DeadlineTransport
+from tollgate._exchange import Attempt, Outcome, Pause, Reply, Step, failure, is_event_stream
+from tollgate._streams import SILENCE
+
+T = TypeVar("T")
+
+#: Maximum number of idle connections.
+KEPT_CONNECTIONS = 100
+#: Seconds after which an idle connection is closed: earlier than a node closes it.
+KEPT_FOR = 5.0
+
+
+def _close(transport: DeadlineTransport, pid: int) -> None:
+    """Closes the connections of a client that is gone, unless they are those of the parent process."""
+    if pid == os.getpid():
+        transport.close()
+
+
+class BlockingDriver:
+    """Connections of one process, over which the calling thread carries out steps."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls = tls
+        self._transport = DeadlineTransport(tls, KEPT_CONNECTIONS, KEPT_FOR)
+        weakref.finalize(self, _close, self._transport, os.getpid())
+
+    def close(self) -> None:
+        """Closes the connections."""
+        self._transport.close()
+
+    def finish(self, steps: Generator[Step, Outcome, T]) -> T:
+        """Carries out one step after the other."""
+        outcome: Outcome = None
+        while True:
+            try:
+                step = steps.send(outcome)
+            except StopIteration as end:
+                return cast(T, end.value)
+            if isinstance(step, Pause):
+                time.sleep(step.seconds)
+            else:
+                outcome = self._attempt(step)
+
+    def _attempt(self, attempt: Attempt) -> Outcome:
+        deadlines = {"connect": attempt.connect_until, "write": attempt.until, "read": attempt.until}
+        request = httpx.Request(
+            attempt.method,
+            attempt.url,
+            headers=attempt.headers,
+            content=attempt.content,
+            extensions={"timeout": deadlines},
+        )
+        try:
+            if attempt.is_stream:
+                return self._open(request, attempt.connect_until - time.monotonic())
+            response = self._transport.handle_request(request)
+        except httpx.HTTPError as error:
+            return failure(attempt.node, error)
+        return Reply(response.status_code, response.headers, response.content)
+
+    def _open(self, request: httpx.Request, connect_timeout: float) -> Reply:
+        """Sends a request for a stream, which has no end to set a deadline for: here each read has one."""
+        request.extensions = {"timeout": {"connect": max(connect_timeout, 0), "write": SILENCE, "read": SILENCE}}
+        # Keeps no connection, so there is nothing to close but the response.
+        transport = httpx.HTTPTransport(self._tls, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
+        response = transport.handle_request(request)
+        if is_event_stream(response):
+            return Reply(response.status_code, response.headers, b"", response)
+        with contextlib.closing(response):
+            return Reply(response.status_code, response.headers, response.read())
