@@ -121,10 +121,9 @@ pub(crate) fn celery() -> Result<PathBuf> {
 /// An interpreter that has the Python package, and other rate limiters.
 pub(crate) fn python_limiters() -> Result<PathBuf> {
     let environment = environment("python-limiters")?;
-    if !environment.join("bin/limits").exists() {
-        let package = workspace().join("crates/python").display().to_string();
-        [&*package].into_iter().chain(LIMITERS).try_for_each(|package| install(&environment, package))?;
-    }
+    // In place, so that the package is measured as it stands.
+    let package = format!("--editable={}", workspace().join("crates/python").display());
+    [&*package].into_iter().chain(LIMITERS).try_for_each(|package| install(&environment, package))?;
     Ok(environment.join("bin/python"))
 }
 

@@ -1,20 +1,33 @@
 """Decisions of Python's rate limiters in one thread, as many as possible.
 
     client.py tollgate | tollgate-without-slices URL SECONDS
-    client.py limits | slowapi REDIS_URL SECONDS
+    client.py limits | slowapi | lua REDIS_URL SECONDS
 
-All are asked for the same: may user 1 call the endpoint `bench`? Prints a line of JSON.
+All but `lua` are asked for the same: may user 1 call the endpoint `bench`? Prints a line of JSON.
 """
 
 from __future__ import annotations
 
 import json
+import os
+import subprocess
 import sys
 import time
 from typing import Callable
 
 #: More than any of them decides, so that no request is denied.
 RATE = "100000000/second"
+#: Decisions between two readings of the clock.
+STRIDE = 100
+#: A token bucket of a million requests a second, with times in microseconds.
+GCRA = """
+local time = redis.call('TIME')
+local now = time[1] * 1000000 + time[2]
+local arrival = math.max(tonumber(redis.call('GET', KEYS[1])) or 0, now) + 1
+if arrival - now > 1000000 then return 0 end
+redis.call('SET', KEYS[1], arrival, 'PX', 1000)
+return 1
+"""
 
 
 def tollgate(url: str, slices: bool = True) -> Callable[[], object]:
@@ -59,6 +72,9 @@ LIMITERS = {
 
 
 def main(name: str, url: str, seconds: str) -> None:
+    if name == "lua":
+        lua(url)
+        return
     decide = LIMITERS[name](url)
     if not decide():
         sys.exit(f"{name} denied the first request")
@@ -66,14 +82,30 @@ def main(name: str, url: str, seconds: str) -> None:
     decisions, cpu, begun = 0, time.process_time(), time.monotonic()
     until = begun + float(seconds)
     while time.monotonic() < until:
-        decide()
-        decisions += 1
-    figures = {
-        "decisions": decisions,
-        "seconds": round(time.monotonic() - begun, 3),
-        "cpu_seconds": round(time.process_time() - cpu, 3),
-    }
-    print(json.dumps(figures))
+        for _ in range(STRIDE):
+            if not decide():
+                sys.exit(f"{name} denied a request")
+        decisions += STRIDE
+    report(decisions, time.monotonic() - begun, time.process_time() - cpu)
+
+
+def lua(redis_url: str) -> None:
+    """Has `redis-benchmark` ask a token bucket in Lua, for 10,000 users, over 4 connections with 64 requests each."""
+    import redis
+
+    client = redis.from_url(redis_url)
+    script = client.script_load(GCRA)
+    if client.evalsha(script, 1, "user") != 1:
+        sys.exit("the script denied the first request")
+    decisions, begun = 256_000, time.monotonic()
+    options = ["-u", redis_url, "-c", "4", "-P", "64", "-r", "10000", "-n", str(decisions)]
+    command = ["redis-benchmark", *options, "EVALSHA", script, "1", "user:__rand_int__"]
+    subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+    report(decisions, time.monotonic() - begun, os.times().children_user + os.times().children_system)
+
+
+def report(decisions: int, seconds: float, cpu_seconds: float) -> None:
+    print(json.dumps({"decisions": decisions, "seconds": seconds, "cpu_seconds": cpu_seconds}))
 
 
 if __name__ == "__main__":

@@ -1,12 +1,14 @@
 //! `cargo xtask bench client`: decisions of the clients with and without slices, beside Python's rate limiters that count in Redis.
 
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::task::JoinSet;
 use tollgate_api::AcquireRequest;
 use tollgate_client::Options;
 use tollgate_client::blocking::Client;
@@ -36,17 +38,39 @@ pub(crate) struct RustClientArgs {
     url: String,
     /// Seconds that it lasts.
     seconds: f64,
-    /// Have a node decide every request.
-    #[arg(long)]
-    without_slices: bool,
+    mode: Mode,
 }
+
+/// The way in which the Rust client asks.
+#[derive(Clone, Copy, ValueEnum)]
+enum Mode {
+    /// One request at a time for one user, each decided by the node.
+    Single,
+    /// The same, with slices.
+    Slices,
+    /// 256 concurrent callers share a pipeline.
+    Callers,
+    /// 4 callers send frames of 64 requests.
+    Frames,
+    /// 4 callers send frames of 1,000 requests.
+    FullFrames,
+}
+
+/// Users that pipelined requests are for.
+const USERS: usize = 10_000;
+
+/// Decisions between two readings of the clock.
+const STRIDE: usize = 100;
 
 /// Figures that a measured client prints.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 struct Figures {
-    decisions: u64,
+    decisions: usize,
     seconds: f64,
     cpu_seconds: f64,
+    /// CPU time of the server meanwhile, which the benchmark adds.
+    #[serde(skip)]
+    server_cpu_micros: u64,
 }
 
 impl Figures {
@@ -58,22 +82,24 @@ impl Figures {
 /// A client, and what it asks.
 #[derive(Clone, Copy, PartialEq)]
 enum Measured {
-    Rust {
-        slices: bool,
-    },
+    Rust(&'static str),
     Python(&'static str),
     /// A limiter that counts in Redis.
     OnRedis(&'static str),
 }
 
 /// All that are measured, with that by which the others are judged first.
-const MEASURED: [(Measured, &str); 6] = [
+const MEASURED: [(Measured, &str); 10] = [
     (Measured::OnRedis("limits"), "Python, `limits` on Redis"),
     (Measured::OnRedis("slowapi"), "Python, `slowapi` on Redis"),
     (Measured::Python("tollgate-without-slices"), "Python, Tollgate without slices"),
     (Measured::Python("tollgate"), "Python, Tollgate with slices"),
-    (Measured::Rust { slices: false }, "Rust, Tollgate without slices"),
-    (Measured::Rust { slices: true }, "Rust, Tollgate with slices"),
+    (Measured::Rust("single"), "Rust, Tollgate without slices"),
+    (Measured::Rust("slices"), "Rust, Tollgate with slices"),
+    (Measured::OnRedis("lua"), "`redis-benchmark`, Lua token bucket, 4 × 64"),
+    (Measured::Rust("callers"), "Rust, pipeline of 256 callers"),
+    (Measured::Rust("frames"), "Rust, frames, 4 × 64"),
+    (Measured::Rust("full-frames"), "Rust, frames, 4 × 1,000"),
 ];
 
 /// More than any client decides, so that nothing is denied.
@@ -87,14 +113,16 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
     ask(node.address(), "PUT", "/v1/limits/bench", LIMIT)?;
     let redis = RedisServer::start()?;
 
+    let server_cpu =
+        |measured| if matches!(measured, Measured::OnRedis(_)) { redis.cpu_micros() } else { node.cpu_micros() };
     let (node, redis) = (format!("http://{}", node.address()), redis.url());
     let measure = |measured: Measured| {
         let script = workspace().join("crates/xtask/src/bench/client.py");
         let (name, url) = match measured {
-            Measured::Rust { slices } => {
+            Measured::Rust(mode) => {
                 let mut command = Command::new(target().join("release/xtask"));
                 command.args(["bench", "rust-client", &node, &args.seconds.to_string()]);
-                return figures(command.args((!slices).then_some("--without-slices")));
+                return figures(command.arg(mode));
             }
             Measured::Python(name) => (name, &node),
             Measured::OnRedis(name) => (name, &redis),
@@ -105,7 +133,8 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
     for round in 1..=args.rounds {
         println!("round {round} of {}", args.rounds);
         for ((measured, _), figures) in MEASURED.iter().zip(&mut all) {
-            figures.push(measure(*measured)?);
+            let (before, of_client) = (server_cpu(*measured)?, measure(*measured)?);
+            figures.push(Figures { server_cpu_micros: server_cpu(*measured)? - before, ..of_client });
         }
     }
     print_table(all.into_iter().map(median).collect());
@@ -118,8 +147,13 @@ fn median(mut all: Vec<Figures>) -> Figures {
 }
 
 fn print_table(figures: Vec<Figures>) {
-    let columns =
-        [Column::Name(""), Column::Number("decisions/s"), Column::Number("ratio"), Column::Number("CPU µs/decision")];
+    let columns = [
+        Column::Name(""),
+        Column::Number("decisions/s"),
+        Column::Number("ratio"),
+        Column::Number("client CPU µs"),
+        Column::Number("server CPU µs"),
+    ];
     let base = figures[0].per_second();
     let rows = MEASURED.iter().zip(figures).map(|((_, name), figures)| {
         [
@@ -127,6 +161,7 @@ fn print_table(figures: Vec<Figures>) {
             format!("{:.0}", figures.per_second()),
             format!("{:.1}", figures.per_second() / base),
             format!("{:.2}", figures.cpu_seconds * 1e6 / figures.decisions as f64),
+            format!("{:.2}", figures.server_cpu_micros as f64 / figures.decisions as f64),
         ]
     });
     println!("{}", tollgate_table::render(columns, rows, Style::Markdown));
@@ -140,22 +175,65 @@ fn figures(command: &mut Command) -> Result<Figures> {
 
 /// Asks for units in one thread, as often as possible, and prints how often that was.
 pub(crate) fn rust_client(args: &RustClientArgs) -> Result<()> {
-    let now = |clock| {
-        let Timespec { tv_sec, tv_nsec } = clock_gettime(clock);
-        tv_sec as f64 + tv_nsec as f64 / 1e9
-    };
-    let client = Client::with_options(&args.url, Options { slices: !args.without_slices, ..Options::default() })?;
-    let mut request = AcquireRequest::new("bench");
-    request.labels.set("user", "1");
-
     let (begun, cpu) = (now(ClockId::Monotonic), now(ClockId::ProcessCPUTime));
+    let (url, until) = (&args.url, begun + args.seconds);
+    let decisions = match args.mode {
+        Mode::Single => one_by_one(url, until, Options { slices: false, ..Options::default() }),
+        Mode::Slices => one_by_one(url, until, Options::default()),
+        Mode::Callers => pipelined(url, until, 256, 1),
+        Mode::Frames => pipelined(url, until, 4, 64),
+        Mode::FullFrames => pipelined(url, until, 4, 1_000),
+    }?;
+
+    let (seconds, cpu_seconds) = (now(ClockId::Monotonic) - begun, now(ClockId::ProcessCPUTime) - cpu);
+    println!("{}", json!(Figures { decisions, seconds, cpu_seconds, server_cpu_micros: 0 }));
+    Ok(())
+}
+
+fn one_by_one(url: &str, until: f64, options: Options) -> Result<usize> {
+    let (client, request) = (Client::with_options(url, options)?, request_of(1));
     let mut decisions = 0;
-    while now(ClockId::Monotonic) < begun + args.seconds {
+    while decisions % STRIDE != 0 || now(ClockId::Monotonic) < until {
         ensure!(client.acquire(&request)?.allowed, "request {decisions} is denied");
         decisions += 1;
     }
-    let seconds = now(ClockId::Monotonic) - begun;
-    let figures = Figures { decisions, seconds, cpu_seconds: now(ClockId::ProcessCPUTime) - cpu };
-    println!("{}", json!(figures));
-    Ok(())
+    Ok(decisions)
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn pipelined(url: &str, until: f64, callers: usize, requests_per_call: usize) -> Result<usize> {
+    let pipeline = tollgate_client::Client::new(url)?.pipeline();
+    let requests: Arc<[_]> = (0..USERS).map(request_of).collect();
+    let mut tasks = JoinSet::new();
+    for caller in 0..callers {
+        let (pipeline, requests) = (pipeline.clone(), Arc::clone(&requests));
+        tasks.spawn(async move {
+            // Each caller begins at another user.
+            let calls = requests.chunks_exact(requests_per_call);
+            let mut calls = calls.clone().cycle().skip(caller * calls.len() / callers);
+            let mut decisions = 0;
+            while now(ClockId::Monotonic) < until {
+                let is_allowed = match calls.next().context("there are users")? {
+                    [one] => pipeline.acquire(one).await?.allowed,
+                    many => pipeline.acquire_many(many).await?.into_iter().all(|one| one.is_ok_and(|one| one.allowed)),
+                };
+                ensure!(is_allowed, "a request is not allowed");
+                decisions += requests_per_call;
+            }
+            Ok(decisions)
+        });
+    }
+    tasks.join_all().await.into_iter().sum()
+}
+
+fn request_of(user: usize) -> AcquireRequest<'static> {
+    let mut request = AcquireRequest::new("bench");
+    request.labels.set("user", &user.to_string());
+    request
+}
+
+/// The time of a clock, in seconds.
+fn now(clock: ClockId) -> f64 {
+    let Timespec { tv_sec, tv_nsec } = clock_gettime(clock);
+    tv_sec as f64 + tv_nsec as f64 / 1e9
 }

@@ -27,22 +27,28 @@ impl Server {
 
     /// CPU time that it has used, in microseconds.
     pub(crate) fn cpu_micros(&self) -> Result<u64> {
-        let ticks: u64 = self.stat()?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-        Ok(ticks * 1_000_000 / rustix::param::clock_ticks_per_second())
+        cpu_micros(&self.child)
     }
 
     /// Memory that it holds, in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        let pages = self.stat()?.get(21).and_then(|field| field.parse::<u64>().ok()).context("no resident size")?;
+        let pages =
+            stat(&self.child)?.get(21).and_then(|field| field.parse::<u64>().ok()).context("no resident size")?;
         Ok(pages * rustix::param::page_size() as u64)
     }
+}
 
-    /// The fields of `/proc/<pid>/stat` after the command's name (proc(5), from the third on).
-    fn stat(&self) -> Result<Vec<String>> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
-        let (_, fields) = stat.rsplit_once(')').context("no command in stat")?;
-        Ok(fields.split_whitespace().map(str::to_owned).collect())
-    }
+/// CPU time that a process has used, in microseconds.
+pub(super) fn cpu_micros(process: &Child) -> Result<u64> {
+    let ticks: u64 = stat(process)?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
+    Ok(ticks * 1_000_000 / rustix::param::clock_ticks_per_second())
+}
+
+/// The fields of `/proc/<pid>/stat` after the command's name (proc(5), from the third on).
+fn stat(process: &Child) -> Result<Vec<String>> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.id()))?;
+    let (_, fields) = stat.rsplit_once(')').context("no command in stat")?;
+    Ok(fields.split_whitespace().map(str::to_owned).collect())
 }
 
 /// A server that does not say yet where it listens.

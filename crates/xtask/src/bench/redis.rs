@@ -231,6 +231,11 @@ impl RedisServer {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
+    /// CPU time that it has used, in microseconds.
+    pub(super) fn cpu_micros(&self) -> Result<u64> {
+        super::process::cpu_micros(&self.child)
+    }
+
     fn signal(&self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("a child has a number")?;
         Ok(kill_process(pid, signal)?)
