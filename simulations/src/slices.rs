@@ -91,7 +91,6 @@ impl SlicedClients {
         let mut clients = std::mem::take(&mut self.clients);
         for (number, client) in clients.iter_mut().enumerate() {
             if client.waits_since.is_some_and(|since| world.now >= since + PATIENCE) {
-                client.slices.answered(client.clock(world.now), None);
                 client.waits_since = None;
             }
             if world.now >= client.due && client.waits_since.is_none() && world.now < FAULTS_UNTIL {
@@ -117,8 +116,6 @@ impl SlicedClients {
                 });
                 if is_asked {
                     client.waits_since = Some(now);
-                } else {
-                    client.slices.answered(clock, None);
                 }
             }
         }
@@ -149,8 +146,8 @@ impl SlicedClients {
                 continue;
             }
             client.waits_since = None;
-            let asked = client.clock(sent);
-            if let Some(ended) = client.slices.answered(asked, grant) {
+            let (asked, now) = (client.clock(sent), client.clock(world.now));
+            if let Some(ended) = grant.and_then(|grant| client.slices.granted(asked, now, grant)) {
                 let node = *client.random.one_of(&world.machines.keys().copied().collect::<Vec<_>>());
                 settle(world, node, ended.reservation, ended.used);
             }

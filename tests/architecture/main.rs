@@ -128,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "limiter",
             "llm",
             "raft",
+            "slices",
             "storage",
             "transport",
             "workers",

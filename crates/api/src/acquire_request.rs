@@ -56,7 +56,7 @@ pub struct AcquireRequest<'a> {
     #[schema(nullable = false)]
     pub limit: Option<Box<LimitDocument>>,
     /// Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this one is allowed and all its limits
-    /// have `slices`, the answer may hold a `slice` of as many or fewer.
+    /// have `slices`, the answer may hold a `slice` of as many or fewer. Only `POST /v1/acquire` grants slices.
     #[serde(default, deserialize_with = "integer::whole", skip_serializing_if = "is_zero")]
     #[schema(default = 0, maximum = 1_000_000)]
     pub slice: u64,

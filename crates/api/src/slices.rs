@@ -12,7 +12,7 @@ use crate::{Period, PeriodUnit};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default, expecting = "slices: an object with `max_share` and `ttl`")]
 pub struct SlicesDocument {
-    /// Largest share of the burst, or of the quota of a window, that one slice holds.
+    /// Largest share of what a bucket has left that one slice takes.
     pub max_share: Share,
     /// Time in which a client may use a slice: 10 ms to 5 s.
     pub ttl: Period,

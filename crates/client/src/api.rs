@@ -379,14 +379,14 @@ impl<T: Target> Api<T> {
     pub(crate) async fn ask(
         &self,
         request: &AcquireRequest<'_>,
-        asking: Option<Asking<'_>>,
+        asking: Option<Asking>,
     ) -> Result<(AcquireAnswer, HeaderMap), Error> {
         let Some(asking) = asking else { return self.take(&Call::acquire(request), request).await };
         let call = Call::acquire(&AcquireRequest { slice: asking.requests, ..request.clone() });
         let (mut answer, headers) = self.take(&call, request).await?;
         if let Some(slice) = answer.slice.take() {
             let ttl = Duration::from_millis(slice.ttl_ms);
-            let before = asking.granted(slice, answer.clone(), headers.clone());
+            let before = self.slices.granted(request, asking, slice, (answer.clone(), headers.clone()));
             tokio::spawn(self.clone().settle_slices(request.clone().into_owned(), before, ttl));
         }
         Ok((answer, headers))
@@ -394,10 +394,11 @@ impl<T: Target> Api<T> {
 
     /// Settles the slice that has ended, and after `ttl` the present one of this request's bucket. What cannot be settled refills in its own time.
     async fn settle_slices(self, request: AcquireRequest<'static>, ended: Option<SettleRequest>, ttl: Duration) {
+        let end = tokio::time::sleep(ttl);
         if let Some(ended) = ended {
             let _ = self.settle(&ended).await;
         }
-        tokio::time::sleep(ttl).await;
+        end.await;
         if let Some(ended) = self.slices.end_if_due(&request) {
             let _ = self.settle(&ended).await;
         }

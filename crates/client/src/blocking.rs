@@ -37,9 +37,19 @@ pub type ClusterClient = Api<Cluster>;
 
 /// Blocking form of [`Api`](crate::Api): the same methods, without `await`. See the [module](self) for threads, async code and forks.
 #[derive(Clone, Debug)]
-pub struct Api<T> {
+pub struct Api<T: Target> {
     api: crate::Api<T>,
     driver: Arc<Driver>,
+}
+
+/// The last clone gives back what is left of the slices, since the thread that would settle them ends with it.
+impl<T: Target> Drop for Api<T> {
+    fn drop(&mut self) {
+        if Arc::strong_count(&self.driver) == 1 {
+            // Units that cannot be given back refill in their own time.
+            drop(self.give_back());
+        }
+    }
 }
 
 impl<T: Target> Api<T> {
@@ -50,7 +60,7 @@ impl<T: Target> Api<T> {
     /// The same client with another deadline, as [`Api::with_deadline`](crate::Api::with_deadline).
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
-        Self { api: self.api.with_deadline(deadline), ..self }
+        Self { api: self.api.clone().with_deadline(deadline), driver: Arc::clone(&self.driver) }
     }
 }
 

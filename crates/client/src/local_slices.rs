@@ -1,30 +1,40 @@
 //! Slices of the buckets that a client asks often: it decides requests by itself, out of units that it was granted ahead.
 
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use forkguard::Guard;
-use hashbrown::HashTable;
+use hashbrown::{DefaultHashBuilder, HashTable};
 use parking_lot::Mutex;
 use reqwest::header::HeaderMap;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use tollgate_api::{AcquireAnswer, AcquireRequest, SettleRequest, SliceAnswer};
-use tollgate_slices::{Decision, Grant, Settlement, Slices};
+use tollgate_slices::{Decision, Grant, PERIOD_NS, Settlement, Slices};
 
 /// Most buckets that are remembered. Requests for others are asked about one by one.
 const MOST_BUCKETS: usize = 16_384;
 
 /// A clock that goes on while the machine sleeps.
-const CLOCK: ClockId = if cfg!(target_os = "linux") { ClockId::Boottime } else { ClockId::Monotonic };
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
 
 /// Slices of all buckets that a client asks for units.
 pub(crate) struct LocalSlices {
     is_on: bool,
-    hasher: RandomState,
-    buckets: Mutex<HashTable<Bucket>>,
+    hasher: DefaultHashBuilder,
+    buckets: Mutex<Buckets>,
     /// Tells a forked process from the one that was granted the slices.
     origin: Guard,
+}
+
+#[derive(Default)]
+struct Buckets {
+    table: HashTable<Bucket>,
+    /// The earliest time at which a full table is searched for idle buckets again.
+    evicts_from: i64,
 }
 
 /// Requests that are alike but for their patience, and so take the same units of the same buckets.
@@ -41,11 +51,11 @@ pub(crate) struct Granted {
 }
 
 /// Next step for a request.
-pub(crate) enum Next<'a> {
+pub(crate) enum Next {
     /// It may pass.
     Pass(Passed),
     /// A node is to be asked, perhaps for a slice, too.
-    Ask(Option<Asking<'a>>),
+    Ask(Option<Asking>),
 }
 
 /// A request that may pass out of a slice.
@@ -55,12 +65,12 @@ pub(crate) struct Passed {
     number: u64,
 }
 
-/// A request that asks for a slice. Until this is dropped, no other does.
-pub(crate) struct Asking<'a> {
-    slices: &'a LocalSlices,
-    request: &'a AcquireRequest<'a>,
+/// The slice that a request asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct Asking {
     /// Number of further requests that the slice is to hold.
     pub(crate) requests: u64,
+    /// A time before the request was sent.
     since: i64,
 }
 
@@ -72,26 +82,29 @@ fn now() -> i64 {
 
 impl LocalSlices {
     pub(crate) fn new(is_on: bool) -> Self {
-        Self { is_on, hasher: RandomState::new(), buckets: Mutex::default(), origin: Guard::default() }
+        Self { is_on, hasher: DefaultHashBuilder::default(), buckets: Mutex::default(), origin: Guard::default() }
     }
 
     /// Decides a request out of the slice of its bucket, if there is one.
-    pub(crate) fn decide<'a>(&'a self, request: &'a AcquireRequest<'a>) -> Next<'a> {
+    pub(crate) fn decide(&self, request: &AcquireRequest<'_>) -> Next {
         // A peek takes nothing, and a caller that asks for a slice uses it itself.
-        if !self.is_on || request.is_peek() || request.slice > 0 || self.is_forked() {
+        let is_unsliced = request.limit.as_ref().is_some_and(|limit| limit.slices.is_none());
+        if !self.is_on || is_unsliced || request.is_peek() || request.slice > 0 || self.is_forked() {
             return Next::Ask(None);
         }
         let (now, hash) = (now(), self.hash(request));
-        let mut buckets = self.buckets.lock();
+        let Buckets { table: buckets, evicts_from } = &mut *self.buckets.lock();
         if let Some(bucket) = buckets.find_mut(hash, |bucket| bucket.is_of(request)) {
             return match bucket.slices.decide(now) {
                 Decision::Allowed(granted, number) => Next::Pass(Passed { granted: Arc::clone(granted), number }),
                 Decision::Ask(0) => Next::Ask(None),
-                Decision::Ask(requests) => Next::Ask(Some(Asking { slices: self, request, requests, since: now })),
+                Decision::Ask(requests) => Next::Ask(Some(Asking { requests, since: now })),
             };
         }
 
-        if buckets.len() >= MOST_BUCKETS {
+        // The first request for a bucket begins to measure its rate, if there is room.
+        if buckets.len() >= MOST_BUCKETS && now >= *evicts_from {
+            *evicts_from = now + PERIOD_NS;
             buckets.retain(|bucket| !bucket.slices.is_idle(now));
         }
         if buckets.len() < MOST_BUCKETS {
@@ -100,6 +113,19 @@ impl LocalSlices {
             buckets.insert_unique(hash, bucket, |bucket| self.hash(&bucket.request));
         }
         Next::Ask(None)
+    }
+
+    /// Takes the slice that came with an answer and its headers. Returns the settlement of the one before.
+    pub(crate) fn granted(
+        &self,
+        request: &AcquireRequest<'_>,
+        asking: Asking,
+        slice: SliceAnswer,
+        (answer, headers): (AcquireAnswer, HeaderMap),
+    ) -> Option<SettleRequest> {
+        let SliceAnswer { requests, ttl_ms, reservation } = slice;
+        let grant = Grant { requests, ttl_ms, reservation: Arc::new(Granted { answer, headers, reservation }) };
+        self.change(request, |slices| slices.granted(asking.since, now(), grant))
     }
 
     /// Ends the slice of a request's bucket if its time is over. Returns the settlement.
@@ -113,7 +139,11 @@ impl LocalSlices {
             return Vec::new();
         }
         let mut buckets = self.buckets.lock();
-        buckets.iter_mut().filter_map(|Bucket { request, slices }| Some(settle(request, &slices.end()?))).collect()
+        buckets
+            .table
+            .iter_mut()
+            .filter_map(|Bucket { request, slices }| Some(settle(request, &slices.end()?)))
+            .collect()
     }
 
     /// Changes the slices of a request's bucket. Returns the settlement of the one that has ended.
@@ -127,7 +157,7 @@ impl LocalSlices {
         }
         let hash = self.hash(request);
         let mut buckets = self.buckets.lock();
-        let bucket = buckets.find_mut(hash, |bucket| bucket.is_of(request))?;
+        let bucket = buckets.table.find_mut(hash, |bucket| bucket.is_of(request))?;
         change(&mut bucket.slices).map(|ended| settle(request, &ended))
     }
 
@@ -137,7 +167,13 @@ impl LocalSlices {
     }
 
     fn hash(&self, request: &AcquireRequest<'_>) -> u64 {
-        self.hasher.hash_one((&request.prefix, &request.endpoint, &request.labels))
+        self.hasher.hash_one((
+            &request.prefix,
+            &request.endpoint,
+            &request.labels,
+            request.cost_in_requests(),
+            request.costs.others(),
+        ))
     }
 }
 
@@ -156,27 +192,6 @@ impl Bucket {
             && own.cost == request.cost
             && own.costs == request.costs
             && own.limit == request.limit
-    }
-}
-
-impl Asking<'_> {
-    /// Takes the slice that came with an answer and its headers. Returns the settlement of the one before.
-    pub(crate) fn granted(
-        &self,
-        slice: SliceAnswer,
-        answer: AcquireAnswer,
-        headers: HeaderMap,
-    ) -> Option<SettleRequest> {
-        let SliceAnswer { requests, ttl_ms, reservation } = slice;
-        let reservation = Arc::new(Granted { answer, headers, reservation });
-        let grant = Grant { requests, ttl_ms, reservation };
-        self.slices.change(self.request, |slices| slices.answered(self.since, Some(grant)))
-    }
-}
-
-impl Drop for Asking<'_> {
-    fn drop(&mut self) {
-        self.slices.change(self.request, |slices| slices.answered(self.since, None));
     }
 }
 

@@ -3,7 +3,7 @@
 use tollgate_api::AcquireRequest;
 use tollgate_cluster::{Slice, Verdict};
 
-use super::{Gateway, to_decide};
+use super::{Decided, Gateway, to_decide};
 
 impl Gateway {
     /// Grants the client of an allowed request a slice of further ones, if it asks for one and all limits that it meets have slices.
@@ -11,9 +11,21 @@ impl Gateway {
         if request.slice == 0 {
             return None;
         }
+        // Boxed, so that the future of every other request stays small.
+        Box::pin(self.grant_slice(request, verdict)).await
+    }
+
+    async fn grant_slice(&self, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
         let limit = self.inline_limit(request).await.ok()?;
-        let slice = self.node().slice(&to_decide(request, limit.as_ref(), None), verdict, request.slice).await?;
-        self.telemetry().slice_granted(slice.requests);
+        let (most, request) = (request.slice, to_decide(request, limit.as_ref(), None));
+        let slice = self.node().slice(&request, verdict, most).await?;
+
+        // Like every reservation it counts in full, in the metrics and for older limiters that read the mirror.
+        let (requests, units) = (slice.requests, request.costs.requests().saturating_mul(slice.requests));
+        self.telemetry().slice_granted(&request, requests, units);
+        if let Some(observer) = &self.observer {
+            observer.on(&Decided { requests, admitted: requests, units, ..Decided::request(&request, verdict, None) });
+        }
         Some(slice)
     }
 }

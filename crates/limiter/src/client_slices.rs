@@ -10,7 +10,7 @@ use crate::{Algorithm, BucketStatus, ShardTime};
 /// Slices that a limit gives to clients.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ClientSlices {
-    /// Largest share of what a bucket holds that one slice takes, in thousandths.
+    /// Largest share of what a bucket has left that one slice takes, in thousandths.
     pub max_permille: u32,
     /// Time in which a slice may be used, in nanoseconds.
     pub ttl_ns: i64,
@@ -28,10 +28,14 @@ pub struct SliceSize {
 /// Largest part of the time in which a bucket fills that a slice may last, in thousandths. For so long nothing refills of a bucket that was whole.
 const MAX_TTL_PERMILLE: u32 = 250;
 
+/// Shortest slice: clients are told whole milliseconds.
+const MIN_TTL_NS: i64 = 1_000_000;
+
 impl ClientSlices {
-    /// The largest slice that a bucket of this status can give; none of its limits give less than a unit.
+    /// The largest slice that a bucket of this status can give; `None` if that is less than a unit or a millisecond.
     pub fn largest(self, algorithm: &Algorithm, status: BucketStatus) -> Option<SliceSize> {
-        let share = scaled(algorithm.capacity(), self.max_permille);
+        // A share of what is left, so that slices shrink as the bucket empties, and leave its last units to whoever asks.
+        let share = scaled(status.remaining, self.max_permille);
         let size = match algorithm {
             Algorithm::TokenBucket(pace) => {
                 // Until its end, the units of a slice take room that a bucket in little use has.
@@ -44,8 +48,7 @@ impl ClientSlices {
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => SliceSize { units: share, ttl_ns: self.ttl_ns },
             Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => return None,
         };
-        let units = size.units.min(status.remaining);
-        (units > 0 && size.ttl_ns > 0).then_some(SliceSize { units, ..size })
+        (size.units > 0 && size.ttl_ns >= MIN_TTL_NS).then_some(size)
     }
 }
 
@@ -63,19 +66,20 @@ mod tests {
     const MS: i64 = 1_000_000;
 
     #[test]
-    fn a_slice_is_a_share_of_what_a_bucket_holds_and_fits_what_is_left() {
+    fn a_slice_is_a_share_of_what_a_bucket_has_left() {
         let bucket = |rate, burst| Algorithm::TokenBucket(Pace::new(rate, 1_000 * MS, burst).expect("a legal pace"));
         let window = Algorithm::FixedWindow(Quota::new(1_000, 60_000 * MS).expect("a legal quota"), None);
 
         // (algorithm, units left, thousandths, units and milliseconds of the slice)
         for (algorithm, remaining, max_permille, expected) in [
             (bucket(100, 1_000), 1_000, 100, Some((100, 200))),
-            (bucket(100, 1_000), 30, 100, Some((30, 200))),
+            (bucket(100, 1_000), 30, 100, Some((3, 200))),
             (bucket(100, 1_000), 0, 100, None),
             (bucket(100, 9), 9, 100, None),
             // It lasts no longer than a tenth, or at most a quarter, of the time in which the bucket fills.
             (bucket(1_000, 1_000), 1_000, 100, Some((100, 100))),
             (bucket(1_000, 100), 100, 1_000, Some((74, 25))),
+            (bucket(1_000_000, 1_000), 1_000, 100, None),
             (window, 1_000, 100, Some((100, 200))),
             (window, 7, 1_000, Some((7, 200))),
             (Algorithm::LeakyBucket(Pace::new(10, 1_000 * MS, 100).expect("a legal pace")), 100, 100, None),

@@ -308,6 +308,7 @@ fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<Cl
     let problem = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => Some("needs a token bucket or a window"),
         _ if document.shared_strict => Some("does not go with `shared_strict`, where Redis decides every request"),
+        _ if document.adaptive => Some("does not go with `adaptive`, whose rate changes while slices are in use"),
         _ if document.consistency == tollgate_api::Consistency::Eventual => Some("needs `consistency: exact`"),
         _ => None,
     };

@@ -383,3 +383,24 @@ proptest! {
         prop_assert_eq!(limit_from_document(&read), Ok(limit));
     }
 }
+
+#[test]
+fn slices_are_refused_where_a_client_could_not_keep_the_limit() {
+    for (fields, expected) in [
+        ("slices: {ttl: 9ms}", "slices.ttl: must be from 10ms to 5s"),
+        ("slices: {ttl: 6s}", "slices.ttl: must be from 10ms to 5s"),
+        ("slices: {}, algorithm: leaky_bucket", "slices: needs a token bucket or a window"),
+        ("slices: {}, consistency: eventual", "slices: needs `consistency: exact`"),
+        (
+            "slices: {}, adaptive: true",
+            "slices: does not go with `adaptive`, whose rate changes while slices are in use",
+        ),
+    ] {
+        let document = serde_saphyr::from_str(&format!("{{name: a, rate: 50, per: 1s, {fields}}}")).expect(fields);
+        assert_eq!(limit_from_document(&document).expect_err(fields).to_string(), expected);
+    }
+
+    let sliced = limit("rate: 50, per: 1s, slices: {}");
+    assert_eq!(sliced.slices, Some(ClientSlices { max_permille: 100, ttl_ns: 200_000_000 }));
+    assert_eq!(limit_from_document(&document_from_limit(&sliced)), Ok(sliced));
+}

@@ -11,25 +11,30 @@ pub use planted::Planted;
 /// Part of a slice's time that is not used, in thousandths: a client's clock may run slow by so much against that of the nodes.
 const MAX_DRIFT_PERMILLE: i64 = 10;
 
-/// The least number of requests in the time of a slice from which on one is asked for.
+/// Number of requests below which a slice saves nothing: it costs a settlement.
 const LEAST_REQUESTS: u64 = 4;
 
 /// Largest number of requests that is asked for.
 const MOST_REQUESTS: u64 = 1_000_000;
 
-/// Time of a slice that is assumed before the first one was granted, in nanoseconds.
-const USUAL_TTL_NS: i64 = 200_000_000;
+/// Time over which the request rate is measured, in nanoseconds. After a refusal, no slice is asked for during as long.
+pub const PERIOD_NS: i64 = 200_000_000;
+
+/// Interval at which a slice is asked for although the last ones were too short to be of use, in nanoseconds.
+const PROBE_INTERVAL_NS: i64 = 10 * PERIOD_NS;
 
 /// Slices of one bucket, one at a time. Each is granted with `T`, which says by what it is settled.
 #[derive(Debug)]
 pub struct Slices<T> {
     slice: Option<Slice<T>>,
-    is_asking: bool,
-    /// Requests since `counted_from`, and those of as long a time before.
+    /// The earliest time at which another slice is asked for.
+    asks_from: i64,
+    /// Requests since `counted_from`, and those per period before it.
     count: u64,
     count_before: u64,
     counted_from: i64,
-    ttl_ns: Option<i64>,
+    /// Time that the next slice is expected to have left when it arrives.
+    ttl_ns: i64,
 }
 
 #[derive(Debug)]
@@ -70,12 +75,12 @@ pub struct Settlement<T> {
 
 impl<T> Default for Slices<T> {
     fn default() -> Self {
-        Self { slice: None, is_asking: false, count: 0, count_before: 0, counted_from: 0, ttl_ns: None }
+        Self { slice: None, asks_from: 0, count: 0, count_before: 0, counted_from: 0, ttl_ns: PERIOD_NS }
     }
 }
 
 impl<T> Slices<T> {
-    /// Decides a request at `now`. After [`Decision::Ask`] for a slice, [`Slices::answered`] is to be called, whatever the node answers.
+    /// Decides a request at `now`.
     pub fn decide(&mut self, now: i64) -> Decision<'_, T> {
         self.count(now);
         if let Some(slice) = &mut self.slice
@@ -86,30 +91,35 @@ impl<T> Slices<T> {
             return Decision::Allowed(&slice.grant.reservation, slice.used);
         }
 
-        // One request at a time asks for a slice, sized by the pace of those before it.
-        let expected = self.count.max(self.count_before);
-        if self.is_asking || expected < LEAST_REQUESTS {
+        // A slice is worth its settlement only if enough requests come while it lasts.
+        let rate = self.count.max(self.count_before);
+        let expected = scaled(rate, self.ttl_ns, PERIOD_NS);
+        let pause_ns = if expected < LEAST_REQUESTS { PROBE_INTERVAL_NS } else { 0 };
+        if rate < LEAST_REQUESTS || now < self.asks_from.saturating_add(pause_ns) {
             return Decision::Ask(0);
         }
-        self.is_asking = true;
-        Decision::Ask((expected + expected / 4).min(MOST_REQUESTS))
+
+        // Unless this request is granted a slice, no other asks for a while. A quarter is added for a rate that rises.
+        self.asks_from = now.saturating_add(PERIOD_NS);
+        Decision::Ask((expected + expected / 4).clamp(LEAST_REQUESTS, MOST_REQUESTS))
     }
 
-    /// Takes what a node has granted to the request that asked for a slice and was sent at `sent`. Returns the settlement of the slice before.
-    pub fn answered(&mut self, sent: i64, grant: Option<Grant<T>>) -> Option<Settlement<T>> {
-        self.is_asking = false;
-        let grant = grant?;
+    /// Takes the slice of the request that was sent at `sent` and answered at `now`. Returns the settlement of the slice before.
+    pub fn granted(&mut self, sent: i64, now: i64, grant: Grant<T>) -> Option<Settlement<T>> {
         let before = self.end();
         let ttl_ns = i64::try_from(grant.ttl_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000);
-        self.ttl_ns = Some(ttl_ns);
         let ends = sent.saturating_add(ttl_ns - ttl_ns / 1_000 * MAX_DRIFT_PERMILLE);
         self.slice = Some(Slice { grant, used: 0, ends });
+        self.asks_from = sent;
+
+        // The end of a window cuts single slices short.
+        self.ttl_ns = ends.saturating_sub(now).max(self.ttl_ns / 2);
         before
     }
 
     /// Ends the slice if its time is over at `now`.
     pub fn end_if_due(&mut self, now: i64) -> Option<Settlement<T>> {
-        if self.ends().is_some_and(|ends| now >= ends) { self.end() } else { None }
+        if self.slice.as_ref().is_some_and(|slice| now >= slice.ends) { self.end() } else { None }
     }
 
     /// Ends the slice, as when the client stops. `None` if there is none, or nothing of it is left to give back.
@@ -119,26 +129,23 @@ impl<T> Slices<T> {
         (used < grant.requests).then_some(Settlement { reservation: grant.reservation, used })
     }
 
-    /// Time at which the slice ends; `None` if there is none.
-    pub fn ends(&self) -> Option<i64> {
-        self.slice.as_ref().map(|slice| slice.ends)
-    }
-
-    /// True if nothing is lost when these slices are forgotten at `now`: there is none, and requests are seldom.
+    /// True if there is no slice at `now`, and no request came lately.
     pub fn is_idle(&self, now: i64) -> bool {
-        let ttl_ns = self.ttl_ns.unwrap_or(USUAL_TTL_NS);
-        self.slice.is_none() && !self.is_asking && now.saturating_sub(self.counted_from) >= ttl_ns.saturating_mul(2)
+        self.slice.is_none() && now.saturating_sub(self.counted_from) >= 2 * PERIOD_NS
     }
 
     fn count(&mut self, now: i64) {
-        let ttl_ns = self.ttl_ns.unwrap_or(USUAL_TTL_NS);
-        let passed = now.saturating_sub(self.counted_from);
-        if passed >= ttl_ns {
-            self.count_before = if passed < ttl_ns.saturating_mul(2) { self.count } else { 0 };
-            (self.count, self.counted_from) = (0, now);
+        let elapsed = now.saturating_sub(self.counted_from);
+        if elapsed >= PERIOD_NS {
+            (self.count_before, self.count, self.counted_from) = (scaled(self.count, PERIOD_NS, elapsed), 0, now);
         }
         self.count += 1;
     }
+}
+
+/// Requests in `span_ns`, at a rate of `count` in `per_ns`.
+fn scaled(count: u64, span_ns: i64, per_ns: i64) -> u64 {
+    count.saturating_mul(span_ns.unsigned_abs()) / per_ns.unsigned_abs()
 }
 
 #[cfg(test)]

@@ -188,8 +188,9 @@ impl Telemetry {
         }
     }
 
-    /// Counts a slice of so many requests that a client was granted.
-    pub fn slice_granted(&self, requests: u64) {
+    /// Counts a slice of `requests` requests like this one, which cost `units` together.
+    pub fn slice_granted(&self, request: &Request<'_>, requests: u64, units: u64) {
+        self.series.load().tier(request.label("tier")).decided(true, units);
         self.sliced_requests.increment(requests);
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
 use tollgate_limiter::{Costs, SliceSize, UnitCost};
 use tollgate_router::request::{Request, ReserveOptions};
 use tollgate_router::verdict::Verdict;
@@ -10,6 +11,9 @@ use super::Node;
 
 /// Time after the end of a slice in which it can be settled.
 const SETTLED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Longest time by which a slice delays the answer to its request: well within the one second that middleware waits.
+const MAX_WAIT: Duration = Duration::from_millis(250);
 
 /// A slice that was granted.
 #[derive(Clone, Debug)]
@@ -45,8 +49,11 @@ impl Node {
         let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLED_WITHIN), usable });
         let units = Request { costs, patience: Duration::ZERO, reserve, ..*request };
 
+        // The request itself is decided already. If the slice is given up, its units go back as those of a client that has left.
+        let granted = timeout(usable.min(MAX_WAIT), self.acquire(&units)).await.ok()?;
+
         // Other requests may have taken the units meanwhile, and a window may end before the slice would.
-        let granted = self.acquire(&units).await.ok().filter(|granted| granted.allowed && !granted.degraded)?;
+        let granted = granted.ok().filter(|granted| granted.allowed && !granted.degraded)?;
         let usable_ns = granted.parts.iter().map(|part| part.receipt.usable_ns(ttl_ns)).min()?;
         let ttl = Duration::from_nanos(usable_ns.max(0).unsigned_abs());
         Some(Slice { requests, ttl, reservation: self.reservation(&granted, costs) })
