@@ -14,6 +14,8 @@ mod harness;
 #[path = "../e2e/node.rs"]
 #[allow(dead_code, reason = "the tests of nodes need more of it")]
 mod node;
+mod pipeline;
+mod slices;
 
 use std::time::Duration;
 
@@ -24,7 +26,6 @@ use node::Node;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
-use tollgate_api::{AcquireRequest, LimitDocument};
 use tollgate_client::ClusterClient;
 use tollgate_middleware::{Fallback, RateLimitLayer};
 
@@ -157,65 +158,4 @@ async fn a_limit_in_the_code_of_a_service_holds_for_each_endpoint_and_caller() {
         }
         assert_eq!(allowed(&statuses), expected, "{path}: {statuses:?}");
     }
-}
-
-/// A limit of an endpoint, whose clients may decide by themselves.
-fn sliced(endpoint: &str, figures: &Value) -> LimitDocument {
-    let mut limit = json!({"name": endpoint, "match": {"endpoint": endpoint}, "slices": {}});
-    limit.as_object_mut().expect("an object").extend(figures.as_object().expect("figures").clone());
-    serde_json::from_value(limit).expect("a limit")
-}
-
-/// Requests that nodes were asked to decide, and those that clients were granted ahead.
-async fn decided(node: &Node) -> [f64; 2] {
-    let metrics = node.metrics().await;
-    ["tollgate_requests_total{outcome=\"allowed\"}", "tollgate_sliced_requests_total"].map(|name| {
-        let line = metrics.lines().find_map(|line| line.strip_prefix(name));
-        line.and_then(|value| value.trim().parse().ok()).unwrap_or_else(|| panic!("{name}: {metrics}"))
-    })
-}
-
-#[tokio::test]
-async fn a_busy_client_decides_by_itself_and_gives_back_what_it_did_not_use() {
-    let node = Node::start();
-    let client = ClusterClient::new([&node.url]).expect("an address");
-    let limit = sliced("busy", &json!({"algorithm": "sliding_window", "rate": 1_000, "per": "1h"}));
-    client.put_limit(&limit).await.expect("it is set");
-
-    let busy = AcquireRequest::new("busy");
-    for number in 1..=300 {
-        let answer = client.acquire(&busy).await.expect("it is decided");
-        assert!(answer.allowed && answer.remaining <= Some(1_000 - number), "request {number}: {answer:?}");
-    }
-    let [asked, sliced] = decided(&node).await;
-    assert!(asked < 100.0 && sliced > 200.0, "a node decided {asked} of 300 requests, and granted {sliced} ahead");
-
-    client.give_back().await.expect("the units are taken back");
-    let peek = AcquireRequest { cost: 0, ..busy };
-    assert_eq!(client.acquire(&peek).await.expect("it is answered").remaining, Some(700));
-}
-
-#[tokio::test]
-async fn clients_that_decide_by_themselves_admit_no_more_than_the_limit() {
-    const RATE: u64 = 400;
-    let node = Node::start();
-    let client = || ClusterClient::new([&node.url]).expect("an address");
-    let limit = sliced("shared", &json!({"rate": RATE, "per": "1s"}));
-    client().put_limit(&limit).await.expect("it is set");
-
-    let started = Instant::now();
-    let ask = async |client: ClusterClient| {
-        let (request, mut allowed) = (AcquireRequest::new("shared"), 0);
-        while started.elapsed() < Duration::from_secs(2) {
-            if client.acquire(&request).await.expect("it is decided").allowed {
-                allowed += 1;
-            } else {
-                sleep(Duration::from_millis(1)).await;
-            }
-        }
-        allowed
-    };
-    let allowed: u64 = join_all((0..4).map(|_| ask(client()))).await.into_iter().sum();
-    let most = RATE + started.elapsed().as_millis() as u64 * RATE / 1_000;
-    assert!((most / 2..=most).contains(&allowed), "{allowed} requests were allowed of {most}");
 }

@@ -50,7 +50,7 @@ async fn the_default_tiers_are_those_of_the_older_systems() {
 }
 
 /// All calls of the API.
-const PATHS: [&str; 61] = [
+const PATHS: [&str; 62] = [
     "/health",
     "/metrics",
     "/ready",
@@ -83,6 +83,7 @@ const PATHS: [&str; 61] = [
     "/v1/llm/stats",
     "/v1/messages/{message}",
     "/v1/mode",
+    "/v1/pipeline",
     "/v1/providers",
     "/v1/providers/{id}",
     "/v1/queues",

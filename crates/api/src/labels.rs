@@ -15,7 +15,12 @@ pub type Label<'a> = (Cow<'a, str>, Cow<'a, str>);
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 pub struct Labels<'a>(Vec<Label<'a>>);
 
-impl Labels<'_> {
+impl<'a> Labels<'a> {
+    /// Labels from a list; `None` unless its names ascend.
+    pub(crate) fn from_sorted(labels: Vec<Label<'a>>) -> Option<Self> {
+        labels.is_sorted_by(|(left, _), (right, _)| left < right).then_some(Self(labels))
+    }
+
     /// Gives a label a value, whatever it had.
     pub fn set(&mut self, name: &str, value: &str) {
         match self.0.binary_search_by(|(other, _)| (**other).cmp(name)) {

@@ -24,6 +24,7 @@ mod body;
 mod bucket;
 mod cluster;
 mod field_error;
+pub mod frames;
 pub mod headers;
 mod health;
 mod integer;

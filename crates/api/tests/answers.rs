@@ -11,7 +11,7 @@ use tollgate_api::{
     AcquireAnswer, AcquireManyAnswer, AcquireResult, BatchStats, BreakerState, BreakerStats, BucketAnswer,
     ClusterAnswer, ComponentHealth, FieldError, Health, HealthStatus, KeyDenials, LatencyStats, LimitAnswer,
     LimitDenials, NodeAnswer, NodeDuty, NodeMode, Problem, QueueStats, QuotaExceeded, SettleAnswer, ShardAnswer,
-    StatsAnswer, StatsWindows, WindowStats,
+    SliceAnswer, StatsAnswer, StatsWindows, WindowStats, frames,
 };
 
 /// Expects `answer` to be written as `expected`, and to be read back from it unchanged.
@@ -265,7 +265,7 @@ prop_compose! {
         let (reservation, ttl_ms) = reserved.unzip();
         AcquireAnswer {
             allowed: flags.0, remaining, retry_after_ms, reset_after_ms, degraded: flags.1, limits, reservation, ttl_ms,
-            slice: None,
+            slice: ttl_ms.map(|ttl_ms| SliceAnswer { requests: 3, ttl_ms, reservation: "r".to_owned() }),
         }
     }
 }
@@ -277,6 +277,20 @@ proptest! {
         prop_assert_eq!(serde_json::from_str::<AcquireResult>(&json).expect("JSON"), AcquireResult::from(answer.clone()));
         let json = serde_json::to_string(&QuotaExceeded::from(answer.clone())).expect("JSON");
         prop_assert_eq!(serde_json::from_str::<QuotaExceeded>(&json).expect("JSON").answer, answer);
+    }
+
+    #[test]
+    fn results_are_read_from_a_frame_as_they_were_written(answer in acquire_answers()) {
+        let plain = AcquireAnswer { degraded: false, reservation: None, ttl_ms: None, slice: None, ..answer.clone() };
+        let mut compact = plain.clone();
+        for limit in &mut compact.limits {
+            (limit.unit, limit.shadow, limit.undecided) = (None, false, false);
+        }
+        let results = vec![Ok(answer), Err(Problem::new(422, "title", "detail")), Ok(plain), Ok(compact)];
+
+        let mut frame = vec![frames::VERSION];
+        results.iter().for_each(|result| frames::write_result(&mut frame, result));
+        prop_assert_eq!(frames::read_results(&frame), Ok(results));
     }
 
     #[test]

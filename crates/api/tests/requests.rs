@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use tollgate_api::{
     AcquireManyRequest, AcquireRequest, AddNodeRequest, BodyError, FieldError, Problem, ReserveRequest, SettleRequest,
-    SilenceRequest, parse_json,
+    SilenceRequest, frames, parse_json,
 };
 
 /// A request that can be read and then validated, as every handler does.
@@ -443,4 +443,18 @@ fn a_reservation_can_be_settled_for_a_second_to_a_day() {
         assert_eq!(ttl.map_err(|error| error.field), expected.map_err(str::to_owned), "{body}");
     }
     assert!(parse_json::<ReserveRequest<'_>>(br#"{"endpoint": "e", "ttl": 5}"#).is_err());
+}
+
+proptest! {
+    #[test]
+    fn requests_are_read_from_a_frame_as_they_were_written(request in acquire_requests()) {
+        let compact = AcquireRequest { wait_ms: 0, costs: Default::default(), ..request.clone() };
+        let mut long = compact.clone();
+        long.labels.set("long", &"a".repeat(256));
+        let requests = vec![request, long, compact];
+
+        let mut frame = vec![frames::VERSION];
+        requests.iter().for_each(|request| frames::write_request(&mut frame, request));
+        prop_assert_eq!(frames::read_requests(&frame), Ok(requests));
+    }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use tollgate_api::{
     AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ModeRequest,
     ProviderDocument, QueueChange, RedisImportRequest, ReportRequest, RouteDocument, SettleRequest, SilenceRequest,
-    SizingRequest, TestAlertRequest, TokenRequest, WorkerCount,
+    SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
 };
 
 use crate::BucketQuery;
@@ -73,6 +73,11 @@ impl Call {
     pub(crate) fn acquire_many(request: &AcquireManyRequest<'_>) -> Self {
         let wait_ms = request.requests.iter().map(|request| request.wait_ms).max().unwrap_or(0);
         Self { wait_ms, ..Self::post("acquire_many", request) }
+    }
+
+    pub(crate) fn pipeline(frame: Vec<u8>, wait_ms: u64) -> Self {
+        let body = Some(CallBody { media_type: frames::MEDIA_TYPE, content: frame.into() });
+        Self { body, wait_ms, is_idempotent: false, ..Self::new(Method::POST, ["v1", "pipeline"]) }
     }
 
     pub(crate) fn reserve(request: &AcquireRequest<'_>) -> Self {

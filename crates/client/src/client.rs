@@ -29,6 +29,10 @@ impl Target for Node {
         self.sender.send(call, &mut OneNode(Arc::clone(&self.base))).await
     }
 
+    fn deadline(&self) -> Duration {
+        self.sender.deadline
+    }
+
     fn with_deadline(self, deadline: Duration) -> Self {
         Self { sender: self.sender.with_deadline(deadline), ..self }
     }

@@ -88,6 +88,10 @@ impl Target for Cluster {
         self.sender.send(call, &mut self.view.plan(request.map(RequestKey::from))).await
     }
 
+    fn deadline(&self) -> Duration {
+        self.sender.deadline
+    }
+
     fn with_deadline(self, deadline: Duration) -> Self {
         Self { sender: self.sender.with_deadline(deadline), ..self }
     }

@@ -23,6 +23,7 @@ mod environment;
 mod error;
 mod local_slices;
 mod options;
+mod pipeline;
 mod reply;
 mod retries;
 mod route;
@@ -35,6 +36,7 @@ pub use client::{Client, Node};
 pub use cluster_client::{Cluster, ClusterClient};
 pub use error::Error;
 pub use options::Options;
+pub use pipeline::Pipeline;
 pub use target::Target;
 
 /// Compiles the examples of the README.

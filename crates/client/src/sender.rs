@@ -27,7 +27,7 @@ pub(crate) struct Sender {
     http: reqwest::Client,
     options: Arc<Options>,
     /// Deadline of a call, in place of that of `options`.
-    deadline: Duration,
+    pub(crate) deadline: Duration,
     retries: Arc<Mutex<Retries>>,
 }
 

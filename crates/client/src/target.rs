@@ -18,6 +18,10 @@ pub trait Target: Clone + Send + Sync + 'static {
         request: Option<&AcquireRequest<'_>>,
     ) -> impl Future<Output = Result<Reply, Error>> + Send;
 
+    /// Deadline of a call.
+    #[doc(hidden)]
+    fn deadline(&self) -> Duration;
+
     /// The same target with another deadline.
     #[doc(hidden)]
     #[must_use]

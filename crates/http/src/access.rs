@@ -74,7 +74,8 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (&Method::OPTIONS, _) | (_, "/health" | "/ready") => None,
         (
             &Method::POST,
-            "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/report" | "/v1/reserve" | "/v1/settle",
+            "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
+            | "/v1/settle",
         ) => Some(Scope::Acquire),
         _ if llm::is_call(path) => Some(Scope::Llm),
         // They tell of people, or are secret.
@@ -192,6 +193,7 @@ mod tests {
             (Method::GET, "/metrics", Some(Scope::Read)),
             (Method::HEAD, "/v1/limits", Some(Scope::Read)),
             (Method::POST, "/v1/settle", Some(Scope::Acquire)),
+            (Method::POST, "/v1/pipeline", Some(Scope::Acquire)),
             (Method::GET, "/v1/acquire", Some(Scope::Read)),
             (Method::POST, "/v1/tokens", Some(Scope::Admin)),
             (Method::GET, "/v1/audit", Some(Scope::Admin)),

@@ -151,10 +151,7 @@ pub(super) async fn answer_acquire_many(gateway: &Gateway, grant: &Grant, body: 
     }
 
     // Each request has a result at its place: a verdict, a refusal by the router, or what was wrong with its JSON.
-    let verdicts = gateway.acquire_many(&valid).await.into_iter();
-    let answers = valid.iter().zip(verdicts).map(|(request, verdict)| {
-        verdict.map(|verdict| answer_to(gateway, request, &verdict)).map_err(acquire_problem)
-    });
+    let answers = answer_all(gateway, &valid).await;
     let results = answers.map(|answer| answer.map_or_else(AcquireResult::from, AcquireResult::from));
     let problems = invalid.into_iter().map(|(index, error)| (index, Problem::from(error).into()));
 
@@ -174,6 +171,17 @@ pub(super) async fn answer_acquire_many(gateway: &Gateway, grant: &Grant, body: 
 
     text.extend_from_slice(b"]}");
     FullResponse::json(text)
+}
+
+/// Decides independent requests, and answers them in their order.
+pub(super) async fn answer_all(
+    gateway: &Gateway,
+    requests: &[AcquireRequest<'_>],
+) -> impl ExactSizeIterator<Item = Result<AcquireAnswer, Problem>> {
+    let verdicts = gateway.acquire_many(requests).await;
+    requests.iter().zip(verdicts).map(move |(request, verdict)| {
+        verdict.map(|verdict| answer_to(gateway, request, &verdict)).map_err(acquire_problem)
+    })
 }
 
 /// Names the request that a problem's field is of.

@@ -15,13 +15,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_access::Scope;
-use tollgate_gateway::{Caller, Gateway};
+use tollgate_gateway::{Caller, Gateway, Grant};
 
 use crate::access::{credential_among, refusal};
 use crate::acquire::{answer_acquire, answer_acquire_many};
 use crate::attended::{attend, given_up};
 use crate::body::MAX_BYTES;
 use crate::pages::Pages;
+use crate::pipeline::answer_frame;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
 use crate::respond::FullResponse;
 use crate::shared_stream::SharedStream;
@@ -46,6 +47,17 @@ const RESPONSE_PAUSE: Duration = Duration::from_secs(60);
 enum Call {
     Acquire,
     AcquireMany,
+    Pipeline,
+}
+
+impl Call {
+    async fn answer(self, gateway: &Gateway, grant: &Grant, body: &[u8]) -> FullResponse {
+        match self {
+            Self::Acquire => answer_acquire(gateway, grant, body).await,
+            Self::AcquireMany => answer_acquire_many(gateway, grant, body).await,
+            Self::Pipeline => answer_frame(gateway, grant, body).await,
+        }
+    }
 }
 
 /// The kind of the bytes that a connection has received.
@@ -92,6 +104,7 @@ impl Received {
         let call = match (request.method, request.path, request.version) {
             (Some("POST"), Some("/v1/acquire"), Some(1)) => Call::Acquire,
             (Some("POST"), Some("/v1/acquire_many"), Some(1)) => Call::AcquireMany,
+            (Some("POST"), Some("/v1/pipeline"), Some(1)) => Call::Pipeline,
             _ => return Self::Other,
         };
 
@@ -167,10 +180,7 @@ pub(super) async fn serve(
                         Ok(grant) => grant,
                         Err(error) => return refusal(&error),
                     };
-                    let answer = match call {
-                        Call::Acquire => answer_acquire(gateway, &grant, &received[body.clone()]).await,
-                        Call::AcquireMany => answer_acquire_many(gateway, &grant, &received[body.clone()]).await,
-                    };
+                    let answer = call.answer(gateway, &grant, &received[body.clone()]).await;
 
                     // It may have waited for its turn, and its token may be revoked by now.
                     gateway.confirm(&grant, caller, Scope::Acquire).map_or_else(|error| refusal(&error), |()| answer)

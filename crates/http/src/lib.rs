@@ -19,6 +19,7 @@ mod mode;
 mod observe;
 mod open_files;
 mod pages;
+mod pipeline;
 mod providers;
 mod proxies;
 mod redis;
@@ -101,6 +102,7 @@ fn router(gateway: Arc<Gateway>) -> Router {
     let (router, document) = jobs::routes(OpenApiRouter::with_openapi(Document::openapi()))
         .routes(routes!(acquire::acquire))
         .routes(routes!(acquire::acquire_many))
+        .routes(routes!(pipeline::pipeline))
         .routes(routes!(batches::acquire))
         .routes(routes!(batches::report))
         .routes(routes!(settle::reserve))

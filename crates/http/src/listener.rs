@@ -1,4 +1,4 @@
-//! Takes connections and serves HTTP/1.1 on them: the two calls of the hot path by [`fast_path`], all others by hyper.
+//! Takes connections and serves HTTP/1.1 on them: the calls of the hot path by [`fast_path`], all others by hyper.
 //!
 //! hyper is driven directly, because `axum::serve` leaves Nagle's algorithm on, which costs 40 ms stalls, and sets no time for
 //! a request's head to arrive.

@@ -5,7 +5,7 @@ use serde_json::from_slice;
 use tollgate_access::{Credential, TokenKey, Tokens};
 use tollgate_api::{
     AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ReportRequest,
-    ReserveRequest, SettleRequest, SilenceRequest, TokenRequest, parse_json,
+    ReserveRequest, SettleRequest, SilenceRequest, TokenRequest, frames, parse_json,
 };
 use tollgate_config::{document_from_limit, limit_from_document};
 
@@ -13,6 +13,8 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if let Ok(request) = parse_json::<AcquireRequest<'_>>(bytes) {
         drop(request.validate());
     }
+    drop(frames::read_requests(bytes));
+    drop(frames::read_results(bytes));
     drop(parse_json::<AcquireManyRequest<'_>>(bytes));
     if let Ok(request) = parse_json::<AcquireBatchRequest<'_>>(bytes) {
         drop(request.validate());
