@@ -242,3 +242,27 @@ async fn a_calendar_that_is_no_time_zone_is_refused_by_name() {
     let answer = node.call(Method::PUT, "/v1/limits/only", document).await;
     assert_eq!((answer.status, &answer.body["field"]), (400, &json!("calendar")), "{answer:?}");
 }
+
+#[tokio::test]
+async fn spellings_of_an_address_share_a_bucket_and_a_ban() {
+    let node = Node::start();
+    for (name, by) in [("host", "ip"), ("network", "ip/64")] {
+        node.put_limit(name, json!({"match": {"endpoint": name}, "by": [by], "rate": 1, "per": "1h"})).await;
+    }
+    node.put_limit("ban", json!({"match": {"ip": "2001:DB8::0BAD"}, "rate": 0, "per": "1h"})).await;
+    for (endpoint, ip, status) in [
+        ("host", "2001:db8::1", 200),
+        ("host", "2001:0DB8:0::1", 429),
+        ("host", "2001:db8::2", 200),
+        ("host", "192.0.2.7", 200),
+        ("host", "::ffff:192.0.2.7", 429),
+        ("network", "2001:db8::1", 200),
+        ("network", "2001:db8::2", 429),
+        ("network", "2001:db8:0:1::1", 200),
+        ("other", "2001:db8:0::bad", 429),
+    ] {
+        let answer = node.post("/v1/acquire", json!({"endpoint": endpoint, "labels": {"ip": ip}})).await;
+        assert_eq!(answer.status, status, "{ip} at {endpoint}");
+    }
+    assert_eq!(node.get("/v1/buckets/network?ip=2001:db8::9").await.body["remaining"], 0);
+}

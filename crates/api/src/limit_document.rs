@@ -35,7 +35,7 @@ pub struct LimitDocument {
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, pattern = "^[A-Za-z0-9_.-]{1,64}$", example = "tokens")]
     pub unit: Option<String>,
-    /// Counts apart for every combination of these labels' values; empty: one bucket for all.
+    /// Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64` counts by the first 64 bits of the label `ip`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub by: Vec<String>,
     /// Algorithm of the limit.
@@ -164,7 +164,11 @@ impl LimitDocument {
     }
 
     fn validate_by(&self, index: usize, name: &str) -> Result<(), FieldError> {
-        sizes::validate_label_name("by", name)?;
+        match name.strip_prefix("ip/").map(str::parse) {
+            None => sizes::validate_label_name("by", name)?,
+            Some(Ok(1..=128_u8)) => {}
+            Some(_) => return Err(FieldError::new("by", "must have 1 to 128 bits after `ip/`, such as `ip/64`")),
+        }
         if self.by.iter().take(index).any(|earlier| earlier == name) {
             return Err(FieldError::new("by", format!("names the label `{name}` twice")));
         }

@@ -155,7 +155,7 @@ impl Grant {
     ) -> Result<(), AccessError> {
         let Some(token) = &self.token else { return Ok(()) };
         let is_other = |(name, value): (&String, &String)| {
-            let is_counted_apart = limit.by.contains(name) && labels.get(name) != Some(value);
+            let is_counted_apart = limit.counts_by(name) && labels.get(name) != Some(value);
             is_counted_apart || limit.selectors.iter().any(|selector| selector.label == *name && !selector.takes(value))
         };
         if token.covers(prefix) && !token.labels.iter().any(is_other) { Ok(()) } else { Err(AccessError::Bound) }

@@ -23,9 +23,9 @@ impl BucketName {
         const PREFIX: &str = "prefix";
 
         // A limit may count by a label of that name.
-        let is_label = limit.by.iter().any(|label| label == PREFIX);
+        let is_label = limit.counts_by(PREFIX);
         let prefix = if is_label { None } else { labels.remove(PREFIX) };
-        if let Some(other) = labels.keys().find(|name| !limit.by.contains(name)) {
+        if let Some(other) = labels.keys().find(|name| !limit.counts_by(name)) {
             let known = limit.by.join(", ");
             return Err(bad_field(other, format!("limit {} counts by: {known}", limit.name)));
         }

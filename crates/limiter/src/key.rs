@@ -76,7 +76,11 @@ impl Key {
     pub(crate) const VACANT: Self = Self([0, 0]);
 
     /// The key of the bucket of `limit` for these label values, in the order of the limit's `by`.
-    pub fn of_bucket<'a>(prefix: &str, limit: &LimitName, values: impl IntoIterator<Item = Option<&'a str>>) -> Self {
+    pub fn of_bucket(
+        prefix: &str,
+        limit: &LimitName,
+        values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
+    ) -> Self {
         // Nearly every identity fits one block of the hash, and none of the usual ones needs memory of its own.
         let mut identity = SmallVec::<[u8; 256]>::new();
         let mut add = |part: Option<&str>| {
@@ -88,7 +92,7 @@ impl Key {
 
         add(Some(prefix));
         add(Some(limit.as_str()));
-        values.into_iter().for_each(add);
+        values.into_iter().for_each(|value| add(value.as_ref().map(AsRef::as_ref)));
 
         let hash = blake3::hash(&identity);
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");

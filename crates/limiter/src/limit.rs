@@ -1,12 +1,12 @@
 //! A limit: which requests it matches, what it counts by, and how.
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BucketStatus, Calendar, ClientSlices, LimitError, Pace, Quota, Unit, Zone};
+use crate::{BucketStatus, Calendar, ClientSlices, Grouping, LimitError, Pace, Quota, Unit, Zone};
 
 /// The name of a limit: 1–64 characters of `[A-Za-z0-9_.-]`, so that it can stand in a path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -201,7 +201,9 @@ pub struct Selector {
 impl Selector {
     /// True if a request can have this value of the label.
     pub fn takes(&self, value: &str) -> bool {
-        self.any_of.iter().any(|pattern| pattern.matches(value))
+        let fits = |value: &str| self.any_of.iter().any(|pattern| pattern.matches(value));
+        fits(value)
+            || matches!(Grouping::new(&self.label).normalised(value), Cow::Owned(normalised) if fits(&normalised))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Algorithm, BucketId, Costs, Key, Limit, LimitId, LimitName, Planted};
+use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted};
 
 /// All limits, at one version.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -115,7 +115,17 @@ impl Limit {
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
         // No request has an empty prefix.
         let prefix = if self.spans_prefixes { "" } else { prefix };
-        Key::of_bucket(prefix, &self.name, self.by.iter().map(|name| label(name)))
+        Key::of_bucket(prefix, &self.name, self.groupings().map(|by| by.value(&label)))
+    }
+
+    /// The entries of `by`.
+    pub fn groupings(&self) -> impl Iterator<Item = Grouping<'_>> {
+        self.by.iter().map(|entry| Grouping::new(entry))
+    }
+
+    /// True if buckets differ by this label.
+    pub fn counts_by(&self, label: &str) -> bool {
+        self.groupings().any(|by| by.label == label)
     }
 }
 

@@ -6,8 +6,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tollgate_api::headers::{PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, rate_limit, rate_limit_policy};
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitAnswer, LimitDocument};
 use tollgate_limiter::{
-    Algorithm, BucketId, BucketStatus, Budget, ClockReading, Costs, Key, LeaderOptions, Limit, LimitId, Limits,
-    Matched, OnUnavailable, Receipt,
+    Algorithm, BucketId, BucketStatus, Budget, ClockReading, Costs, Grouping, Key, LeaderOptions, Limit, LimitId,
+    Limits, Matched, OnUnavailable, Receipt,
 };
 use tollgate_rules::{inline_limit_from_document, limit_from_document};
 use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
@@ -114,10 +114,13 @@ struct Ruling {
 /// The inline limit of a request, and the bucket of it: one for each prefix, endpoint and labels.
 fn inline_limit(request: &AcquireRequest<'_>) -> Option<Matched> {
     let limit = inline_limit_from_document(request.limit.as_deref()?).ok().filter(is_counted)?;
-    let is_counted_by = |name: &str| limit.by.is_empty() || limit.by.iter().any(|by| by == name);
-    let labels = request.labels.iter().filter(|(name, _)| is_counted_by(name));
-    let labels = labels.flat_map(|(name, value)| [Some(&**name), Some(&**value)]);
-    let key = Key::of_bucket(&request.prefix, &limit.name, std::iter::once(Some(&*request.endpoint)).chain(labels));
+    let labels = request.labels.iter().filter_map(|(name, value)| {
+        let by =
+            if limit.by.is_empty() { Grouping::new(name) } else { limit.groupings().find(|by| by.label == name)? };
+        Some([name.clone(), by.normalised(value)])
+    });
+    let values = std::iter::once(request.endpoint.clone()).chain(labels.flatten());
+    let key = Key::of_bucket(&request.prefix, &limit.name, values.map(Some));
     let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);
     Some(Matched { bucket, limit: Arc::new(limit), cost: request.cost })
 }

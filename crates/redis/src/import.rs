@@ -358,8 +358,8 @@ fn limits_by_labels(limits: &Limits, request: &RedisImportRequest, labels: &BTre
         of_label.flat_map(|selector| &selector.any_of).any(|pattern| Some(pattern.as_str()) == label(name))
     };
     let is_of_key = |limit: &Limit| {
-        let tells_apart = |name: &&str| limit.by.iter().any(|by| by == *name) || names_in_full(limit, name);
-        limit.by.iter().all(|by| label(by).is_some()) && labels.keys().all(tells_apart)
+        let tells_apart = |name: &&str| limit.counts_by(name) || names_in_full(limit, name);
+        limit.groupings().all(|by| label(by.label).is_some()) && labels.keys().all(tells_apart)
     };
     let matched = limits.matching(&request.prefix, Costs::of_requests(1), label);
     matched

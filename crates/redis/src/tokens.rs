@@ -49,7 +49,7 @@ impl Tokens {
         let counted =
             verdict.limits.iter().filter(|limit| !limit.is_undecided && limit.limit.unit.as_str() == Unit::REQUESTS);
         for limit in counted {
-            let values = limit.limit.by.iter().map(|name| request.label(name).unwrap_or_default());
+            let values = limit.limit.groupings().map(|by| by.value(|name| request.label(name)).unwrap_or_default());
             let key = key(request.prefix, &limit.limit.name.to_string(), values);
             let (units, full_after_ns) = (limit.status.remaining, limit.status.reset_after_ns);
             self.put(key, Left { units, noted: now, full_after_ns });
@@ -103,11 +103,11 @@ impl Changed {
 
 /// Key of a bucket: the prefix, the limit, and the values of the labels that it counts by, in which a colon is written as `%3A`. No other key of ours ends
 /// like it.
-fn key<'a>(prefix: &str, limit: &str, values: impl IntoIterator<Item = &'a str>) -> String {
+fn key(prefix: &str, limit: &str, values: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut key = format!("{prefix}:{limit}");
     for value in values {
         key += ":";
-        key += &value.replace('%', "%25").replace(':', "%3A");
+        key += &value.as_ref().replace('%', "%25").replace(':', "%3A");
     }
     key + ":tokens"
 }

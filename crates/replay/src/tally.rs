@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tollgate_limiter::{Key, Limit, LimitId, Limits, ShardTime, Table};
+use tollgate_limiter::{Grouping, Key, Limit, LimitId, Limits, ShardTime, Table};
 
 use super::logged_request::LoggedRequest;
 use super::replayer::{LimitRuling, NoRoom, Ruling};
@@ -143,7 +143,7 @@ impl KeyTally {
 
 impl Denials {
     fn first(limit: &Limit, request: &LoggedRequest, at: ShardTime) -> Self {
-        let label = |name: &String| Some((name.clone(), request.label(name)?.to_owned()));
+        let label = |by: &String| Some((by.clone(), Grouping::new(by).value(|name| request.label(name))?.into_owned()));
         let minute = Minute { start: minute(at), denied: 1 };
         Self { labels: limit.by.iter().filter_map(label).collect(), count: 1, worst: minute, latest: minute }
     }

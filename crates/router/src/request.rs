@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, BucketId, Costs, Key, Limit, LimitId, Limits, Matched};
+use tollgate_limiter::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, Limits, Matched};
 use tollgate_mesh::span::nanos;
 
 /// A label and its value.
@@ -54,12 +54,14 @@ impl<'a> Request<'a> {
         let cost = self.costs.of(&limit.unit)?;
         // The endpoint counts in any case, whether or not it is a label, too.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
-        let mut labels: Vec<_> = labels.map(|(name, value)| (&**name, Some(&**value))).collect();
+        let mut labels: Vec<_> =
+            labels.map(|(name, value)| (&**name, Some(Grouping::new(name).normalised(value)))).collect();
         if !limit.by.is_empty() {
-            labels = limit.by.iter().map(|name| (name.as_str(), self.label(name))).collect();
+            labels =
+                limit.by.iter().map(|by| (by.as_str(), Grouping::new(by).value(|name| self.label(name)))).collect();
         }
         labels.sort_unstable();
-        let labels = labels.into_iter().flat_map(|(name, value)| [Some(name), value]);
+        let labels = labels.iter().flat_map(|(name, value)| [Some(*name), value.as_deref()]);
         let kind = [limit.algorithm.kind(), limit.unit.as_str(), self.endpoint].map(Some);
         let key = Key::of_bucket(self.prefix, &limit.name, kind.into_iter().chain(labels));
         let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);

@@ -9,7 +9,7 @@ mod to_document;
 
 use tollgate_api::{FieldError, LabelPatterns, LimitDocument, Period, PeriodUnit, SlicesDocument, TierDocument};
 use tollgate_limiter::{
-    Algorithm, Calendar, CalendarUnit, ClientSlices, Consistency, Limit, LimitError, LimitName, MAX_UNITS,
+    Algorithm, Calendar, CalendarUnit, ClientSlices, Consistency, Grouping, Limit, LimitError, LimitName, MAX_UNITS,
     OnUnavailable, Pace, Pattern, Quota, Selector, Unit, Zone,
 };
 
@@ -332,7 +332,8 @@ fn length_ns(field: &str, period: Period) -> Result<i64, FieldError> {
 }
 
 fn selector(label: &str, patterns: &LabelPatterns) -> Selector {
-    let any_of = patterns.as_slice().iter().map(|pattern| Pattern::new(pattern.as_str())).collect();
+    let any_of =
+        patterns.as_slice().iter().map(|pattern| Pattern::new(Grouping::new(label).normalised(pattern))).collect();
     Selector { label: label.to_owned(), any_of }
 }
 

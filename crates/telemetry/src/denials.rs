@@ -135,16 +135,17 @@ fn name(limit: Option<&Arc<Limit>>) -> String {
 fn hash<'a>(limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) -> u64 {
     let mut hasher = DefaultHasher::new();
     limit.name.as_str().hash(&mut hasher);
-    limit.by.iter().for_each(|name| label(name).hash(&mut hasher));
+    limit.groupings().for_each(|by| by.value(&label).hash(&mut hasher));
     hasher.finish()
 }
 
 /// The values of the labels that the limit counts by, in its order, with what cannot be printed replaced.
 fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) {
     text.clear();
-    for (index, name) in limit.by.iter().enumerate() {
+    for (index, by) in limit.groupings().enumerate() {
+        let value = by.value(&label);
         let separator = if index == 0 { "" } else { ", " };
-        let characters = separator.chars().chain(label(name).unwrap_or(ABSENT).chars().map(printable));
+        let characters = separator.chars().chain(value.as_deref().unwrap_or(ABSENT).chars().map(printable));
         for character in characters {
             if text.len() + character.len_utf8() > MAX_KEY_BYTES {
                 return;

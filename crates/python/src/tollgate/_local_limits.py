@@ -157,7 +157,10 @@ def _cost(request: Mapping[str, Any], unit: str) -> Optional[int]:
 
 
 def _matches(limit: LimitDocument, labels: Mapping[str, str]) -> bool:
-    return all(_fits(labels.get(label), patterns) for label, patterns in (limit.match or {}).items())
+    return all(
+        _fits(labels.get(label), patterns) or _fits(_grouped(labels, label), patterns)
+        for label, patterns in (limit.match or {}).items()
+    )
 
 
 def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
@@ -168,12 +171,18 @@ def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
 
 
 def _grouped(labels: Mapping[str, str], label: str) -> Optional[str]:
-    """Value of a label in `by`; `ip/64` groups IPv6 addresses by network."""
+    """Value of a label in `by`; `ip` is normalised, and `ip/64` groups addresses by network."""
     name, _, bits = label.partition("/")
     value = labels.get(name)
-    if not bits or value is None or ":" not in value:
+    if name != "ip" or value is None:
         return value
-    return str(ipaddress.ip_network(f"{value}/{bits}", strict=False))
+    try:
+        address = ipaddress.ip_address(value.strip("[]"))
+    except ValueError:
+        return value
+    address = getattr(address, "ipv4_mapped", None) or address
+    length = min(int(bits or 128), address.max_prefixlen)
+    return str(ipaddress.ip_network((address, length), strict=False).network_address)
 
 
 def _seconds(period: Union[str, int]) -> float:

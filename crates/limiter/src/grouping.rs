@@ -1,0 +1,69 @@
+//! Entries of a limit's `by`, and the label `ip`, whose values have many spellings.
+
+use std::borrow::Cow;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// The only label whose values are normalised.
+const IP_LABEL: &str = "ip";
+
+/// An entry of `by`: the name of a label, or `ip/N` for the first `N` bits of an address.
+#[derive(Clone, Copy, Debug)]
+pub struct Grouping<'a> {
+    /// Name of the label.
+    pub label: &'a str,
+    prefix_bits: u32,
+}
+
+impl<'a> Grouping<'a> {
+    /// Reads an entry of `by`.
+    pub fn new(entry: &'a str) -> Self {
+        match entry.strip_prefix("ip/").and_then(|bits| bits.parse().ok()) {
+            Some(prefix_bits) => Self { label: IP_LABEL, prefix_bits },
+            None => Self { label: entry, prefix_bits: Ipv6Addr::BITS },
+        }
+    }
+
+    /// The value by which a request with these labels is counted.
+    pub fn value<'v>(self, label: impl Fn(&str) -> Option<&'v str>) -> Option<Cow<'v, str>> {
+        label(self.label).map(|value| self.normalised(value))
+    }
+
+    /// An address in the form of RFC 5952, with IPv4-mapped ones as IPv4 and the bits after the prefix cleared. Other values stay as they are.
+    pub fn normalised(self, value: &str) -> Cow<'_, str> {
+        // A whole IPv4 address has one spelling.
+        if self.label != IP_LABEL || (self.prefix_bits >= Ipv4Addr::BITS && !value.contains(':')) {
+            return value.into();
+        }
+        let bare = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(value);
+        bare.parse::<IpAddr>().map_or(value.into(), |address| self.network(address.to_canonical()).to_string().into())
+    }
+
+    fn network(self, address: IpAddr) -> IpAddr {
+        let bits = self.prefix_bits;
+        match address {
+            IpAddr::V4(address) => (address & !Ipv4Addr::from(u32::MAX.unbounded_shr(bits))).into(),
+            IpAddr::V6(address) => (address & !Ipv6Addr::from(u128::MAX.unbounded_shr(bits))).into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_in_the_label_ip_are_normalised() {
+        for (entry, value, expected) in [
+            ("ip", "2001:0DB8:0:0:0:0:0:1", "2001:db8::1"),
+            ("ip", "[2001:db8::1]", "2001:db8::1"),
+            ("ip", "::ffff:c000:207", "192.0.2.7"),
+            ("ip", "no:address", "no:address"),
+            ("user", "2001:0DB8::1", "2001:0DB8::1"),
+            ("ip/64", "2001:db8:0:1:8000::1", "2001:db8:0:1::"),
+            ("ip/64", "::ffff:192.0.2.7", "192.0.2.7"),
+            ("ip/31", "192.0.2.7", "192.0.2.6"),
+        ] {
+            assert_eq!(Grouping::new(entry).normalised(value), expected, "{value} by {entry}");
+        }
+    }
+}
