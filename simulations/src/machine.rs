@@ -366,7 +366,7 @@ impl NodeProcess {
             quorum_timeout: QUORUM_TIMEOUT,
             max_buckets: scenario.max_buckets,
             snapshot_log_bytes: scenario.snapshot_log_bytes,
-            limits: scenario.configured_limits(),
+            limits: scenario.configured_limits().into(),
             alerts: troubles::options(),
         };
 

@@ -72,3 +72,19 @@ async fn a_limit_that_a_call_changed_stays_until_the_file_says_otherwise() {
     until_limits_are(&node, &["basic", "enterprise", "more", "only", "pro"]).await;
     assert_eq!(node.get("/v1/limits/only").await.body["rate"], json!(5));
 }
+
+#[tokio::test]
+async fn an_older_file_is_ignored_with_a_warning_and_limits_name_their_source() {
+    let node = Home::with_config(AFTER).start();
+    node.put_limit("more", json!({"rate": 9, "per": "1h"})).await;
+    node.home.write_config(BEFORE);
+    let file = std::fs::File::open(node.home.config()).expect("it is there");
+    file.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
+
+    let mut node = node.kill_and_restart();
+    let limits = node.get("/v1/limits").await.body["limits"].take();
+    let listed = [2, 3].map(|place| ["name", "rate", "source"].map(|field| &limits[place][field]));
+    assert_eq!(json!(listed), json!([["more", 9, "api"], ["only", 5, "file"]]));
+    node.until_logged("--force");
+    assert_eq!(node.get("/ready").await.status, 200);
+}

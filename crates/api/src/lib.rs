@@ -84,7 +84,7 @@ pub use jobs::{
 pub use join_token::JoinTokenAnswer;
 pub use label_patterns::LabelPatterns;
 pub use labels::{Label, Labels};
-pub use limit_document::{Algorithm, Calendar, Consistency, LimitDocument, LimitList, OnUnavailable};
+pub use limit_document::{Algorithm, Calendar, Consistency, LimitDocument, LimitList, LimitSource, OnUnavailable};
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};
 pub use llm_stats::{LlmCleanupAnswer, LlmModelStats, LlmStatsAnswer};
 pub use mode::{GuardEvent, GuardSubject, ModeAnswer, ModeRequest, SizingRequest, json_name};

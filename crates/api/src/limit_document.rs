@@ -90,6 +90,22 @@ pub struct LimitDocument {
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub slices: Option<SlicesDocument>,
+    /// Origin of the limit as it is now, in `GET /v1/limits`. Ignored in requests.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub source: Option<LimitSource>,
+}
+
+/// Origin of a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LimitSource {
+    /// The configuration of a node.
+    File,
+    /// A call. It holds until the limit is edited in a file.
+    Api,
+    /// An AI provider.
+    Provider,
 }
 
 /// Algorithm of a limit.

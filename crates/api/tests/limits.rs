@@ -184,6 +184,7 @@ prop_compose! {
         let ([requests_per_minute, rate, burst_limit], [per, ttl]) = (figures, durations);
         let [monthly, eventual, deny, shadow, adaptive, shared_strict] = choices;
         LimitDocument {
+source: None,
             name, prefix, matches, unit, by, algorithm, requests_per_minute, rate, per, burst_limit, ttl, max_debt, shadow, adaptive,
             shared_strict,
             calendar: monthly.then_some(Calendar("utc".into())),

@@ -26,6 +26,7 @@ pub use tollgate_mesh::peers::wire::PeerPart;
 pub use tollgate_meta::audit::{AuditEntry, AuditEvent, Author, BucketName};
 pub use tollgate_meta::change::ChangeError;
 pub use tollgate_meta::guard::{BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, ModeChoice, ModeRecord};
+pub use tollgate_meta::limit_files::LimitFile;
 pub use tollgate_meta::state::{Duty, MAX_LIMITS, MAX_NODES};
 pub use tollgate_raft::codec::{decode, encode};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};

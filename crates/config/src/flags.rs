@@ -35,6 +35,9 @@ pub struct Flags {
     /// Read this configuration file, such as tollgate.yaml [default: none; also TOLLGATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Apply the limits of the configuration file even if the cluster has applied a newer file
+    #[arg(long)]
+    pub force: bool,
 }
 
 impl Flags {

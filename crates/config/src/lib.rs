@@ -109,6 +109,8 @@ pub struct Config {
     pub inline_limits: u32,
     /// The tiers of `rate_limits` in the order of their names, then `limits` in the order of the file; no name twice.
     pub limits: Vec<Limit>,
+    /// Modification time of the file in Unix milliseconds; `None` without a file, and with `--force`.
+    pub modified_ms: Option<i64>,
     /// `providers` of AI models and `routes` to them. What has changed here since this node applied it last is applied.
     pub catalog: ConfiguredCatalog,
     /// The key for secrets that the cluster keeps.

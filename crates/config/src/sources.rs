@@ -61,7 +61,8 @@ impl Sources {
     ///
     /// # Errors
     /// The first mistake, or a file that is blank.
-    pub(super) fn reread(self) -> Result<Config, ConfigError> {
+    pub(super) fn reread(mut self) -> Result<Config, ConfigError> {
+        self.flags.force = false;
         let text = self.file_text()?;
         match (&self.file, &text) {
             (Some(file), Some(text)) if text.trim_ascii().is_empty() => {
@@ -108,6 +109,12 @@ impl Sources {
         Ok((tree, warnings))
     }
 
+    fn modified_ms(&self) -> Option<i64> {
+        let file = self.file.as_ref().filter(|_| !self.flags.force)?;
+        let modified = file.metadata().and_then(|metadata| metadata.modified()).ok()?;
+        Some(jiff::Timestamp::try_from(modified).ok()?.as_millisecond())
+    }
+
     fn config(self, document: Document, limits: Vec<Limit>, warnings: Vec<String>) -> Config {
         Config {
             http: document.http,
@@ -122,6 +129,7 @@ impl Sources {
             max_buckets: document.max_buckets,
             inline_limits: document.inline_limits,
             limits,
+            modified_ms: self.modified_ms(),
             catalog: ConfiguredCatalog::default(),
             secrets: document.secrets,
             llm: document.llm,

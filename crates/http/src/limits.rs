@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use tollgate_api::{LimitDocument, LimitList, Problem};
+use tollgate_api::{LimitDocument, LimitList, LimitSource, Problem};
 use tollgate_cluster::ChangeError;
 use tollgate_limiter::{Limit, LimitName};
 
@@ -18,7 +18,13 @@ use tollgate_gateway::Gateway;
 /// All limits, tiers among them, in the order of their names.
 #[utoipa::path(get, path = "/v1/limits", responses((status = 200, description = "All limits", body = LimitList)))]
 pub(super) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<LimitList> {
-    let limits = gateway.node().limits().iter().map(|(_, limit)| document_from_limit(limit)).collect();
+    let source = |limit: &Limit| match limit.name.provider() {
+        Some(_) => LimitSource::Provider,
+        None if gateway.node().is_from_file(limit) => LimitSource::File,
+        None => LimitSource::Api,
+    };
+    let document = |limit: &Limit| LimitDocument { source: Some(source(limit)), ..document_from_limit(limit) };
+    let limits = gateway.node().limits().iter().map(|(_, limit)| document(limit)).collect();
     axum::Json(LimitList { limits })
 }
 

@@ -165,7 +165,7 @@ impl Before {
             Change::PutLimit(limit) => return limits(&mut [&limit.name].into_iter()),
             Change::DeleteLimit(name) => return limits(&mut [name].into_iter()),
             Change::ApplyFile(node, file) => {
-                let names = file.iter().map(|limit| &limit.name);
+                let names = file.limits.iter().map(|limit| &limit.name);
                 return limits(&mut names.chain(state.names_in_file(*node)));
             }
             Change::NoteReset(bucket) => AuditEvent::Reset(bucket.clone()),

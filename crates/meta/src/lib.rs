@@ -7,6 +7,7 @@ pub mod change;
 pub mod guard;
 pub mod inline_limits;
 pub mod join_tokens;
+pub mod limit_files;
 pub mod moves;
 pub mod placement;
 pub mod provider_change;

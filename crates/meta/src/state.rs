@@ -15,6 +15,7 @@ use crate::change::checked;
 use crate::guard::{Guard, GuardEntry};
 use crate::inline_limits::{InlineLimitUse, InlineLimits};
 use crate::join_tokens::{JoinTokenUse, UsedJoinTokens};
+use crate::limit_files::{LimitFile, LimitFiles};
 use crate::provider_change::{ProviderChange, Refusal};
 
 /// The most limits that a cluster may have. Every request is matched against all of them.
@@ -88,10 +89,8 @@ pub enum Change {
     PutLimit(Limit),
     /// Removes a limit.
     DeleteLimit(LimitName),
-    /// The limits of a node's configuration file. Only what differs from the file as that node applied it last takes effect, so that a
-    /// limit that was changed by a call survives restarts with an unchanged file, and an old file on one node does not undo a new one
-    /// on another. The first file of a node adds what is missing and changes nothing.
-    ApplyFile(NodeId, Vec<Limit>),
+    /// The limits of a node's configuration file: see [`crate::limit_files`].
+    ApplyFile(NodeId, LimitFile),
     /// A node says where it is and which data it has. One that is unknown joins.
     Introduce { node: NodeId, peer: String, http: String, instance: u128 },
     /// An operator expects a node, which will introduce itself.
@@ -203,8 +202,7 @@ pub struct ClusterState {
     identity: Option<Identity>,
     nodes: BTreeMap<NodeId, Member>,
     limits: Limits,
-    /// Each node's configuration file's limits as they were applied last.
-    files: BTreeMap<NodeId, BTreeMap<LimitName, Limit>>,
+    files: LimitFiles,
     /// Results of the latest changes. A network may repeat a request, and a caller without an answer asks again.
     made: VecDeque<(u128, Applied)>,
     alerts: Ledger,
@@ -229,7 +227,7 @@ impl ClusterState {
         match change {
             Change::Signed(signed) => self.reshapes(&signed.change),
             Change::PutLimit(limit) => differs(limit),
-            Change::ApplyFile(_, limits) => limits.iter().any(differs),
+            Change::ApplyFile(_, file) => file.limits.iter().any(differs),
             Change::Provider(change) => change.limits().iter().any(differs),
             Change::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => {
                 self.limits.iter().any(|(_, limit)| limit.adaptive.is_some())
@@ -295,7 +293,12 @@ impl ClusterState {
 
     /// Names of the limits that a node's configuration file had when it was applied last.
     pub(crate) fn names_in_file(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
-        self.files.get(&node).into_iter().flat_map(BTreeMap::keys)
+        self.files.names(node)
+    }
+
+    /// True if some node's configuration file defines the limit as it is now.
+    pub fn is_from_file(&self, limit: &Limit) -> bool {
+        self.files.define(limit)
     }
 
     /// Inline limits that are registered.
@@ -360,7 +363,7 @@ impl ClusterState {
             // Each arm answers for itself whether anything changed: the entry is applied on every node, and none may fail.
             Change::DeleteLimit(name) if self.limits.remove(name) => Applied::Done,
             Change::DeleteLimit(_) => Applied::UnknownLimit,
-            Change::ApplyFile(node, limits) => self.apply_file(*node, limits),
+            Change::ApplyFile(node, file) => self.apply_file(*node, file),
             Change::Introduce { node, peer, http, instance } => self.introduce(*node, peer, http, *instance),
             Change::AddNode(node, peer) => self.add_node(*node, peer),
             Change::RemoveNode(node) => self.set_duty(*node, Duty::Leaving),
@@ -487,7 +490,7 @@ impl ClusterState {
     }
 
     fn forget(&mut self, node: NodeId) -> Applied {
-        self.files.remove(&node);
+        self.files.forget(node);
         if self.nodes.remove(&node).is_some() { Applied::Done } else { Applied::UnknownNode }
     }
 
@@ -521,26 +524,16 @@ impl ClusterState {
         Applied::Created
     }
 
-    fn apply_file(&mut self, node: NodeId, limits: &[Limit]) -> Applied {
-        let file: BTreeMap<_, _> = limits.iter().map(|limit| (limit.name.clone(), limit.clone())).collect();
-        let before = self.files.insert(node, file.clone());
-        let is_first = before.is_none();
-        let before = before.unwrap_or_default();
-
-        // Limits that the file no longer has are gone.
-        for name in before.keys().filter(|name| !file.contains_key(*name)) {
+    fn apply_file(&mut self, node: NodeId, file: &LimitFile) -> Applied {
+        let Some(changes) = self.files.apply(node, file, &self.limits) else { return Applied::Superseded };
+        for name in &changes.removed {
             self.limits.remove(name);
         }
 
-        // The first file of a node replaces no limit: it may have been changed by a call since.
-        let exists = |limits: &Limits, name: &LimitName| limits.get(name.as_str()).is_some();
         let mut full = false;
-        for limit in file.into_values().filter(|limit| before.get(&limit.name) != Some(limit)) {
-            if !(is_first && exists(&self.limits, &limit.name)) {
-                full |= self.put(&limit) == Applied::TooManyLimits;
-            }
+        for limit in &changes.put {
+            full |= self.put(limit) == Applied::TooManyLimits;
         }
-
         if full { Applied::TooManyLimits } else { Applied::Done }
     }
 }
@@ -561,7 +554,7 @@ impl fmt::Display for Change {
         match self {
             Self::PutLimit(limit) => write!(f, "put limit {}", limit.name),
             Self::DeleteLimit(name) => write!(f, "delete limit {name}"),
-            Self::ApplyFile(node, limits) => write!(f, "apply the {} limits of node {node}'s file", limits.len()),
+            Self::ApplyFile(node, file) => write!(f, "apply the {} limits of node {node}'s file", file.limits.len()),
             Self::Introduce { node, .. } => write!(f, "introduce node {node}"),
             Self::AddNode(node, _) => write!(f, "add node {node}"),
             Self::RemoveNode(node) => write!(f, "remove node {node}"),
@@ -609,7 +602,7 @@ mod tests {
     }
 
     fn file(node: NodeId, limits: &[Limit]) -> Command {
-        new(Change::ApplyFile(node, limits.to_vec()))
+        new(Change::ApplyFile(node, limits.to_vec().into()))
     }
 
     fn put(limit: Limit) -> Command {
@@ -712,6 +705,29 @@ mod tests {
     }
 
     #[test]
+    fn a_file_older_than_one_applied_before_changes_nothing_unless_it_is_forced() {
+        let mut state = ClusterState::default();
+        for (claim, node, written, modified_ms, applied, burst) in [
+            ("the first file", 1, 1, Some(10), Applied::Done, 1),
+            ("its copy", 2, 1, Some(9), Applied::Done, 1),
+            ("older than the node's own", 1, 7, Some(5), Applied::Superseded, 1),
+            ("an edit", 1, 3, Some(30), Applied::Done, 3),
+            ("older than another node's", 2, 2, Some(20), Applied::Superseded, 3),
+            ("touched, and not edited", 2, 1, Some(99), Applied::Done, 3),
+            ("an earlier copy of the edit", 2, 3, Some(29), Applied::Done, 3),
+            ("an edit within the same millisecond", 2, 4, Some(30), Applied::Done, 4),
+            ("by a clock that is ahead", 2, 5, Some(999), Applied::Done, 5),
+            ("a variable has changed", 1, 6, Some(30), Applied::Done, 6),
+            ("forced", 2, 2, None, Applied::Done, 2),
+            ("an edit after that", 1, 8, Some(40), Applied::Done, 8),
+        ] {
+            let file = LimitFile { limits: vec![limit("a", written)], modified_ms };
+            assert_eq!(state.apply(&new(Change::ApplyFile(node, file))), applied, "{claim}");
+            assert_eq!(bursts(&state), [("a".to_owned(), burst)], "{claim}");
+        }
+    }
+
+    #[test]
     fn an_identity_is_given_once() {
         let mut state = founded([1, 2, 3]);
         let before = state.identity().cloned();
@@ -799,12 +815,12 @@ mod tests {
             let author = Author { name: name.to_owned(), address: None, token: None };
             new(Change::Signed(Box::new(Signed { author, at_ms: 7, change })))
         };
-        state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1), limit("b", 1)])));
+        state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1), limit("b", 1)].into())));
         state.apply(&signed("ann", Change::PutLimit(limit("a", 5))));
         state.apply(&signed("ann", Change::PutLimit(limit("a", 5))));
         state.apply(&signed("bob", Change::DeleteLimit(LimitName::new("c").expect("a valid name"))));
         state.apply(&put(limit("d", 1)));
-        state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1)])));
+        state.apply(&signed("file", Change::ApplyFile(1, vec![limit("a", 1)].into())));
         state.apply(&signed("bob", Change::RemoveNode(7)));
         let revoked = Author { name: "eve".to_owned(), address: None, token: Some("revoked".to_owned()) };
         let change = Change::Signed(Box::new(Signed { author: revoked, at_ms: 7, change: Change::RemoveNode(1) }));

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::interval;
 use tokio_util::task::AbortOnDropHandle;
-use tollgate_cluster::Clock;
+use tollgate_cluster::{Clock, LimitFile};
 use tollgate_config::Config;
 use tollgate_credentials::{FileWatch, check_validity};
 use tollgate_gateway::{Gateway, SecretStore};
@@ -149,7 +149,7 @@ impl Running {
             tracing::error!(%error, "the alerts were not configured anew; the old ones stay");
         }
 
-        if let Err(error) = self.gateway.node().apply_file(new.limits.clone()).await {
+        if let Err(error) = self.gateway.node().apply_file(limit_file(&new)).await {
             tracing::error!(%error, "the limits were not applied; the old ones stay");
             return old;
         }
@@ -159,6 +159,10 @@ impl Running {
         tracing::info!(limits = self.gateway.node().limits().len(), "the configuration is read again");
         new
     }
+}
+
+pub(crate) fn limit_file(config: &Config) -> LimitFile {
+    LimitFile { limits: config.limits.clone(), modified_ms: config.modified_ms }
 }
 
 /// Watches the files of all keys and certificates.

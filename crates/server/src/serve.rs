@@ -339,7 +339,7 @@ async fn start_node(
             quorum_timeout: config.cluster.quorum_timeout,
             max_buckets: config.max_buckets,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            limits: config.limits.clone(),
+            limits: running::limit_file(config),
             alerts: config.alerts.options(),
         };
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_alerts::AlertOptions;
-use tollgate_limiter::{Limit, ShardId};
+use tollgate_limiter::ShardId;
 use tollgate_meta::change::{ChangeError, ChangeFailure};
+use tollgate_meta::limit_files::LimitFile;
 use tollgate_raft::{GroupStartError, NodeId};
 use tollgate_transport::{Inbound, Transport};
 
@@ -65,7 +66,7 @@ pub struct NodeOptions {
     /// By how many bytes a group's log grows, at least, before a snapshot lets its beginning be purged: see [`SNAPSHOT_LOG_BYTES`](crate::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     /// The limits of the configuration file.
-    pub limits: Vec<Limit>,
+    pub limits: LimitFile,
     /// By which rules it raises alarms, and whom it tells.
     pub alerts: AlertOptions,
 }

@@ -269,7 +269,7 @@ async fn start(
         quorum_timeout: QUORUM_TIMEOUT,
         max_buckets,
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-        limits: limits.to_vec(),
+        limits: limits.to_vec().into(),
         alerts: AlertOptions::default(),
     };
     let environment = Environment {

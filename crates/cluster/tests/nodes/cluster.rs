@@ -138,7 +138,7 @@ impl Cluster {
             quorum_timeout: QUORUM_TIMEOUT,
             max_buckets: 1_000_000,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            limits: self.limits.clone(),
+            limits: self.limits.clone().into(),
             alerts: self.alerts.clone(),
         };
         let environment = Environment {

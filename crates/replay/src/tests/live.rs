@@ -138,7 +138,7 @@ impl Live {
             quorum_timeout: Duration::from_secs(2),
             max_buckets: MAX_BUCKETS,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
-            limits,
+            limits: limits.into(),
             alerts: AlertOptions::default(),
         };
         let (transport, inbound) = MemoryNetwork::new().join(NodeId(1));

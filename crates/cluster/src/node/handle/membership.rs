@@ -6,6 +6,7 @@ use tollgate_limiter::{Limit, LimitName};
 use tollgate_meta::audit::{AuditEntry, Author};
 use tollgate_meta::change::ChangeError;
 use tollgate_meta::join_tokens::JoinTokenUse;
+use tollgate_meta::limit_files::LimitFile;
 use tollgate_meta::state::{Applied, Change};
 use tollgate_raft::NodeId;
 
@@ -29,13 +30,29 @@ impl Node {
         self.changes.change(Change::DeleteLimit(name)).await.map(drop)
     }
 
-    /// Applies what has changed in the configuration file's limits since this node applied them last.
+    /// True if some node's configuration file defines the limit as it is now.
+    pub fn is_from_file(&self, limit: &Limit) -> bool {
+        self.meta.state().read(|state| state.is_from_file(limit))
+    }
+
+    /// Applies what has changed in the configuration file's limits since this node applied them last. An outdated file is logged and skipped.
     ///
     /// # Errors
     /// Too many limits, or a group that cannot commit.
-    pub async fn apply_file(&self, limits: Vec<Limit>) -> Result<(), ChangeError> {
+    pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
+        // A file dated in the future would make all later edits look old.
+        file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
         let author = Author { name: format!("configuration of node {}", self.me), address: None, token: None };
-        acting_for(author, self.changes.change(Change::ApplyFile(self.me, limits))).await?;
+        let applied = acting_for(author, self.changes.change(Change::ApplyFile(self.me, file))).await;
+        if applied == Err(ChangeError::Superseded) {
+            tracing::warn!(
+                "the configuration file is older than one that the cluster has applied, so its limits are ignored: update or touch it, or start with --force"
+            );
+            self.file_applied.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+
+        applied?;
         if !self.file_applied.swap(true, Ordering::Relaxed) {
             tracing::info!(node = self.me, limits = self.limits().len(), "the limits of the configuration are applied");
         }

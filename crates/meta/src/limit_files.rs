@@ -1,0 +1,101 @@
+//! Limits from the configuration files of the nodes, and which of them take effect.
+//!
+//! Only what differs from the file that a node applied last takes effect, so a limit that a call changed survives a restart. The first file of a
+//! node replaces nothing. A file that is older than one applied before changes nothing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tollgate_limiter::{Limit, LimitName, Limits};
+
+use crate::NodeId;
+
+/// The limits of a node's configuration.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct LimitFile {
+    /// The limits, no name twice.
+    pub limits: Vec<Limit>,
+    /// Modification time of the file in Unix milliseconds; `None` applies it whatever its age.
+    pub modified_ms: Option<i64>,
+}
+
+impl From<Vec<Limit>> for LimitFile {
+    fn from(limits: Vec<Limit>) -> Self {
+        Self { limits, modified_ms: None }
+    }
+}
+
+/// The file that each node applied last.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct LimitFiles {
+    applied: BTreeMap<NodeId, AppliedFile>,
+    /// Modification time of the newest edit that changed a limit.
+    newest_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+struct AppliedFile {
+    limits: BTreeMap<LimitName, Limit>,
+    modified_ms: Option<i64>,
+}
+
+/// Changes of the cluster's limits that follow from a file.
+#[derive(Debug, Default)]
+pub(crate) struct FileChanges {
+    pub(crate) removed: Vec<LimitName>,
+    pub(crate) put: Vec<Limit>,
+}
+
+impl LimitFiles {
+    /// Records the file of a node, and returns how it changes the `present` limits; `None` if it is too old to change them.
+    pub(crate) fn apply(&mut self, node: NodeId, file: &LimitFile, present: &Limits) -> Option<FileChanges> {
+        let is_first = !self.applied.contains_key(&node);
+        let empty = AppliedFile::default();
+        let before = self.applied.get(&node).unwrap_or(&empty);
+        let limits: BTreeMap<_, _> = file.limits.iter().map(|limit| (limit.name.clone(), limit.clone())).collect();
+        if !is_first && limits == before.limits {
+            return Some(FileChanges::default());
+        }
+
+        let present = |name: &LimitName| present.get(name.as_str()).map(|(_, limit)| limit);
+        let removed = before.limits.keys().filter(|name| !limits.contains_key(*name) && present(name).is_some());
+        let edited = limits.values().filter(|limit| before.limits.get(&limit.name) != Some(limit));
+        let put = edited.filter(|limit| present(&limit.name).is_none_or(|held| !is_first && !holds_as(limit, held)));
+        let changes = FileChanges { removed: removed.cloned().collect(), put: put.cloned().collect() };
+
+        // Copies of one edit have different times, so the age matters only if something would change.
+        if !changes.removed.is_empty() || !changes.put.is_empty() {
+            match file.modified_ms {
+                // The way out after a clock was far ahead.
+                None if !is_first => self.newest_ms = None,
+                // The same file with other environment variables.
+                same if same == before.modified_ms => {}
+                older if older < self.newest_ms.max(before.modified_ms) => return None,
+                newer if !is_first => self.newest_ms = newer,
+                _ => {}
+            }
+        }
+
+        self.applied.insert(node, AppliedFile { limits, modified_ms: file.modified_ms });
+        Some(changes)
+    }
+
+    /// True if some node's file defines the limit as it is now.
+    pub(crate) fn define(&self, held: &Limit) -> bool {
+        self.applied.values().filter_map(|file| file.limits.get(&held.name)).any(|written| holds_as(written, held))
+    }
+
+    pub(crate) fn names(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
+        self.applied.get(&node).into_iter().flat_map(|file| file.limits.keys())
+    }
+
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.applied.remove(&node);
+    }
+}
+
+/// True if `held` is the `written` limit, apart from a cut under load and the figures that a ban keeps.
+fn holds_as(written: &Limit, held: &Limit) -> bool {
+    let uncut = held.clone().at_load(1_000);
+    written.clone().in_place_of(&uncut) == uncut
+}
