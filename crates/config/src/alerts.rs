@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tollgate_alerts::{Rule, Severity, Signal};
-use tollgate_api::{FieldError, LabelPatterns};
+use tollgate_api::{FieldError, LabelPatterns, validate_url};
 
 use super::checks::in_range;
 use super::deserializer::nearest;
@@ -31,6 +31,8 @@ pub struct Alerts {
     pub redis_latency_threshold: u64,
     /// Denials of one limit, per minute; at least 1.
     pub breaches_threshold: u64,
+    /// URL of a copy of the operations guide, to whose sections messages link; `None`: they name its path in the repository.
+    pub runbook_url: Option<String>,
     /// Configured receivers.
     pub receivers: Receivers,
     /// Changes of built-in rules, and further rules, by name.
@@ -86,6 +88,7 @@ impl Default for Alerts {
             batch_failure_threshold: 10.0,
             redis_latency_threshold: 100,
             breaches_threshold: 100,
+            runbook_url: None,
             receivers: Receivers::default(),
             rules: BTreeMap::new(),
             routes: Vec::new(),
@@ -96,6 +99,7 @@ impl Default for Alerts {
 impl Alerts {
     pub(super) fn check(&self) -> Result<(), FieldError> {
         self.check_thresholds()?;
+        self.runbook_url.as_ref().map_or(Ok(()), |url| validate_url("runbook_url", url, &["https://", "http://"]))?;
         self.receivers.check().map_err(|error| error.within("receivers"))?;
         for (name, rule) in &self.rules {
             self.check_rule(name, rule).map_err(|error| error.within(format!("rules.{name}")))?;

@@ -167,9 +167,10 @@ fn posted(
     ends_at: Timestamp,
 ) -> Posted {
     let annotations = [("summary", rendered.summary.clone()), ("description", rendered.details.clone())];
+    let runbook = rendered.runbook.clone().map(|runbook| ("runbook_url", runbook));
     Posted {
         labels,
-        annotations: annotations.into(),
+        annotations: annotations.into_iter().chain(runbook).collect(),
         // A clock of another node may be ahead, and what ends before it begins is refused.
         starts_at: starts_at.min(ends_at),
         ends_at,

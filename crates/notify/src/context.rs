@@ -30,6 +30,8 @@ pub(super) struct TemplateContext {
     may_be_repeat: bool,
     /// Where people see more.
     client_url: Option<String>,
+    /// Section of the runbook.
+    pub(super) runbook: Option<String>,
     /// Of alerts.
     #[serde(flatten)]
     pub(super) alerts: Option<AlertContext>,
@@ -113,6 +115,7 @@ impl TemplateContext {
             severity: content.severity().name(),
             may_be_repeat: delivery.may_be_repeat,
             client_url: client_url.map(str::to_owned),
+            runbook: None,
             alerts: None,
             lost: None,
             digest: None,

@@ -21,6 +21,7 @@ mod pagerduty;
 mod printable;
 mod redactor;
 mod rendered;
+mod runbook;
 pub mod settings;
 mod slack;
 mod text;
@@ -62,6 +63,8 @@ pub struct Settings<'a> {
     pub templates: BTreeMap<String, String>,
     /// A URL where people see more, named in messages; `None` if there is no such place.
     pub client_url: Option<String>,
+    /// URL of the operations guide; `None` if it has none.
+    pub runbook_url: Option<String>,
 }
 
 /// A receiver that cannot be made from its configuration.
@@ -78,6 +81,7 @@ struct Configured {
     texts: Templates,
     redactor: Arc<Redactor>,
     client_url: Option<String>,
+    runbook_url: Option<String>,
 }
 
 /// One of them.
@@ -130,6 +134,7 @@ impl Configured {
             texts: Templates::new(&settings.templates),
             redactor,
             client_url: settings.client_url,
+            runbook_url: settings.runbook_url,
         })
     }
 
@@ -148,7 +153,8 @@ impl Configured {
     }
 
     fn rendered(&self, delivery: Delivery, now_ms: i64) -> RenderedMessage {
-        let texts = self.texts.render(&delivery, self.client_url.as_deref());
+        let runbook = runbook::section(self.runbook_url.as_deref(), &delivery.message.content);
+        let texts = self.texts.render(&delivery, self.client_url.as_deref(), runbook.as_deref());
         let Delivery { id, message, may_be_repeat } = delivery;
         RenderedMessage {
             id,
@@ -160,6 +166,7 @@ impl Configured {
             now: timestamp(now_ms),
             deadline: Instant::now() + ATTEMPT,
             client_url: self.client_url.clone(),
+            runbook,
         }
     }
 

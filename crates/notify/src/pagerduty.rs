@@ -70,6 +70,7 @@ impl PagerDuty {
 
     fn trigger(&self, rendered: &RenderedMessage) -> Value {
         let links = rendered.client_url.iter().map(|url| json!({"href": url, "text": "Tollgate"}));
+        let links = links.chain(rendered.runbook_link().map(|url| json!({"href": url, "text": "Runbook"})));
         let mut event = json!({
             "routing_key": self.settings.routing_key.expose(),
             "event_action": "trigger",

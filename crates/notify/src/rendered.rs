@@ -25,12 +25,19 @@ pub(super) struct RenderedMessage {
     pub(super) deadline: Instant,
     /// Where people see more; `None` if there is no such place.
     pub(super) client_url: Option<String>,
+    /// Section of the runbook, as a URL or a path; `None` for a message that is no alert.
+    pub(super) runbook: Option<String>,
 }
 
 impl RenderedMessage {
     /// The cluster's name.
     pub(super) fn cluster(&self) -> &str {
         self.id.rsplit_once('-').map_or(&self.id, |(cluster, _)| cluster)
+    }
+
+    /// Section of the runbook, if it has a URL.
+    pub(super) fn runbook_link(&self) -> Option<&str> {
+        self.runbook.as_deref().filter(|runbook| runbook.contains("://"))
     }
 
     /// When the message was written.

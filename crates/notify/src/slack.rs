@@ -99,9 +99,11 @@ fn with_blocks(rendered: &RenderedMessage) -> Value {
         .map(|text| json!({"type": "section", "text": {"type": "mrkdwn", "text": text, "verbatim": true}}));
 
     let mut blocks: Vec<Value> = [header].into_iter().chain(sections).collect();
-    if let Some(url) = &rendered.client_url {
+    for (name, url) in [("Runbook", rendered.runbook_link()), ("Tollgate", rendered.client_url.as_deref())] {
+        let Some(url) = url else { continue };
+
         // A bar would end the URL within Slack's `<url|text>`.
-        let link = format!("<{}|Tollgate>", escaped(&url.replace('|', "%7C"), MOST_LINE));
+        let link = format!("<{}|{name}>", escaped(&url.replace('|', "%7C"), MOST_LINE));
         blocks.push(json!({"type": "context", "elements": [{"type": "mrkdwn", "text": link}]}));
     }
 

@@ -58,8 +58,9 @@ impl Templates {
     }
 
     /// Texts of a message.
-    pub(super) fn render(&self, delivery: &Delivery, client_url: Option<&str>) -> Rendered {
+    pub(super) fn render(&self, delivery: &Delivery, client_url: Option<&str>, runbook: Option<&str>) -> Rendered {
         let mut context = TemplateContext::new(delivery, client_url);
+        context.runbook = runbook.map(str::to_owned);
         context.summary = self.summary(delivery, &context);
         context.details = self.rendered(DETAILS, &context).unwrap_or_default();
         let page = self.rendered(PAGE, &context).unwrap_or_default();

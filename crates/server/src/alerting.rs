@@ -97,8 +97,13 @@ fn show(node: &Node, telemetry: &Telemetry) {
     telemetry.alert_messages_waiting(waiting);
 }
 
-fn settings(alerts: &Alerts, client_url: Option<String>) -> Settings<'_> {
-    Settings { receivers: &alerts.receivers, templates: alerts.templates(), client_url }
+pub(crate) fn settings(alerts: &Alerts, client_url: Option<String>) -> Settings<'_> {
+    Settings {
+        receivers: &alerts.receivers,
+        templates: alerts.templates(),
+        client_url,
+        runbook_url: alerts.runbook_url.clone(),
+    }
 }
 
 /// The notifier of a node: its receivers, each attempt counted.

@@ -6,6 +6,7 @@ mod canary;
 mod email;
 mod failures;
 mod pagerduty;
+mod runbook;
 mod servers;
 mod slack;
 mod texts;
@@ -32,6 +33,7 @@ fn settings(receivers: &settings::Receivers) -> Settings<'_> {
         receivers,
         templates: templates.map(|(rule, template)| (rule.to_owned(), template.to_owned())).into(),
         client_url: Some(CLIENT_URL.to_owned()),
+        runbook_url: None,
     }
 }
 

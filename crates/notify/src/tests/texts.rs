@@ -10,7 +10,7 @@ use crate::text::Templates;
 fn summary(templates: &[(&str, &str)], content: Content) -> String {
     let templates: BTreeMap<_, _> =
         templates.iter().map(|(rule, template)| ((*rule).to_owned(), (*template).to_owned())).collect();
-    Templates::new(&templates).render(&delivery("slack", content), None).summary
+    Templates::new(&templates).render(&delivery("slack", content), None, None).summary
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_template_of_a_rule_is_its_line_and_one_that_fails_is_not() {
 
 #[test]
 fn a_page_of_html_shows_what_labels_hold_and_does_nothing_of_it() {
-    let page = Templates::new(&BTreeMap::new()).render(&hostile("email"), Some("https://a/?b=1&c=\"")).page;
+    let page = Templates::new(&BTreeMap::new()).render(&hostile("email"), Some("https://a/?b=1&c=\""), None).page;
     assert!(page.contains("&lt;script&gt;") && page.contains("{{ 7 * 7 }}"), "{page}");
     assert!(!page.contains("<script") && !page.contains("evil.example\""), "{page}");
     assert!(page.contains("+990 more"), "{page}");

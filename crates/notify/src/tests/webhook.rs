@@ -18,7 +18,7 @@ async fn every_message_has_the_documented_form() {
         let names = ["version", "id", "receiver", "kind", "at_ms", "may_be_repeat", "severity", "summary"];
         assert!(names.iter().all(|name| !body[name].is_null()), "{body}");
         let of_kind: &[&str] = match body["kind"].as_str() {
-            Some("alerts") => &["rule", "status", "episode", "since_ms", "alerts", "more"],
+            Some("alerts") => &["rule", "status", "episode", "since_ms", "alerts", "more", "runbook"],
             Some("undelivered") => &["undelivered"],
             Some("digest") => &["digest"],
             Some("test") => &[],
