@@ -50,7 +50,7 @@ async fn the_default_tiers_are_those_of_the_older_systems() {
 }
 
 /// All calls of the API.
-const PATHS: [&str; 62] = [
+const PATHS: [&str; 65] = [
     "/health",
     "/metrics",
     "/ready",
@@ -62,6 +62,7 @@ const PATHS: [&str; 62] = [
     "/v1/alerts/test",
     "/v1/analytics",
     "/v1/audit",
+    "/v1/backup",
     "/v1/batches",
     "/v1/batches/{batch}",
     "/v1/batches/{batch}/cancel",
@@ -75,6 +76,7 @@ const PATHS: [&str; 62] = [
     "/v1/cluster/nodes/{id}",
     "/v1/cluster/nodes/{id}/drain",
     "/v1/cluster/tokens",
+    "/v1/drain",
     "/v1/limits",
     "/v1/limits/{name}",
     "/v1/llm/cache",
@@ -100,6 +102,7 @@ const PATHS: [&str; 62] = [
     "/v1/redis/import",
     "/v1/report",
     "/v1/reserve",
+    "/v1/restore",
     "/v1/routes",
     "/v1/routes/{name}",
     "/v1/secrets/rotate",

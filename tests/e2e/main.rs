@@ -1,5 +1,9 @@
 //! The real binary, driven from outside as its users drive it.
 
+#[path = "../harness/commands.rs"]
+mod commands;
+#[path = "../harness/example_provider.rs"]
+mod example_provider;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod node;
@@ -7,6 +11,7 @@ mod node;
 mod small_disk;
 
 mod alerts;
+mod backups;
 mod bad_input;
 mod batches;
 mod command_line;
@@ -18,6 +23,7 @@ mod decisions;
 mod disks;
 mod first_minutes;
 mod inline_limits;
+mod installation;
 mod metrics;
 mod pages;
 mod redis;

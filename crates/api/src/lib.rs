@@ -20,6 +20,7 @@ mod address;
 mod alerts;
 mod analytics;
 mod audit;
+mod backup;
 mod body;
 mod bucket;
 mod cluster;
@@ -68,6 +69,7 @@ pub use alerts::{
 };
 pub use analytics::{ANALYTICS_SCHEMA, AnalyticsAnswer, AnalyticsInterval, ModelCalls, RequestStats};
 pub use audit::{AuditEntryAnswer, AuditList};
+pub use backup::{BACKUP_FORMAT, Backup, BackupProvider, RestoreAnswer};
 pub use body::{BodyError, parse_json, parse_value};
 pub use bucket::BucketAnswer;
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer};

@@ -16,6 +16,9 @@ use crate::BucketQuery;
 /// Deadline of a receiver of alerts to answer, in milliseconds.
 const RECEIVER_MS: u64 = 20_000;
 
+/// Deadline of a restore, in milliseconds: it commits up to some 20,000 changes, one after the other.
+const RESTORE_MS: u64 = 3_600_000;
+
 /// One call: what to send, and what may be concluded when it fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
@@ -324,6 +327,26 @@ impl Call {
             body: Some(CallBody { media_type: "application/jsonl", content: lines }),
             idempotency_key: Some(format!("{:032x}", fastrand::u128(..))),
             ..Self::new(Method::POST, ["v1", "queues", queue, "batches"])
+        }
+    }
+
+    pub(crate) fn drain_process() -> Self {
+        Self::new(Method::POST, ["v1", "drain"])
+    }
+
+    pub(crate) fn backup() -> Self {
+        Self::new(Method::GET, ["v1", "backup"])
+    }
+
+    /// Not repeated, even after a 503: the first attempt may have issued tokens, which the second would skip.
+    pub(crate) fn restore(backup: String, replaces: bool) -> Self {
+        Self {
+            body: Some(CallBody { media_type: "application/json", content: backup.into() }),
+            query: vec![("replace".to_owned(), replaces.to_string())],
+            wait_ms: RESTORE_MS,
+            is_idempotent: false,
+            reports_unavailable: true,
+            ..Self::new(Method::POST, ["v1", "restore"])
         }
     }
 

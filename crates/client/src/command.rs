@@ -11,6 +11,7 @@ mod examples;
 mod failure;
 mod job_arguments;
 mod limit_file;
+mod operations;
 mod outcome;
 mod provider_arguments;
 mod rendering;
@@ -24,8 +25,9 @@ use std::time::Duration;
 
 pub use arguments::{
     AcquireArguments, AlertsArguments, AlertsCommand, AnalyticsArguments, BucketArguments, BucketsCommand,
-    ClusterArguments, ClusterCommand, Connection, Label, LimitsArguments, LimitsCommand, PeekArguments, RedisCommand,
-    RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments, TokensCommand,
+    ClusterArguments, ClusterCommand, Connection, Label, LimitsArguments, LimitsCommand, PeekArguments, PruneArguments,
+    RedisCommand, RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments,
+    TokensCommand,
 };
 pub use failure::Failure;
 pub use job_arguments::{
@@ -89,7 +91,8 @@ async fn send(command: &Command, connection: &Connection) -> Result<Reply, Failu
     }
     let client = connection.client(DEADLINE)?;
     let call = command.to_call()?;
-    Ok(client.send(&call).await?)
+    let reply = client.send(&call).await?;
+    operations::follow_up(command, &client, reply).await
 }
 
 fn one_line(failure: &Failure) -> String {

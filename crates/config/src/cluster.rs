@@ -20,10 +20,16 @@ const DEFAULT_PEER: &str = "127.0.0.1:9101";
 pub struct Cluster {
     /// This node's number, at least 1; its own for as long as its data lives.
     pub node: u64,
+    /// Name of this node's pod in a StatefulSet, such as `tollgate-2`, instead of `node`: the number is the ordinal plus one.
+    pub pod_name: Option<String>,
     /// Where this node listens for the others; see [`Cluster::listens_at`] for what `None` means.
     pub peer: Option<Address>,
+    /// Address that the others connect to; see [`Cluster::advertised`] for what `None` means.
+    pub advertise: Option<Address>,
     /// Every node that forms the cluster and where it is reached, the same on all of them; empty for a node alone.
     pub nodes: BTreeMap<u64, Address>,
+    /// True if the cluster of `nodes` exists already: a node with an empty data directory joins it, even if it is one of them.
+    pub founded: bool,
     /// A node of a running cluster that this one joins.
     pub join: Option<Address>,
     /// File with the token that lets it join, as `tollgate cluster token` prints it; needed once, unless it has the cluster's key.
@@ -65,8 +71,11 @@ impl Default for Cluster {
     fn default() -> Self {
         Self {
             node: 1,
+            pod_name: None,
             peer: None,
+            advertise: None,
             nodes: BTreeMap::new(),
+            founded: false,
             join: None,
             join_token_file: None,
             key_file: None,
@@ -87,6 +96,18 @@ impl Cluster {
         own.cloned().unwrap_or_else(|| DEFAULT_PEER.parse().expect("the default is an address"))
     }
 
+    /// Address that the others connect to: `advertise`, or else this node's entry in `nodes`, or else where it listens.
+    pub fn advertised(&self) -> Address {
+        self.advertise.as_ref().or_else(|| self.nodes.get(&self.node)).cloned().unwrap_or_else(|| self.listens_at())
+    }
+
+    /// Nodes through which this one joins a running cluster; empty if it founds one.
+    pub fn contacts(&self) -> Vec<&Address> {
+        let joins_founders = self.founded || !self.nodes.contains_key(&self.node);
+        let founders = self.nodes.iter().filter(|(node, _)| joins_founders && **node != self.node);
+        self.join.iter().chain(founders.map(|(_, address)| address)).collect()
+    }
+
     pub(super) fn check(&self) -> Result<(), FieldError> {
         if self.node == 0 {
             return Err(FieldError::new("node", "must be at least 1"));
@@ -97,6 +118,13 @@ impl Cluster {
         in_range("deadline", &self.deadline, &(Duration::from_millis(1)..=Duration::from_secs(10)))?;
         in_range("quorum_timeout", &self.quorum_timeout, &(Duration::from_secs(1)..=Duration::from_secs(60)))?;
         self.join.as_ref().map_or(Ok(()), |address| check_reachable("join", address))?;
+        self.advertise.as_ref().map_or(Ok(()), |address| check_reachable("advertise", address))?;
+        if self.founded && self.contacts().is_empty() {
+            return Err(FieldError::new(
+                "founded",
+                "needs another node to join through: name one in `nodes` or `join`",
+            ));
+        }
         self.check_proofs()?;
         self.check_nodes()
     }
@@ -140,11 +168,24 @@ impl Cluster {
             }
         }
 
-        if self.nodes.contains_key(&self.node) {
+        // Pods beyond the founders join. Elsewhere a number that is missing is more likely a typo.
+        if self.nodes.contains_key(&self.node) || self.founded || self.pod_name.is_some() {
             Ok(())
         } else {
             Err(FieldError::new("nodes", format!("must hold this node, which is {}", self.node)))
         }
+    }
+
+    /// Takes the node's number from `pod_name`, if there is one; `has_number` is true if `node` was set, too.
+    pub(super) fn number_by_pod(&mut self, has_number: bool) -> Result<(), FieldError> {
+        let Some(name) = &self.pod_name else { return Ok(()) };
+        if has_number {
+            return Err(FieldError::new("pod_name", "is given beside `node`: keep one of them"));
+        }
+        let ordinal = name.rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
+        let no_ordinal = || FieldError::new("pod_name", "must end in the pod's ordinal, such as `tollgate-0`");
+        self.node = u64::from(ordinal.ok_or_else(no_ordinal)?) + 1;
+        Ok(())
     }
 
     /// The keys in which `new` differs; a running node can change none of them.
@@ -152,6 +193,7 @@ impl Cluster {
         let changed = [
             ("cluster.node", self.node != new.node),
             ("cluster.peer", self.peer != new.peer),
+            ("cluster.advertise", self.advertise != new.advertise),
             ("cluster.nodes", self.nodes != new.nodes),
             ("cluster.join", self.join != new.join),
             ("cluster.join_token_file", self.join_token_file != new.join_token_file),

@@ -23,6 +23,9 @@ pub struct Flags {
     /// Listen for the other nodes here, such as 10.0.0.1:9101 [default: what --nodes says of this node]
     #[arg(long, value_name = "ADDR")]
     pub peer: Option<String>,
+    /// Tell the other nodes to connect here, such as node-4.example:9101 [default: what --nodes says of this node, else --peer]
+    #[arg(long, value_name = "ADDR")]
+    pub advertise: Option<String>,
     /// Form a cluster of these nodes, the same on all of them: 1=10.0.0.1:9101,2=10.0.0.2:9101,3=10.0.0.3:9101
     #[arg(long, value_name = "ID=ADDR,…", value_delimiter = ',')]
     pub nodes: Vec<String>,
@@ -51,6 +54,7 @@ impl Flags {
             ("--data", &["data"], &self.data),
             ("--node", &["cluster", "node"], &self.node),
             ("--peer", &["cluster", "peer"], &self.peer),
+            ("--advertise", &["cluster", "advertise"], &self.advertise),
             ("--join", &["cluster", "join"], &self.join),
             ("--join-token-file", &["cluster", "join_token_file"], &self.join_token_file),
         ] {

@@ -84,7 +84,9 @@ impl Sources {
     fn parse(self, text: Option<&str>) -> Result<Config, ConfigError> {
         let (tree, warnings) = self.tree(text)?;
         let at_its_place = |error: FieldError| ConfigError::of_key(tree.place_of(&error.field).clone(), error);
-        let document: Document = deserializer::read(&tree).map_err(at_its_place)?;
+        let mut document: Document = deserializer::read(&tree).map_err(at_its_place)?;
+        let has_number = tree.at(&["cluster", "node"]).is_some();
+        document.cluster.number_by_pod(has_number).map_err(|error| at_its_place(error.within("cluster")))?;
         document.check().map_err(at_its_place)?;
         let limits = document.limits().map_err(at_its_place)?;
         let catalog = document.catalog().map_err(at_its_place)?;

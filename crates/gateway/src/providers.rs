@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tollgate_api::{FieldError, Secret};
 use tollgate_cluster::ChangeError;
-use tollgate_llm::Provider;
+use tollgate_llm::{Provider, StoredKey};
+use tollgate_secrets::UnsealError;
 
 use crate::{Gateway, SecretError};
 
@@ -73,6 +74,26 @@ impl Gateway {
         Ok(true)
     }
 
+    /// The key of a provider, sealed for a backup; `None` if it has none.
+    ///
+    /// # Errors
+    /// A key that this node cannot read.
+    pub fn export_key(&self, id: &str, provider: &Provider) -> Result<Option<StoredKey>, SecretError> {
+        let reseal = |key| self.secrets.store_of(&backup_owner(id, provider), &self.secrets.open(key)?);
+        provider.api_key.as_ref().map(reseal).transpose()
+    }
+
+    /// Opens a key that [`Gateway::export_key`] sealed.
+    ///
+    /// # Errors
+    /// Another master key, damage, or a key of another provider or host.
+    pub fn import_key(&self, id: &str, provider: &Provider, key: &StoredKey) -> Result<Secret, SecretError> {
+        if key.name.rsplit_once('/').is_none_or(|(owner, _)| owner != backup_owner(id, provider)) {
+            return Err(UnsealError::Damaged.into());
+        }
+        Ok(Secret::new(self.secrets.open(key)?.as_str()))
+    }
+
     /// Returns whether this node can read the provider's key, or it needs none.
     pub fn is_provider_ready(&self, provider: &Provider) -> bool {
         provider.api_key.as_ref().is_none_or(|key| self.secrets.open(key).is_ok())
@@ -100,4 +121,9 @@ impl Gateway {
         }
         Ok(rotated)
     }
+}
+
+/// Owner of a key in a backup. It names the host, or an edited backup could have the key sent to another one.
+fn backup_owner(id: &str, provider: &Provider) -> String {
+    format!("backup/{id}/{}", provider.origin().join("/"))
 }

@@ -79,7 +79,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         ) => Some(Scope::Acquire),
         _ if llm::is_call(path) => Some(Scope::Llm),
         // They tell of people, or are secret.
-        (_, "/v1/tokens" | "/v1/audit" | "/v1/webhooks/secret") => Some(Scope::Admin),
+        (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
         (&Method::GET | &Method::HEAD, _) => Some(Scope::Read),
         _ => Some(Scope::Admin),
     }
@@ -88,7 +88,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
 /// True if a request of the scope `admin` changes the cluster. The others concern the node alone: whoever looks for a fault asks them of one that
 /// is cut off, too.
 fn changes_cluster(method: &Method, path: &str) -> bool {
-    !matches!((method, path), (&Method::GET | &Method::HEAD, _) | (_, "/v1/alerts/test"))
+    !matches!((method, path), (&Method::GET | &Method::HEAD, _) | (_, "/v1/alerts/test" | "/v1/drain"))
 }
 
 /// Has a router answer only who may ask. Handlers find the [`Grant`](tollgate_gateway::Grant) of a request in its extensions.
@@ -136,7 +136,8 @@ async fn answer(
     }
 
     let path = request.uri().path();
-    let largest_body = if llm::is_call(path) || has_messages(path) { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
+    let is_large = llm::is_call(path) || has_messages(path) || path == "/v1/restore";
+    let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
     // The body may take seconds to come, and whoever sends it may have lost its token by then.
     let mut request = if is_upload(request.method(), path) {

@@ -144,6 +144,17 @@ pub(super) async fn undrain(
     set_draining(&gateway, &name, false).await
 }
 
+/// Has the node that is asked hand over its leaderships, and take none until its process ends. Nothing is stored: after a restart it leads again.
+#[utoipa::path(
+    post, path = "/v1/drain",
+    responses((status = 200, description = "It has handed over what other nodes can lead", body = ClusterAnswer))
+)]
+pub(super) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
+    tracing::info!("draining until the process ends");
+    gateway.node().drain().await;
+    now(&gateway)
+}
+
 /// Makes a token by which one node can join within an hour. A node that was alone until now listens for others from then on.
 #[utoipa::path(
     post, path = "/v1/cluster/tokens",

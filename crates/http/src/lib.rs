@@ -7,6 +7,7 @@ mod alerts;
 mod analytics;
 mod attended;
 mod audit;
+mod backup;
 mod batches;
 mod buckets;
 mod cluster;
@@ -23,6 +24,7 @@ mod pipeline;
 mod providers;
 mod proxies;
 mod redis;
+mod restore;
 mod settle;
 mod shared_stream;
 mod silences;
@@ -115,6 +117,9 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .routes(routes!(cluster::remove))
         .routes(routes!(cluster::drain, cluster::undrain))
         .routes(routes!(cluster::make_token))
+        .routes(routes!(cluster::drain_process))
+        .routes(routes!(backup::get))
+        .routes(routes!(restore::post))
         .routes(routes!(tokens::create, tokens::list))
         .routes(routes!(tokens::revoke))
         .routes(routes!(providers::add, providers::list))

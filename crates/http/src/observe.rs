@@ -143,8 +143,23 @@ pub(super) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
 
 /// The document as JSON. OpenAPI 3.1 has no other.
 pub(super) fn openapi_document(mut document: OpenApi) -> String {
+    name_operations(&mut document);
     add_problems(&mut document);
     document.to_pretty_json().expect("a document made of our own types is JSON")
+}
+
+/// Names each operation after its method and path, such as `get_limits_by_name`. The default is the handler's name, which is not unique, and
+/// client generators refuse such a document.
+fn name_operations(document: &mut OpenApi) {
+    for (path, item) in &mut document.paths.paths {
+        let name = path.trim_start_matches("/v1").replace('/', "_").replace('{', "by_").replace('}', "");
+        let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+        for (method, operation) in ["get", "put", "post", "patch", "delete"].into_iter().zip(operations) {
+            if let Some(operation) = operation {
+                operation.operation_id = Some(format!("{method}{name}"));
+            }
+        }
+    }
 }
 
 /// Gives every error the body that it has: a problem document, where the call names no other.

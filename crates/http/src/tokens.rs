@@ -13,7 +13,7 @@ use super::body::Json;
 use super::place::Name;
 use super::respond::{ProblemResponse, change_problem};
 
-fn scope(scope: TokenScope) -> Scope {
+pub(super) fn scope(scope: TokenScope) -> Scope {
     match scope {
         TokenScope::Acquire => Scope::Acquire,
         TokenScope::Read => Scope::Read,
@@ -33,7 +33,7 @@ fn written(scope: Scope) -> TokenScope {
     }
 }
 
-fn answer(id: &str, token: &Token) -> TokenAnswer {
+pub(super) fn answer(id: &str, token: &Token) -> TokenAnswer {
     TokenAnswer {
         id: id.to_owned(),
         name: token.name.clone(),

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version that is written. A later one that cannot be read as this one gets another number.
-const VERSION: u8 = 11;
+pub const VERSION: u8 = 11;
 
 /// The most bytes that a decoder allocates for, whatever the input claims: a snapshot of a shard with ten million buckets.
 const MAX_DECODED_BYTES: usize = 1 << 30;
@@ -18,7 +18,7 @@ pub enum DecodeError {
     Empty,
     /// Another version of Tollgate encoded it.
     #[error(
-        "encoded in format {found}, and this version of Tollgate reads format {VERSION}: start the version that wrote it, or begin with an empty directory"
+        "encoded in format {found}, and this version of Tollgate reads format {VERSION}: run the version that wrote it; `tollgate backup` there and `tollgate restore` carry the limits over to a new cluster"
     )]
     Version {
         /// The version that encoded it.

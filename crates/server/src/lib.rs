@@ -3,6 +3,7 @@
 mod alerting;
 mod audit_file;
 mod batching;
+mod check;
 mod environment;
 mod greeting;
 mod https;
@@ -15,7 +16,17 @@ mod peering;
 mod provisioning;
 mod running;
 mod serve;
+mod service_manager;
 mod trust;
 
+pub use check::{CheckArgs, check};
 pub use peering::PeeringError;
 pub use serve::{ServeArgs, ServeError, serve};
+
+/// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
+pub const FORMATS: [(&str, u32); 4] = [
+    ("backup", tollgate_api::BACKUP_FORMAT),
+    ("data_directory", tollgate_storage::FORMAT_VERSION),
+    ("encoding", tollgate_cluster::ENCODING_VERSION as u32),
+    ("peer_protocol", tollgate_transport::PROTOCOL_VERSION),
+];

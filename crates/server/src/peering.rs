@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::select_ok;
 use tollgate_cluster::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of};
 use tollgate_config::{Address, Cluster};
 use tollgate_credentials::{CredentialError, read_private};
@@ -53,7 +54,7 @@ pub enum PeeringError {
     },
     /// The others would look for this node on their own machines.
     #[error(
-        "cluster.peer: the nodes behind {contact} cannot reach this one at {advertised}: say where they can, and where this node listens, with cluster.peer"
+        "cluster.peer: the nodes behind {contact} cannot reach this one at {advertised}: say where they can, and where this node listens, with cluster.peer; if the two differ, the first with cluster.advertise"
     )]
     Unreachable {
         /// The node to join, as it was written.
@@ -107,8 +108,9 @@ pub(crate) async fn meet(
     let (forming, cluster) = forming(config, &identity, &trust, entropy).await?;
     let cluster = identity.cluster.unwrap_or(cluster);
     let listens_at = config.listens_at();
-    let advertised = config.nodes.get(&config.node).map_or(listens_at.as_str(), Address::as_str);
-    if let Some(contact) = config.join.as_ref().filter(|_| identity.cluster.is_none() && is_loopback(advertised))
+    let advertised = config.advertised();
+    let advertised = advertised.as_str();
+    if let Some(contact) = config.contacts().first().filter(|_| identity.cluster.is_none() && is_local(advertised))
         && contact.resolve().await.is_ok_and(|contact| !contact.ip().is_loopback())
     {
         let (contact, advertised) = (contact.to_string(), advertised.to_owned());
@@ -148,7 +150,7 @@ async fn first_trust(config: &Cluster, data: &Path, identity: &NodeIdentity) -> 
     }
 
     // A node that is alone listens for nobody.
-    if config.nodes.len() < 2 && config.join.is_none() {
+    if config.nodes.len() < 2 && config.contacts().is_empty() {
         return Ok(PeerTrust::Everybody);
     }
     let own = config.listens_at();
@@ -177,15 +179,19 @@ async fn forming(
     trust: &PeerTrust,
     entropy: &dyn Entropy,
 ) -> Result<(Bootstrap, u128), PeeringError> {
-    if let Some(contact) = &config.join {
-        let address = contact.as_str().to_owned();
-
+    let contacts = config.contacts();
+    if let Some(first) = contacts.first() {
         // A node that has joined before knows its cluster.
         if let Some(cluster) = identity.cluster {
-            return Ok((Bootstrap::Join { contact: identity.node, address }, cluster));
+            return Ok((Bootstrap::Join { contact: identity.node, address: first.to_string() }, cluster));
         }
 
-        let there = until_answered(async || probe(&address, trust, ASK_TIMEOUT).await).await?;
+        // Any one of them will do, and some may be down.
+        let ask = async |contact: &Address| {
+            Ok::<_, ProbeError>((probe(contact.as_str(), trust, ASK_TIMEOUT).await?, contact.to_string()))
+        };
+        let ask_all = async || Ok(select_ok(contacts.iter().map(|contact| Box::pin(ask(contact)))).await?.0);
+        let (there, address) = until_answered(ask_all).await?;
         if there.node.0 == config.node {
             return Err(PeeringError::OwnNumber { node: config.node, address });
         }
@@ -221,8 +227,9 @@ async fn until_answered<T>(ask: impl AsyncFn() -> Result<T, ProbeError>) -> Resu
     }
 }
 
-fn is_loopback(address: &str) -> bool {
-    address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+/// True if another machine that connects to this address reaches itself.
+fn is_local(address: &str) -> bool {
+    address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback() || address.ip().is_unspecified())
 }
 
 async fn resolve(address: &Address) -> Result<SocketAddr, PeeringError> {

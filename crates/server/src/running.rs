@@ -17,7 +17,7 @@ use tollgate_transport::TcpTransport;
 
 use crate::alerting::Alerting;
 use crate::logging::warn;
-use crate::{ServeError, https, master_keys, provisioning, trust};
+use crate::{ServeError, https, master_keys, provisioning, service_manager, trust};
 
 pub(crate) struct Signals {
     hangup: Signal,
@@ -80,15 +80,22 @@ impl Running {
         mut credentials: FileWatch,
     ) -> Result<(), ServeError> {
         let left = self.gateway.node().left();
-        tokio::pin!(left);
+        let ready = service_manager::report_when_ready(self.gateway.node());
+        tokio::pin!(left, ready);
+        let mut has_started = false;
         let (mut renewal, mut validity) = (interval(RENEWAL), interval(VALIDITY));
         loop {
             tokio::select! {
+                () = &mut ready, if !has_started => has_started = true,
                 asked = signals.next() => match asked {
                     Asked::Reload => {
+                        service_manager::reloading();
                         config = self.reload(config).await;
                         credentials = watch(&config);
                         self.renew_credentials(&config);
+                        if has_started {
+                            service_manager::ready();
+                        }
                     }
                     Asked::Stop => return Ok(()),
                 },

@@ -39,7 +39,7 @@ use crate::greeting::{greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
 use crate::peering::{self, Peering, PeeringError};
 use crate::running::{Asked, Running, Signals};
-use crate::{audit_file, https, logging, master_keys, provisioning, running};
+use crate::{audit_file, https, logging, master_keys, provisioning, running, service_manager};
 
 /// Deadline of requests that are under way after a SIGTERM. With the handover, the node is gone within 10 s.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -86,7 +86,7 @@ pub enum ServeError {
     Storage(#[from] OpenError),
     /// The state was damaged, and the log no longer holds what it was made from.
     #[error(
-        "the state in {directory} is lost for Raft groups {groups:?}, and their logs begin too late to rebuild it; restore the directory from a backup, or start with an empty one"
+        "the state in {directory} is lost for Raft groups {groups:?}, and their logs begin too late to rebuild it; remove this node from its cluster and join it again with an empty directory (a single node: start empty and run `tollgate restore`); never put back an older copy of the directory"
     )]
     SnapshotLost {
         /// The data directory.
@@ -204,7 +204,7 @@ pub async fn serve(args: &ServeArgs) -> Result<(), ServeError> {
 }
 
 /// The keys of AI providers, with the master key that the configuration names.
-fn secret_store(config: &Config) -> Result<Arc<SecretStore>, ServeError> {
+pub(crate) fn secret_store(config: &Config) -> Result<Arc<SecretStore>, ServeError> {
     let master_keys = master_keys::read(&config.secrets).map_err(ServeError::MasterKey)?;
     let has_key = |provider: &ConfiguredProvider| provider.api_key.is_some();
     if master_keys.is_none() && config.catalog.providers.iter().any(has_key) {
@@ -264,6 +264,7 @@ fn welcome(config: &Config, url: &str, address: SocketAddr, node: &Node) {
 /// Hands over what the node leads, takes no more requests, and waits until all are answered that are under way; those that do not get their turn
 /// are shed.
 async fn finish_requests(mut serving: JoinHandle<()>, stop: oneshot::Sender<()>, node: &Node) {
+    service_manager::stopping();
     node.drain().await;
     drop(stop);
     if timeout(LAST_TURNS, &mut serving).await.is_err() {
@@ -319,6 +320,7 @@ async fn start_node(
     http: SocketAddr,
     signals: &mut Signals,
 ) -> Result<Option<(Arc<Node>, Peers)>, ServeError> {
+    service_manager::starting();
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
         let peering = peering::meet(&config.cluster, &config.data, &**storage, &**entropy).await?;
@@ -398,8 +400,9 @@ fn trusted_proxies(config: &Config) -> TrustedProxies {
 
 /// Names of the node, and sites whose pages may use it.
 fn pages(config: &Config) -> Pages {
-    let own = config.http.host().to_owned();
-    Pages::new(config.hosts.iter().cloned().chain([own]), &config.cors)
+    // `GET /v1/cluster` sends clients to the advertised host.
+    let own = [config.http.host().to_owned(), config.cluster.advertised().host().to_owned()];
+    Pages::new(config.hosts.iter().cloned().chain(own), &config.cors)
 }
 
 fn redis_options(redis: &tollgate_config::Redis) -> tollgate_redis::Options {
@@ -407,7 +410,7 @@ fn redis_options(redis: &tollgate_config::Redis) -> tollgate_redis::Options {
     tollgate_redis::Options { token_expiry, imports: redis.import }
 }
 
-fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, ServerError> {
+pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, ServerError> {
     let tls = &redis.tls;
     let own = tls.cert_file.as_deref().zip(tls.key_file.as_deref());
     Servers::new(redis.urls(), Certificates { authorities: tls.ca_file.as_deref(), own })

@@ -1,6 +1,9 @@
 //! The `tollgate` command.
 
+mod version;
+
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -8,7 +11,7 @@ use clap_complete::Shell;
 use tollgate_client::command::{self, AnalyticsArguments, Connection};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
-use tollgate_server::ServeArgs;
+use tollgate_server::{CheckArgs, ServeArgs};
 
 /// An answer allocates and frees a few kilobytes on several threads, which costs less here than in the allocator of the C library.
 #[global_allocator]
@@ -37,10 +40,27 @@ enum Task {
         /// The shell.
         shell: Shell,
     },
+    /// Print the manual page.
+    Man {
+        /// Write it into this directory instead, with a page for each command.
+        #[arg(long, value_name = "DIR")]
+        out: Option<PathBuf>,
+    },
+    /// Print the version, the commit, and the versions of the data and wire formats.
+    Version,
+    /// Work with configuration files.
+    #[command(subcommand)]
+    Config(ConfigTask),
     /// Report what all nodes measured over days, or write it to a file.
     Analytics(AnalyticsArguments),
     #[command(flatten)]
     Client(command::Command),
+}
+
+#[derive(Subcommand)]
+enum ConfigTask {
+    /// Check a configuration file without starting a node.
+    Check(CheckArgs),
 }
 
 #[tokio::main]
@@ -52,11 +72,12 @@ async fn main() -> ExitCode {
         Some(Task::Completions { shell }) => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "tollgate", &mut script);
-            match std::io::stdout().write_all(&script) {
-                // A reader that has seen enough, such as `head`.
-                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-                written => written.map_err(|error| format!("the script cannot be written: {error}")),
-            }
+            print(script)
+        }
+        Some(Task::Man { out }) => manual(out.as_deref()),
+        Some(Task::Version) => print(if cli.connection.json { version::json() } else { version::text() }),
+        Some(Task::Config(ConfigTask::Check(args))) => {
+            tollgate_server::check(&args).map_err(|error| error.to_string()).and_then(print)
         }
         Some(Task::Replay(args)) => tollgate_replay::run(&args).map_err(|error| error.to_string()),
         Some(Task::ExampleProvider(args)) => {
@@ -73,5 +94,25 @@ async fn main() -> ExitCode {
             drop(writeln!(std::io::stderr(), "tollgate: {error}"));
             ExitCode::from(2)
         }
+    }
+}
+
+/// Writes all manual pages into `folder`, or prints the main one.
+fn manual(folder: Option<&Path>) -> Result<(), String> {
+    let command = Cli::command().disable_help_subcommand(true);
+    let Some(folder) = folder else {
+        let mut page = Vec::new();
+        clap_mangen::Man::new(command).render(&mut page).expect("memory takes every byte");
+        return print(page);
+    };
+    let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(command, folder));
+    written.map_err(|error| format!("cannot write manual pages to {}: {error}", folder.display()))
+}
+
+fn print(text: impl AsRef<[u8]>) -> Result<(), String> {
+    match std::io::stdout().write_all(text.as_ref()) {
+        // A reader that has seen enough, such as `head`.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        written => written.map_err(|error| format!("cannot write to standard output: {error}")),
     }
 }

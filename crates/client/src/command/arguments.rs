@@ -398,7 +398,7 @@ pub(super) fn labels(labels: &[Label]) -> Result<BTreeMap<String, String>, Failu
     Ok(unique)
 }
 
-fn milliseconds_or_none(text: &str) -> Result<u64, String> {
+pub(super) fn milliseconds_or_none(text: &str) -> Result<u64, String> {
     if text == "0s" { Ok(0) } else { milliseconds(text) }
 }
 
@@ -633,6 +633,8 @@ pub enum ClusterCommand {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
+    /// Remove all nodes above a number, and wait until their shards have moved: the step before a scale-down
+    Prune(PruneArguments),
     /// Have a node lead nothing, such as before a restart; it goes on answering
     Drain {
         /// Number of the node
@@ -645,4 +647,18 @@ pub enum ClusterCommand {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
+}
+
+/// Arguments of `cluster prune`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct PruneArguments {
+    /// Highest number that stays; of a StatefulSet, the number of replicas
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub keep: u64,
+    /// Only list the nodes that would be removed
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Longest wait for the shards to move
+    #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
+    pub timeout_ms: u64,
 }

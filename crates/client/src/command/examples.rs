@@ -50,6 +50,7 @@ Examples:
   tollgate serve --node 4 --peer 10.0.0.4:9101 --join 10.0.0.1:9101 --join-token-file join.token
   tollgate cluster drain 2 && systemctl --host node-2 restart tollgate && tollgate cluster undrain 2
   tollgate cluster remove 3
+  tollgate cluster prune --keep 3
 
 Exit code: 0 ready or done, 1 the node that was asked is not ready, 2 error";
 
@@ -172,6 +173,29 @@ Exit code: 0 done, 2 error";
 pub(super) const HEALTH_EXAMPLES: &str = "\
 Examples:
   tollgate health
+  tollgate health --ready --url unix:/var/lib/tollgate/admin.sock
   tollgate health --url http://10.0.0.7:8080 --json
 
 Exit code: 0 serving, 1 not able to serve, 2 error";
+
+pub(super) const DRAIN_EXAMPLES: &str = "\
+Examples:
+  tollgate drain --linger 5s --url unix:/var/lib/tollgate/admin.sock
+
+The node goes on answering, and leads again after a restart. `tollgate cluster drain` outlasts restarts.";
+
+pub(super) const BACKUP_EXAMPLES: &str = "\
+Examples:
+  tollgate backup tollgate.backup.json
+  tollgate backup --url unix:/var/lib/tollgate/admin.sock | gzip > tollgate.backup.json.gz
+
+A backup brings back definitions: after the loss of a whole cluster, or a deletion by mistake.
+It holds no buckets and no jobs. A node that has lost its disk needs none: remove it and join it again.
+Never put an older copy of a data directory back: the node would forget votes and spent units.";
+
+pub(super) const RESTORE_EXAMPLES: &str = "\
+Examples:
+  tollgate restore tollgate.backup.json
+  tollgate restore --replace tollgate.backup.json    # into a new cluster, over its default limits
+
+It deletes nothing, and can be repeated. Keys of providers need the master key that the cluster had.";

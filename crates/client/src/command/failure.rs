@@ -44,6 +44,20 @@ pub enum Failure {
         /// The file as it was given.
         file: String,
     },
+    /// `cluster prune` would remove every node.
+    #[error("no node has a number up to {keep}, so none would be left: `tollgate cluster` lists them")]
+    NothingKept {
+        /// The highest number that was to stay.
+        keep: u64,
+    },
+    /// `cluster prune` has timed out.
+    #[error(
+        "nodes {nodes:?} are still leaving: a shard moves only while most of its replicas run; start those that are down, and run this again"
+    )]
+    StillLeaving {
+        /// Their numbers.
+        nodes: Vec<u64>,
+    },
     /// The file of a limit holds something else.
     #[error("{file}: {problem}")]
     NotALimit {

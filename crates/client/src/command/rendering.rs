@@ -5,6 +5,7 @@ mod cells;
 mod jobs;
 mod llm_stats;
 mod mode;
+mod operations;
 mod providers;
 mod redis;
 mod rendered;
@@ -54,7 +55,11 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         Command::Mode(arguments) => mode(arguments, reply, is_terminal),
         Command::Sizing(_) => sizing(reply, is_terminal),
         Command::Redis(command) => redis::render(command, reply, is_terminal),
-        Command::Health => health(reply, is_terminal),
+        Command::Health { ready: false } => health(reply, is_terminal),
+        Command::Health { ready: true } => operations::ready(reply),
+        Command::Drain { .. } => done(reply, "the node is draining until its process ends"),
+        Command::Backup { file } => operations::backup(file.as_deref(), reply),
+        Command::Restore { .. } => operations::restored(reply, is_terminal),
     };
 
     match rendered {
@@ -232,6 +237,7 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
             Ok((format!("{token}\n"), Verdict::Yes))
         }
         ClusterCommand::Remove { id } => done(reply, &format!("node {id} leaves as soon as its shards have moved")),
+        ClusterCommand::Prune(arguments) => operations::pruned(arguments.keep, reply),
         ClusterCommand::Drain { id } => done(reply, &format!("node {id} is to lead nothing")),
         ClusterCommand::Undrain { id } => done(reply, &format!("node {id} may lead again")),
     }

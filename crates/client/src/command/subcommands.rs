@@ -1,5 +1,7 @@
 //! The subcommands, and the call that carries out each.
 
+use std::path::PathBuf;
+
 use clap::Subcommand;
 use tollgate_api::{AddNodeRequest, TestAlertRequest};
 
@@ -80,11 +82,37 @@ pub enum Command {
     Redis(RedisCommand),
     /// Show how the node and its parts are
     #[command(after_help = examples::HEALTH_EXAMPLES)]
-    Health,
+    Health {
+        /// Ask instead whether it is ready for traffic
+        #[arg(long)]
+        ready: bool,
+    },
+    /// Have the node hand over its leaderships until its process ends, such as in a preStop hook
+    #[command(after_help = examples::DRAIN_EXAMPLES)]
+    Drain {
+        /// Wait this long afterwards, so that load balancers can withdraw the node
+        #[arg(long = "linger", value_name = "TIME", default_value = "0s", value_parser = arguments::milliseconds_or_none)]
+        linger_ms: u64,
+    },
+    /// Save the limits, providers, routes and tokens of the cluster
+    #[command(after_help = examples::BACKUP_EXAMPLES)]
+    Backup {
+        /// File to write [default: standard output]
+        file: Option<PathBuf>,
+    },
+    /// Add what a backup holds and the cluster lacks; tokens get new secrets
+    #[command(after_help = examples::RESTORE_EXAMPLES)]
+    Restore {
+        /// File of `tollgate backup`; - reads standard input
+        file: String,
+        /// Also replace limits, providers and routes that differ from the backup
+        #[arg(long)]
+        replace: bool,
+    },
 }
 
 impl Command {
-    /// The call that carries it out. Only `limits put` reads a file for it.
+    /// The call that carries it out. Some commands read a file for it.
     pub(super) fn to_call(&self) -> Result<Call, Failure> {
         Ok(match self {
             Self::Acquire(arguments) => Call::acquire(&arguments.to_request()?),
@@ -109,7 +137,14 @@ impl Command {
             Self::Mode(arguments) => arguments.to_request().map_or_else(Call::mode, |mode| Call::choose_mode(&mode)),
             Self::Sizing(arguments) => Call::freeze_sizes(&arguments.to_request()),
             Self::Redis(command) => Call::import_redis(&command.to_request()?),
-            Self::Health => Call::health(),
+            Self::Health { ready: false } => Call::health(),
+            Self::Health { ready: true } => Call::ready(),
+            Self::Drain { .. } => Call::drain_process(),
+            Self::Backup { .. } => Call::backup(),
+            Self::Restore { file, replace } => {
+                let unreadable = |source| Failure::Unreadable { file: file.clone(), source };
+                Call::restore(limit_file::read_text(file).map_err(unreadable)?, *replace)
+            }
         })
     }
 }
@@ -151,7 +186,7 @@ impl TokensArguments {
 impl ClusterArguments {
     fn to_call(&self) -> Call {
         match self.command() {
-            ClusterCommand::Show => Call::cluster(),
+            ClusterCommand::Show | ClusterCommand::Prune(_) => Call::cluster(),
             ClusterCommand::Add { id, peer } => Call::add_node(&AddNodeRequest { id: *id, peer: peer.clone() }),
             ClusterCommand::Token => Call::make_join_token(),
             ClusterCommand::Remove { id } => Call::remove_node(*id),

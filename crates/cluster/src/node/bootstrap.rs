@@ -161,7 +161,7 @@ impl Joiner<'_> {
                 told = Instant::now();
                 tracing::warn!(
                     leader = self.meta.leader(),
-                    "waiting to hear from the cluster: if this node was removed from it, start it with --join"
+                    "waiting to hear from the cluster: if this node was removed from it, start it with --join or cluster.founded"
                 );
             }
 

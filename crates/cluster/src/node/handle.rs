@@ -2,6 +2,7 @@
 
 mod alerts;
 mod buckets;
+mod definitions;
 mod ending;
 mod guard;
 mod inline_limits;
@@ -45,6 +46,7 @@ use tollgate_router::settler::{SettleReservationError, Settled};
 use tollgate_router::verdict::{AcquireError, Verdict};
 use tollgate_storage::StorageHealth;
 
+pub use definitions::Definitions;
 pub use slices::Slice;
 
 use crate::alerts::receiver_tests::ReceiverTests;

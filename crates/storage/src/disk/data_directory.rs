@@ -17,7 +17,8 @@ pub(super) struct DataDirectory {
 const LOCK_FILE: &str = "lock";
 const FORMAT_FILE: &str = "format";
 const FORMAT_NAME: &str = "tollgate-storage";
-const FORMAT_VERSION: u32 = 1;
+/// Version of the layout of a data directory.
+pub const FORMAT_VERSION: u32 = 1;
 /// Entries of a directory that counts as empty: a fresh file system's own, and what an attempt that failed early left.
 const NOT_CONTENT: [&str; 3] = ["lost+found", LOCK_FILE, FORMAT_DRAFT_FILE];
 const FORMAT_DRAFT_FILE: &str = "format.new";

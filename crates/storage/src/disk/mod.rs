@@ -28,6 +28,7 @@ mod snapshot_keeper;
 mod snapshot_store;
 mod worker;
 
+pub use data_directory::FORMAT_VERSION;
 pub use disk_storage::DiskStorage;
 pub use notice::Notice;
 pub use open_error::OpenError;

@@ -24,7 +24,7 @@ pub enum OpenError {
     },
 
     /// The directory was written by a newer release.
-    #[error("{}: has format {found}, and this release reads up to {supported}; use a newer release", path.display())]
+    #[error("{}: has format {found}, and this release reads up to {supported}; use a newer release, or remove this node from its cluster and join it again with an empty directory", path.display())]
     FutureFormat {
         /// The directory.
         path: PathBuf,
@@ -60,7 +60,7 @@ pub enum OpenError {
     },
 
     /// Acknowledged data in the log is damaged. It is neither skipped nor repaired: other replicas have it whole.
-    #[error("{}: damaged at offset {offset}: {reason}; restore the directory, or remove it to rebuild this node from its peers", file.display())]
+    #[error("{}: damaged at offset {offset}: {reason}; remove this node from its cluster and join it again with an empty directory (a single node: start empty and run `tollgate restore`); never put back an older copy of the directory", file.display())]
     DamagedLog {
         /// The log file.
         file: PathBuf,

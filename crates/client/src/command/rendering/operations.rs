@@ -1,0 +1,55 @@
+//! `tollgate health --ready`, `backup`, `restore` and `cluster prune`.
+
+use std::path::Path;
+
+use reqwest::StatusCode;
+use tollgate_api::{Backup, RestoreAnswer};
+
+use super::rendered::{Rendered, done};
+use crate::Error;
+use crate::command::operations::surplus;
+use crate::command::outcome::Verdict;
+use crate::command::table;
+use crate::reply::Reply;
+
+pub(super) fn ready(reply: &Reply) -> Result<Rendered, Error> {
+    match done(reply, "ready") {
+        Err(Error::Refused(problem)) if reply.status == StatusCode::SERVICE_UNAVAILABLE => {
+            Ok((format!("not ready: {}\n", problem.detail), Verdict::No))
+        }
+        rendered => rendered,
+    }
+}
+
+pub(super) fn backup(file: Option<&Path>, reply: &Reply) -> Result<Rendered, Error> {
+    let Backup { limits, providers, routes, tokens, .. } = reply.answer()?;
+    let Some(file) = file else { return done(reply, &String::from_utf8_lossy(&reply.body)) };
+    let [limits, providers, routes, tokens] = [limits.len(), providers.len(), routes.len(), tokens.len()];
+    let counts = format!("limits: {limits}, providers: {providers}, routes: {routes}, tokens: {tokens}");
+    done(reply, &format!("wrote {} ({counts}); buckets and jobs are not in a backup", file.display()))
+}
+
+pub(super) fn restored(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
+    let answer: RestoreAnswer = reply.answer()?;
+    if answer == RestoreAnswer::default() {
+        return done(reply, "nothing to restore: the cluster has all of the backup");
+    }
+
+    let restored = answer.restored.iter().map(|name| format!("restored {name}\n"));
+    let kept = answer.kept.iter().map(|name| format!("kept {name}, which differs: --replace restores it\n"));
+    let mut text: String = restored.chain(kept).collect();
+    if !answer.tokens.is_empty() {
+        let rows = answer.tokens.into_iter().map(|token| [token.name, token.token.unwrap_or_default()]);
+        text += "\nThese tokens have new secrets, which are shown only now:\n";
+        text += &table::render(["NAME", "TOKEN"], rows, is_terminal);
+    }
+    Ok((text, Verdict::Yes))
+}
+
+/// Surplus nodes are left only after a dry run.
+pub(super) fn pruned(keep: u64, reply: &Reply) -> Result<Rendered, Error> {
+    match surplus(&reply.answer()?, keep).as_slice() {
+        [] => done(reply, &format!("no node above {keep} is left")),
+        nodes => done(reply, &format!("would remove nodes {nodes:?}")),
+    }
+}

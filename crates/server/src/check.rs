@@ -1,0 +1,49 @@
+//! `tollgate config check`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use tollgate_config::{Config, Flags};
+use tollgate_notify::Receivers;
+
+use crate::peering::PeeringError;
+use crate::serve::{ServeError, redis_servers, secret_store};
+use crate::{alerting, https, trust};
+
+/// Checks a configuration.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  tollgate config check tollgate.yaml && systemctl reload tollgate
+  tollgate config check --credentials tollgate.yaml
+
+Variables such as TOLLGATE_HTTP count as they do for `tollgate serve`.
+Exit code: 0 valid, 2 not valid")]
+pub struct CheckArgs {
+    /// The configuration file
+    file: PathBuf,
+    /// Also read the cluster key, the master key and the certificates that it names
+    #[arg(long)]
+    credentials: bool,
+}
+
+/// Reads a configuration as a node would, without opening a port or writing a file. Returns the lines to print.
+///
+/// # Errors
+/// The first mistake.
+pub fn check(args: &CheckArgs) -> Result<String, ServeError> {
+    let flags = Flags { config: Some(args.file.clone()), ..Flags::default() };
+    let config = Config::load(&flags, std::env::vars_os())?;
+    Receivers::new(alerting::settings(&config.alerts, None))?;
+
+    // Optional, since a file is often checked on another machine than the one that has the keys.
+    if args.credentials {
+        trust::read(&config.cluster, &config.data).map_err(PeeringError::from)?;
+        config.tls.as_ref().map(https::read).transpose()?;
+        config.redis.as_ref().map(redis_servers).transpose()?;
+        secret_store(&config)?;
+    }
+
+    let warnings: String = config.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
+    let (file, node, limits) = (args.file.display(), config.cluster.node, config.limits.len());
+    Ok(format!("{warnings}{file} is valid: node {node}, limits: {limits}\n"))
+}

@@ -1,0 +1,44 @@
+//! Notifications to systemd (`Type=notify`, see sd_notify(3)). Without `NOTIFY_SOCKET` they do nothing.
+
+use std::time::Duration;
+
+use sd_notify::NotifyState;
+use tollgate_cluster::Node;
+
+/// Interval of readiness checks during the start.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Reports that the node has opened its data and waits for a quorum.
+pub(crate) fn starting() {
+    notify(&[NotifyState::Status("waiting for a quorum of the cluster")]);
+}
+
+/// Reports the end of the start once `/ready` answers 200, so that a rolling restart can go on when `systemctl restart` returns.
+pub(crate) async fn report_when_ready(node: &Node) {
+    while !node.is_ready() {
+        tokio::time::sleep(POLL).await;
+    }
+    ready();
+}
+
+/// Reports the end of the start, or of a reload.
+pub(crate) fn ready() {
+    notify(&[NotifyState::Ready, NotifyState::Status("running")]);
+}
+
+/// Reports the beginning of a reload.
+pub(crate) fn reloading() {
+    let states = [NotifyState::Reloading].into_iter().chain(NotifyState::monotonic_usec_now().ok());
+    notify(&states.collect::<Vec<_>>());
+}
+
+/// Reports the beginning of the shutdown.
+pub(crate) fn stopping() {
+    notify(&[NotifyState::Stopping, NotifyState::Status("handing over leaderships")]);
+}
+
+fn notify(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, "cannot notify the service manager at NOTIFY_SOCKET");
+    }
+}

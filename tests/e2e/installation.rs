@@ -1,0 +1,52 @@
+//! Commands for those who install a node: `config check`, `version` and `man`.
+
+use serde_json::Value;
+
+use crate::commands::run;
+use crate::node::Home;
+
+/// None of these commands needs a node.
+const NOWHERE: &str = "http://127.0.0.1:1";
+
+#[test]
+fn config_check_accepts_what_a_node_does_and_names_the_mistake_otherwise() {
+    for (yaml, flags, code, expected) in [
+        ("limits: [{name: a, rate: 1, per: 1s}]", "", 0, "is valid: node 1, limits: 4"),
+        ("\nlimts: []", "", 2, "tollgate.yaml:2:1: limts: is not a key"),
+        ("cluster: {key_file: /no/such.key}", "", 0, "is valid"),
+        ("cluster: {key_file: /no/such.key}", " --credentials", 2, "/no/such.key"),
+        ("cluster: {pod_name: my-gate-11, nodes: {1: 'a:1'}}", "", 0, "node 12,"),
+        ("cluster: {pod_name: gate-7f9c}", "", 2, "cluster.pod_name: must end in the pod's ordinal"),
+        ("cluster: {pod_name: gate-0, node: 1}", "", 2, "cluster.pod_name: is given beside `node`"),
+        ("cluster: {founded: true}", "", 2, "cluster.founded: needs another node"),
+        ("cluster: {advertise: 'a:0'}", "", 2, "cluster.advertise: must have a port"),
+        ("alerts: {runbook_url: wiki}", "", 2, "alerts.runbook_url: must be a URL"),
+    ] {
+        let home = Home::new();
+        home.write_config(&format!("{yaml}\ndata: {}", home.data().display()));
+        let text = run(NOWHERE, &format!("config check {}{flags}", home.config().display()), code);
+        assert!(text.contains(expected), "{yaml}: {text}");
+        assert!(!home.data().exists(), "a check writes nothing");
+    }
+}
+
+#[test]
+fn version_names_the_commit_and_the_formats() {
+    let build: Value = serde_json::from_str(&run(NOWHERE, "version --json", 0)).expect("it is JSON");
+    assert_eq!(build["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(build["commit"], env!("BUILT_COMMIT"));
+    assert_eq!(build["formats"]["peer_protocol"], tollgate_transport::PROTOCOL_VERSION);
+    assert!(run(NOWHERE, "version", 0).contains(concat!("commit: ", env!("BUILT_COMMIT"))));
+}
+
+#[test]
+fn there_is_a_manual_page_for_each_command_that_the_main_one_refers_to() {
+    let home = Home::new();
+    run(NOWHERE, &format!("man --out {}", home.data().display()), 0);
+    let main = run(NOWHERE, "man", 0).replace("\\-", "-");
+    let pages: Vec<&str> = main.lines().filter_map(|line| line.strip_suffix("(1)")).collect();
+    assert!(pages.contains(&"tollgate-backup"), "{main}");
+    for page in pages {
+        assert!(home.data().join(format!("{page}.1")).is_file(), "{page}");
+    }
+}
