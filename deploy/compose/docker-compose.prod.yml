@@ -1,0 +1,122 @@
+# Three nodes on one host with TLS, tokens, resource limits and restarts. This file stands alone.
+#
+# `deploy/deploy.sh --prod` creates ./secrets and the first tokens. After that:
+#
+#   docker compose -f docker-compose.prod.yml up -d
+
+x-mounts:
+  - &keys prod-keys:/keys:ro
+  - &config ./tollgate.yaml:/etc/tollgate/tollgate.yaml:ro
+
+x-service: &service
+  restart: unless-stopped
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  mem_limit: 1g
+  pids_limit: 1024
+  logging:
+    driver: json-file
+    options: {max-size: 20m, max-file: "5"}
+
+x-node: &node
+  <<: *service
+  # No `image`: services that build one tag at the same time conflict. The three share all their layers.
+  build:
+    context: ../..
+    dockerfile: deploy/docker/Dockerfile
+    args: [SOURCE_COMMIT]
+  depends_on:
+    keys: {condition: service_completed_successfully}
+  # A node hands its shards over and exits within 10 s.
+  stop_grace_period: 20s
+  read_only: true
+  # No CPU limit: a throttled node misses heartbeats.
+  mem_limit: 2g
+  ulimits:
+    nofile: 16384
+  environment:
+    TOLLGATE_CONFIG: /etc/tollgate/tollgate.yaml
+    TOLLGATE_AUTH__ANONYMOUS: "[]"
+    TOLLGATE_TLS__CERT_FILE: /keys/tls.crt
+    TOLLGATE_TLS__KEY_FILE: /keys/tls.key
+    TOLLGATE_LOG__FORMAT: json
+    TOLLGATE_REDIS__URL: ${TOLLGATE_REDIS__URL:-}
+
+services:
+  tollgate-1:
+    <<: *node
+    command: [serve, --node, "1"]
+    ports: ["${BIND_ADDRESS:-0.0.0.0}:8081:8080"]
+    volumes: ["prod-data-1:/data", *keys, *config]
+
+  tollgate-2:
+    <<: *node
+    command: [serve, --node, "2"]
+    ports: ["${BIND_ADDRESS:-0.0.0.0}:8082:8080"]
+    volumes: ["prod-data-2:/data", *keys, *config]
+
+  tollgate-3:
+    <<: *node
+    command: [serve, --node, "3"]
+    ports: ["${BIND_ADDRESS:-0.0.0.0}:8083:8080"]
+    volumes: ["prod-data-3:/data", *keys, *config]
+
+  # Compose mounts secrets with their owner on the host, and a node refuses keys that everybody can read.
+  # So every `up` copies them for the nodes' user. Running nodes notice the changed files.
+  keys:
+    image: busybox:1.37
+    network_mode: none
+    command:
+      - sh
+      - -ec
+      - |
+        umask 077
+        cd /run/secrets
+        for secret in *; do
+          cp $$secret /keys/new
+          chown 65532:65532 /keys/new
+          mv /keys/new /keys/$$secret
+        done
+    secrets: [cluster.key, master.key, tls.crt, tls.key]
+    volumes: ["prod-keys:/keys"]
+
+  prometheus:
+    <<: *service
+    image: prom/prometheus:v3.5.0
+    command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    secrets: [ca.crt, prometheus.token]
+    volumes:
+      - prod-prometheus:/prometheus
+      - ./prometheus.prod.yaml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/rules.yaml:/etc/prometheus/rules.yaml:ro
+
+  grafana:
+    <<: *service
+    image: grafana/grafana:12.1.0
+    ports: ["127.0.0.1:3000:3000"]
+    secrets: [grafana.password]
+    environment:
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/secrets/grafana.password
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/tollgate.json
+    volumes:
+      - prod-grafana:/var/lib/grafana
+      - ./grafana/datasources.yaml:/etc/grafana/provisioning/datasources/tollgate.yaml:ro
+      - ./grafana/dashboards.yaml:/etc/grafana/provisioning/dashboards/tollgate.yaml:ro
+      - ../grafana/tollgate.json:/etc/grafana/dashboards/tollgate.json:ro
+
+secrets:
+  ca.crt: {file: ./secrets/ca.crt}
+  cluster.key: {file: ./secrets/cluster.key}
+  grafana.password: {file: ./secrets/grafana.password}
+  master.key: {file: ./secrets/master.key}
+  prometheus.token: {file: ./secrets/prometheus.token}
+  tls.crt: {file: ./secrets/tls.crt}
+  tls.key: {file: ./secrets/tls.key}
+
+volumes:
+  prod-data-1:
+  prod-data-2:
+  prod-data-3:
+  prod-grafana:
+  prod-keys:
+  prod-prometheus:

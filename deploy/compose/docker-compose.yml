@@ -1,0 +1,89 @@
+# Three nodes with Prometheus and Grafana, for trials: plain HTTP, no tokens, ports on loopback only.
+#
+#   docker compose up -d
+#   TOLLGATE_REDIS__URL=redis://redis:6379/0 docker compose --profile redis up -d
+
+x-mounts:
+  - &keys keys:/keys:ro
+  - &config ./tollgate.yaml:/etc/tollgate/tollgate.yaml:ro
+
+x-node: &node
+  # No `image`: services that build one tag at the same time conflict. The three share all their layers.
+  build:
+    context: ../..
+    dockerfile: deploy/docker/Dockerfile
+    args: [SOURCE_COMMIT]
+  depends_on:
+    keys: {condition: service_completed_successfully}
+  # A node hands its shards over and exits within 10 s.
+  stop_grace_period: 20s
+  environment:
+    TOLLGATE_CONFIG: /etc/tollgate/tollgate.yaml
+    TOLLGATE_REDIS__URL: ${TOLLGATE_REDIS__URL:-}
+
+services:
+  tollgate-1:
+    <<: *node
+    command: [serve, --node, "1"]
+    ports: ["127.0.0.1:8081:8080"]
+    volumes: ["data-1:/data", *keys, *config]
+
+  tollgate-2:
+    <<: *node
+    command: [serve, --node, "2"]
+    ports: ["127.0.0.1:8082:8080"]
+    volumes: ["data-2:/data", *keys, *config]
+
+  tollgate-3:
+    <<: *node
+    command: [serve, --node, "3"]
+    ports: ["127.0.0.1:8083:8080"]
+    volumes: ["data-3:/data", *keys, *config]
+
+  # Generates the keys that the nodes share, once.
+  keys:
+    image: busybox:1.37
+    network_mode: none
+    command:
+      - sh
+      - -ec
+      - |
+        umask 077
+        for key in /keys/cluster.key /keys/master.key; do
+          [ -s $$key ] || od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n' >$$key
+          chown 65532:65532 $$key
+        done
+    volumes: ["keys:/keys"]
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - prometheus:/prometheus
+      - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/rules.yaml:/etc/prometheus/rules.yaml:ro
+
+  grafana:
+    image: grafana/grafana:12.1.0
+    ports: ["127.0.0.1:3000:3000"]
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/tollgate.json
+    volumes:
+      - ./grafana/datasources.yaml:/etc/grafana/provisioning/datasources/tollgate.yaml:ro
+      - ./grafana/dashboards.yaml:/etc/grafana/provisioning/dashboards/tollgate.yaml:ro
+      - ../grafana/tollgate.json:/etc/grafana/dashboards/tollgate.json:ro
+
+  # Only for older limiters that still count in Redis.
+  redis:
+    image: redis:7.2-alpine
+    profiles: [redis]
+    ports: ["127.0.0.1:6379:6379"]
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
+  keys:
+  prometheus:
