@@ -1,0 +1,47 @@
+{{/* Name of the StatefulSet and the client service. Kubernetes appends 11 characters to it in a label of at most 63. */}}
+{{- define "tollgate.name" -}}
+{{- contains "tollgate" .Release.Name | ternary .Release.Name (printf "%s-tollgate" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{/* DNS domain of the pods, below the headless service. */}}
+{{- define "tollgate.podDomain" -}}
+{{ include "tollgate.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.cluster.domain }}
+{{- end }}
+
+{{- define "tollgate.scheme" -}}
+{{ empty .Values.tls.existingSecret | ternary "http" "https" }}
+{{- end }}
+
+{{- define "tollgate.selectorLabels" -}}
+app.kubernetes.io/name: tollgate
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "tollgate.labels" -}}
+{{ include "tollgate.selectorLabels" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{/* The founders, as --nodes takes them. They do not depend on `replicas`, so scaling restarts no pod. */}}
+{{- define "tollgate.founders" -}}
+{{- range $ordinal := until (int .Values.cluster.founders) -}}
+{{ if $ordinal }},{{ end }}{{ add1 $ordinal }}={{ include "tollgate.name" $ }}-{{ $ordinal }}.{{ include "tollgate.podDomain" $ }}:9101
+{{- end -}}
+{{- end }}
+
+{{/* The configuration file: `config`, with the chart's own settings on top. */}}
+{{- define "tollgate.config" -}}
+{{- $name := include "tollgate.name" . -}}
+{{- $qualified := printf "%s.%s" $name .Release.Namespace -}}
+{{- $hosts := list $name $qualified (printf "%s.svc" $qualified) (printf "%s.svc.%s" $qualified .Values.cluster.domain) -}}
+{{- $own := dict
+  "hosts" (concat $hosts (.Values.config.hosts | default list))
+  "cluster" (dict "peer" "0.0.0.0:9101" "founded" .Values.cluster.founded "key_file" "/etc/tollgate/keys/cluster.key")
+  "secrets" (dict "master_key_file" "/etc/tollgate/keys/master.key") -}}
+{{- if .Values.tls.existingSecret -}}
+{{- $_ := set $own "tls" (dict "cert_file" "/etc/tollgate/tls/tls.crt" "key_file" "/etc/tollgate/tls/tls.key") -}}
+{{- end -}}
+{{- mergeOverwrite (deepCopy .Values.config) $own | toYaml -}}
+{{- end }}

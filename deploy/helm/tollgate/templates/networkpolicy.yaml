@@ -1,0 +1,25 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "tollgate.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "tollgate.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "tollgate.selectorLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 9101}]
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "tollgate.selectorLabels" . | nindent 14 }}
+    - ports: [{port: 8080}]
+      {{- with .Values.networkPolicy.clients }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,19 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "tollgate.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "tollgate.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "tollgate.selectorLabels" . | nindent 4 }}
+  ports:
+    - name: {{ include "tollgate.scheme" . }}
+      port: {{ .Values.service.port }}
+      targetPort: api

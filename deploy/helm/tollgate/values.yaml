@@ -1,0 +1,92 @@
+image:
+  # No image is published: build deploy/docker/Dockerfile and push it to your registry.
+  repository: tollgate
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Pod N is node N + 1. New pods join by themselves. Run `tollgate cluster prune --keep N` before lowering this.
+replicas: 3
+
+cluster:
+  # Number of pods that form the cluster at the first installation. It never changes afterwards.
+  founders: 3
+  # Set it once the cluster runs: a founder with an empty volume then joins the cluster instead of forming one.
+  founded: false
+  # DNS domain of the Kubernetes cluster.
+  domain: cluster.local
+
+# The nodes' configuration file. A change restarts the pods one at a time.
+# The chart sets the addresses, the data directory and the key files, and adds the service's names to `hosts`.
+config:
+  log: {format: json}
+  # auth: {anonymous: []}
+  # limits:
+  #   - {name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}
+
+keys:
+  # A Secret with `cluster.key` and `master.key`, each from `openssl rand -hex 32`. Default: one that is generated once.
+  # Required with `helm template`, Argo CD and kustomize, which would generate other keys every time.
+  existingSecret: ""
+
+tls:
+  # A Secret with `tls.crt` and `tls.key`, for HTTPS. The ServiceMonitor needs `ca.crt` in it, too.
+  # The certificate should name SERVICE.NAMESPACE.svc and *.SERVICE-peers.NAMESPACE.svc.DOMAIN.
+  existingSecret: ""
+
+service:
+  type: ClusterIP
+  port: 8080
+  annotations: {}
+
+persistence:
+  size: 10Gi
+  # Default: the cluster's default class. Commits wait for fsync, so prefer SSDs.
+  storageClass: ""
+
+# No CPU limit: a throttled node misses heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 2Gi}
+
+# Time for which a stopping pod keeps answering, until the service no longer routes to it.
+drainSeconds: 5
+
+networkPolicy:
+  # Only the pods of this release reach the peer port.
+  enabled: true
+  # NetworkPolicy peers that reach the HTTP API; include Prometheus. Default: everybody.
+  clients: []
+
+# Both need the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # A Secret whose key `token` has the scope `read`. Needed once the API requires tokens.
+  tokenSecret: ""
+prometheusRule:
+  # The rules cover all Tollgate clusters that a Prometheus scrapes: enable them in one release.
+  enabled: false
+  labels: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# For secrets in the configuration, such as TOLLGATE_ALERTS__RECEIVERS__SLACK__URL from a secretKeyRef.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+# Default: prefer different machines and zones.
+affinity: {}

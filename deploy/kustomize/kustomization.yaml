@@ -1,0 +1,29 @@
+# The Helm chart as a base for patches and overlays. From this directory, with helm on the path:
+#
+#   (umask 077; for key in cluster master; do [ -s $key.key ] || openssl rand -hex 32 >$key.key; done)
+#   kustomize build --enable-helm --load-restrictor LoadRestrictionsNone | kubectl apply -f -
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+
+resources: [namespace.yaml]
+
+helmGlobals:
+  chartHome: ../helm
+helmCharts:
+  - name: tollgate
+    releaseName: tollgate
+    # The nodes' DNS names contain the namespace, so change it here and not by a transformer.
+    namespace: tollgate
+    valuesInline:
+      # The chart would generate other keys at every build.
+      keys: {existingSecret: tollgate-keys}
+
+secretGenerator:
+  - name: tollgate-keys
+    namespace: tollgate
+    files: [cluster.key, master.key]
+    # Nodes reload changed keys, and need no restart.
+    options: {disableNameSuffixHash: true}
+
+images:
+  - {name: tollgate, newName: registry.example.com/tollgate}
