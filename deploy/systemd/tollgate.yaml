@@ -1,0 +1,33 @@
+# Configuration of tollgate.service. `systemctl reload tollgate` applies changes, or logs why it cannot.
+#
+# Every user can read this file. Put secrets into /etc/tollgate/credentials/NAME, refer to them as
+# /run/credentials/tollgate.service/secret_NAME, and restart the service.
+
+http: 127.0.0.1:8080
+
+# Tiers: matched by the label `tier`, one bucket per `user`.
+rate_limits:
+  basic: {requests_per_minute: 100, burst_limit: 20}
+  pro: {requests_per_minute: 500, burst_limit: 100}
+  enterprise: {requests_per_minute: 1000, burst_limit: 200}
+
+# Further limits.
+#limits:
+#  - {name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}
+
+# A cluster: the same on all machines, except for `node`. `openssl rand -hex 32` makes a key.
+# Founders start without data: stop the service and run `systemctl clean --what=state tollgate` first.
+#cluster:
+#  node: 1
+#  peer: 0.0.0.0:9101
+#  nodes: {1: "a.example.com:9101", 2: "b.example.com:9101", 3: "c.example.com:9101"}
+#  key_file: /run/credentials/tollgate.service/secret_cluster.key
+
+# TLS for clients.
+#tls:
+#  cert_file: /run/credentials/tollgate.service/secret_tls.crt
+#  key_file: /run/credentials/tollgate.service/secret_tls.key
+
+# The key that encrypts the keys of AI providers: the same on all machines.
+#secrets:
+#  master_key_file: /run/credentials/tollgate.service/secret_master.key
