@@ -1,0 +1,12 @@
+"""Five searches an hour per client address: TOLLGATE_URL=http://127.0.0.1:8080 uvicorn app:app"""
+
+from fastapi import Depends, FastAPI
+from tollgate.fastapi import limit
+
+app = FastAPI()
+per_client = limit({"rate": 5, "per": "1h", "burst_limit": 5}, identify=lambda request: {"user": request.client.host})
+
+
+@app.get("/search", dependencies=[Depends(per_client)])
+async def search():
+    return {"results": []}
