@@ -12,7 +12,7 @@ pub(crate) fn deployed(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
 }
 
-fn read(path: &str) -> String {
+pub(crate) fn read(path: &str) -> String {
     let path = deployed(path);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
@@ -33,4 +33,9 @@ pub(crate) fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 /// The elements of a field that has to be there.
 pub(crate) fn list<'a>(value: &'a Value, field: &str) -> &'a Vec<Value> {
     value[field].as_array().unwrap_or_else(|| panic!("there is no list of {field} in {value}"))
+}
+
+/// The texts of a list that has to be there.
+pub(crate) fn texts<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    list(value, field).iter().map(|element| element.as_str().unwrap_or_else(|| panic!("{element} is no text")))
 }

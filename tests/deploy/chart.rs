@@ -1,0 +1,113 @@
+//! The Helm chart and the kustomization, as their tools see them.
+
+use serde_json::{Value, json};
+
+use crate::files::{list, text, yaml};
+use crate::manifests::{Manifests, helm};
+use crate::tools::{copy_of_deploy, find, run, tool, write};
+
+/// Values that take the branches of the templates that the defaults do not.
+fn all_options() -> Value {
+    json!({
+        "replicas": 5,
+        "imagePullSecrets": [{"name": "registry"}],
+        "config": {"auth": {"anonymous": []}, "tls": {"client_ca_file": "/etc/tollgate/tls/ca.crt"}},
+        "keys": {"existingSecret": "keys"},
+        "tls": {"existingSecret": "certificate"},
+        "service": {"type": "LoadBalancer", "port": 443, "annotations": {"a": "b"}},
+        "persistence": {"storageClass": "ssd"},
+        "networkPolicy": {"clients": [{"namespaceSelector": {"matchLabels": {"team": "shop"}}}]},
+        "serviceMonitor": {"enabled": true, "labels": {"release": "monitoring"}, "tokenSecret": "reader"},
+        "prometheusRule": {"enabled": true, "labels": {"release": "monitoring"}},
+        "extraEnv": [{"name": "TOLLGATE_LOG", "value": "debug"}],
+        "extraVolumes": [{"name": "audit", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "audit", "mountPath": "/audit"}],
+        "podAnnotations": {"a": "b"},
+        "podLabels": {"a": "b"},
+        "priorityClassName": "high",
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"operator": "Exists"}],
+        "affinity": {"nodeAffinity": {}},
+    })
+}
+
+fn selects(selector: &Value, object: &Value) -> bool {
+    let labels = selector.as_object().expect("a selector is a map");
+    labels.iter().all(|(name, value)| object["metadata"]["labels"][name] == *value)
+}
+
+#[test]
+fn the_chart_passes_helm_lint_and_the_strict_schemas() {
+    for values in [json!({}), all_options()] {
+        let Some(manifests) = Manifests::render(&values) else { return };
+        manifests.validate();
+        assert_eq!(helm(&["lint", "--strict"], &values).and_then(Result::err), None);
+    }
+}
+
+#[test]
+fn the_chart_has_the_version_of_the_binary() {
+    assert_eq!(yaml("helm/tollgate/Chart.yaml")["appVersion"], env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
+fn wrong_values_are_refused_by_name() {
+    for (values, name) in [
+        (json!({"replicaCount": 5}), "replicaCount"),
+        (json!({"persistence": {"size": "10"}}), "size"),
+        (json!({"replicas": 2}), "cluster.founders"),
+    ] {
+        let Some(rendered) = helm(&["template"], &values) else { return };
+        assert!(rendered.as_ref().is_err_and(|output| output.contains(name)), "{values}: {rendered:?}");
+    }
+}
+
+#[test]
+fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
+    let pod = |values| Manifests::render(&values).map(|manifests| manifests.pod_template().clone());
+    let Some(before) = pod(json!({})) else { return };
+    assert_eq!(pod(json!({"replicas": 5})).as_ref(), Some(&before));
+    assert_ne!(pod(json!({"config": {"max_buckets": 5}})), Some(before));
+}
+
+#[test]
+fn every_selector_finds_its_objects_and_the_rules_are_the_tested_ones() {
+    let Some(manifests) = Manifests::render(&all_options()) else { return };
+    let spec = |kind| &manifests.of_kind(kind)["spec"];
+    let services = || manifests.0.iter().filter(|object| object["kind"] == "Service");
+    let of_pods = [
+        &spec("StatefulSet")["selector"]["matchLabels"],
+        &spec("PodDisruptionBudget")["selector"]["matchLabels"],
+        &spec("NetworkPolicy")["podSelector"]["matchLabels"],
+        &spec("NetworkPolicy")["ingress"][0]["from"][0]["podSelector"]["matchLabels"],
+    ];
+    for selector in services().map(|service| &service["spec"]["selector"]).chain(of_pods) {
+        assert!(selects(selector, manifests.pod_template()), "{selector}");
+    }
+
+    // Pods that are scraped through both services would be counted twice.
+    let monitor = spec("ServiceMonitor");
+    let scraped: Vec<_> = services().filter(|service| selects(&monitor["selector"]["matchLabels"], service)).collect();
+    assert_eq!(scraped.len(), 1);
+    assert!(list(&scraped[0]["spec"], "ports").iter().any(|port| port["name"] == monitor["endpoints"][0]["port"]));
+    assert_eq!(*spec("PrometheusRule"), yaml("prometheus/rules.yaml"));
+}
+
+#[test]
+fn kustomize_builds_the_same_valid_objects_every_time() {
+    let (Some(mut kustomize), Some(_)) = (tool("kustomize"), find("helm")) else { return };
+    let copy = copy_of_deploy();
+    let folder = copy.path().join("deploy/kustomize");
+    write(&folder.join("cluster.key"), "1a".repeat(32));
+    write(&folder.join("master.key"), "2b".repeat(32));
+    kustomize.args(["build", "--enable-helm", "--load-restrictor", "LoadRestrictionsNone"]).current_dir(folder);
+    let built = run(&mut kustomize);
+    assert_eq!(run(&mut kustomize), built);
+
+    let manifests = Manifests::parse(&built);
+    manifests.validate();
+    assert!(text(manifests.container(), "image").starts_with("registry.example.com/tollgate:"));
+    let keys = text(&manifests.pod_template()["spec"]["volumes"][1]["secret"], "secretName");
+    let namespace = &manifests.of_kind("StatefulSet")["metadata"]["namespace"];
+    assert_eq!(manifests.named("Secret", keys)["metadata"]["namespace"], *namespace);
+}

@@ -1,0 +1,119 @@
+//! The examples, unchanged, with the real programs and a real node.
+
+use std::collections::BTreeSet;
+
+use tempfile::TempDir;
+
+use crate::files::{deployed, text};
+use crate::network::Network;
+use crate::node::Node;
+use crate::tools::{
+    Process, TOLLGATE, copy_of_deploy, find, run, scratch, search_path, try_run, until, until_success, write,
+};
+
+/// Five requests, and no refill during a test.
+const CONFIG: &str = "
+cluster: {deadline: 10s}
+limits: [{name: slow, match: {tier: basic}, by: [user], rate: 1, per: 1d, burst_limit: 5}]";
+
+/// A node on port 8080 and an application on port 3000, where the examples expect them.
+struct Backends {
+    node: Process,
+    _application: Process,
+    network: Network,
+    folder: TempDir,
+}
+
+impl Backends {
+    fn start() -> Option<Self> {
+        let (network, folder, busybox) = (Network::new()?, scratch(), find("busybox")?);
+        write(&folder.path().join("tollgate.yaml"), CONFIG);
+        write(&folder.path().join("search"), "results");
+        let node =
+            Process::start(network.command(TOLLGATE).args(["serve", "--config=tollgate.yaml"]).current_dir(&folder));
+        let application =
+            Process::start(network.command(busybox).args(["httpd", "-f", "-p", "3000"]).current_dir(&folder));
+        until_success(network.command(TOLLGATE).args(["health", "--ready"]));
+        until_success(network.command("curl").args(["-f", "http://127.0.0.1:3000/search"]));
+        Some(Self { node, _application: application, network, folder })
+    }
+
+    /// The example's answer to a client at this address, with its headers, in lower case.
+    fn get(&self, client: &str) -> String {
+        let arguments = ["-si", "-m", "30", "--interface", client, "http://127.0.0.1:8000/search"];
+        try_run(self.network.command("curl").args(arguments)).unwrap_or_else(|problem| problem).to_lowercase()
+    }
+
+    fn check_example(&mut self) {
+        let passed = |answer: &String| answer.starts_with("http/1.1 200") && answer.contains("results");
+        until(|| self.get("127.0.0.1"), passed);
+
+        // A call that times out on a busy machine lets its request pass, so the denial may come after the sixth.
+        assert!((0..5).all(|_| passed(&self.get("127.0.0.2"))));
+        let denial = (0..5).map(|_| self.get("127.0.0.2")).find(|answer| !passed(answer)).expect("the limit holds");
+        assert!(denial.starts_with("http/1.1 429") && denial.contains("\nretry-after: "), "{denial}");
+        assert!(passed(&self.get("127.0.0.3")), "another client has a bucket of its own");
+
+        // The node decided, and not a fallback of the example.
+        let metrics = run(self.network.command("curl").arg("http://127.0.0.1:8080/metrics"));
+        let counts_denials = |line: &str| line.contains(r#""denied""#) && !line.ends_with(" 0");
+        assert!(metrics.lines().any(counts_denials), "{metrics}");
+
+        assert!(self.node.terminate());
+        assert!(passed(&self.get("127.0.0.4")), "requests pass without Tollgate");
+    }
+}
+
+#[test]
+fn fastapi_limits_each_client_and_survives_an_outage() {
+    let (Some(uvicorn), Some(mut backends)) = (find("uvicorn"), Backends::start()) else { return };
+    let mut command = backends.network.command(uvicorn);
+    command.env("TOLLGATE_URL", "http://127.0.0.1:8080").env("PYTHONDONTWRITEBYTECODE", "1");
+    let _server = Process::start(command.arg("app:app").current_dir(deployed("fastapi")));
+    backends.check_example();
+}
+
+#[test]
+fn nginx_limits_each_client_and_survives_an_outage() {
+    let (Some(nginx), Some(mut backends)) = (find("nginx"), Backends::start()) else { return };
+    let http = format!("http {{ access_log off; include {}; }}", deployed("nginx/tollgate.conf").display());
+    let folder = backends.folder.path();
+    write(&folder.join("nginx.conf"), format!("daemon off; master_process off; pid pid; events {{}} {http}"));
+    let mut command = backends.network.command(nginx);
+    let _proxy = Process::start(command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder));
+    backends.check_example();
+}
+
+#[test]
+fn envoy_limits_each_client_and_survives_an_outage() {
+    let (Some(envoy), Some(mut backends)) = (find("envoy"), Backends::start()) else { return };
+    let mut command = backends.network.command(envoy);
+    command.args(["--disable-hot-restart", "--log-level", "warn", "-c"]).arg(deployed("envoy/envoy.yaml"));
+    let _proxy = Process::start(&mut command);
+    backends.check_example();
+}
+
+#[tokio::test]
+async fn operation_ids_are_unique_as_client_generators_require() {
+    let document = Node::start().get("/openapi.json").await.body;
+    let paths = document["paths"].as_object().expect("it has paths").values();
+    let mut seen = BTreeSet::new();
+    for operation in paths.flat_map(|path| path.as_object().expect("a path has operations").values()) {
+        assert!(seen.insert(text(operation, "operationId")), "{} is repeated", operation["operationId"]);
+    }
+    assert!(seen.contains("get_limits_by_name"));
+}
+
+#[test]
+#[ignore = "needs Java and Node.js: cargo xtask test --all"]
+fn a_client_generated_from_the_openapi_document_is_allowed_and_then_denied() {
+    let Some(backends) = Backends::start() else { return };
+    let copy = copy_of_deploy();
+    let folder = copy.path().join("deploy/openapi");
+    run(backends.network.command(folder.join("generate.sh")).env("PATH", search_path()));
+
+    let example = || run(backends.network.command("node").arg(folder.join("example.js")));
+    (0..5).rev().for_each(|left| assert_eq!(example(), format!("allowed, {left} left\n")));
+    let denial = example();
+    assert!(denial.starts_with("denied, retry in 86"), "{denial}");
+}

@@ -1,0 +1,111 @@
+//! A private network with a hosts file of its own, in which programs can use their configured ports and names.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::harness::Answer;
+use crate::tools::{run, scratch, shell, try_run, until, write};
+
+/// Address of the hub, from the range that RFC 2544 reserves for tests.
+pub(crate) const HUB: &str = "198.18.0.254";
+
+/// A network namespace per host, bridged in the hub: one more namespace, in which clients run. No route leads out.
+pub(crate) struct Network {
+    hub: String,
+    namespaces: Vec<String>,
+    /// Addresses by host name.
+    addresses: BTreeMap<String, String>,
+    folder: TempDir,
+}
+
+impl Network {
+    /// `None`, with a note, where namespaces cannot be made.
+    pub(crate) fn new() -> Option<Self> {
+        let hub = format!("tollgate-{:08x}", fastrand::u32(..));
+        if let Err(problem) = try_run(Command::new("ip").args(["netns", "add", &hub])) {
+            eprintln!("SKIPPED: network namespaces cannot be made here (it takes root and iproute2): {problem}");
+            return None;
+        }
+
+        let network = Self { hub, namespaces: Vec::new(), addresses: BTreeMap::new(), folder: scratch() };
+        // Without a fixed MAC address the bridge would change it as ports are added.
+        let script = "ip -n $1 link set lo up
+            ip -n $1 link add hub address 02:00:00:00:00:fe up type bridge
+            ip -n $1 addr add $2/24 dev hub";
+        run(shell(script).args([&network.hub, HUB]));
+        write(&network.file("resolv.conf"), format!("nameserver {HUB}\n"));
+        Some(network)
+    }
+
+    /// Adds a host with a new address, to which `name` resolves from now on. Returns its namespace.
+    pub(crate) fn add_host(&mut self, name: &str) -> String {
+        let number = self.namespaces.len() + 1;
+        let (namespace, address) = (format!("{}-{number}", self.hub), format!("198.18.0.{number}"));
+        self.namespaces.push(namespace.clone());
+        let script = "ip netns add $2
+            ip -n $1 link add port$3 master hub up type veth peer name eth0 netns $2
+            ip -n $2 addr add $4/24 dev eth0
+            ip -n $2 link set eth0 up
+            ip -n $2 link set lo up";
+        run(shell(script).args([&self.hub, &namespace, &number.to_string(), &address]));
+
+        self.addresses.insert(name.to_owned(), address);
+        let lines: Vec<_> = self.addresses.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
+        write(&self.file("hosts"), lines.concat());
+        namespace
+    }
+
+    pub(crate) fn address(&self, name: &str) -> &str {
+        &self.addresses[name]
+    }
+
+    /// The file of the hub's namespace.
+    pub(crate) fn hub_path(&self) -> String {
+        format!("/run/netns/{}", self.hub)
+    }
+
+    /// The network's `hosts` or `resolv.conf`.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// A command that runs in the hub, without this machine's proxies and settings.
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new("ip");
+        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        command.args(["netns", "exec", &self.hub]).arg(program);
+        command
+    }
+
+    /// Sends a request to `host`, whatever name the URL in `arguments` has. Status 0 is no answer.
+    pub(crate) fn curl(&self, host: &str, arguments: &[&str]) -> Answer {
+        let mut curl = self.command("curl");
+        curl.args(["-sS", "-m", "30", "-w", "\n%{http_code}", "--connect-to", &format!("::{}:", self.address(host))]);
+        let output = try_run(curl.args(arguments)).unwrap_or_else(|problem| format!("{problem}\n0"));
+        let (body, status) = output.rsplit_once('\n').expect("the status is the last line");
+        let body = serde_json::from_str(body).unwrap_or_else(|_| Value::from(body));
+        Answer { status: status.parse().expect("a status is a number"), body }
+    }
+
+    /// Spends from a bucket of 9 units that does not refill during a test, and returns the units left.
+    pub(crate) fn spend(&self, host: &str, arguments: &[&str], cost: u64) -> u64 {
+        let limit = json!({"rate": 1, "per": "1d", "burst_limit": 9, "on_unavailable": "deny"});
+        let body = json!({"endpoint": "test", "cost": cost, "limit": limit}).to_string();
+        let is_exact = |answer: &Answer| answer.status == 200 && answer.body["degraded"] == false;
+        let answer = until(|| self.curl(host, &[arguments, &["-d", &body]].concat()), is_exact);
+        answer.body["remaining"].as_u64().expect("a limit matched")
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        for namespace in self.namespaces.iter().chain([&self.hub]) {
+            drop(try_run(Command::new("ip").args(["netns", "del", namespace])));
+        }
+    }
+}

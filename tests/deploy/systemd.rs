@@ -1,0 +1,39 @@
+//! The unit and its example configuration.
+
+use crate::files::{deployed, read};
+use crate::harness::tollgate;
+use crate::tools::{TOLLGATE, run, scratch, tool, write};
+
+const UNIT: &str = "systemd/tollgate.service";
+
+#[test]
+fn systemd_verifies_the_unit_without_a_word() {
+    let Some(mut analyze) = tool("systemd-analyze") else { return };
+    let folder = scratch();
+    let unit = folder.path().join("tollgate.service");
+    write(&unit, read(UNIT).replace("/usr/bin/tollgate", TOLLGATE));
+
+    // It exits with 0 on a setting that it does not know.
+    let output = analyze.args(["verify", "--man=no"]).arg(unit).output().expect("it starts");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    assert!(output.status.success());
+}
+
+#[test]
+fn the_exposure_of_the_unit_is_at_most_3_of_10() {
+    let Some(mut analyze) = tool("systemd-analyze") else { return };
+    run(analyze.args(["security", "--offline=true", "--threshold=30"]).arg(deployed(UNIT)));
+}
+
+#[test]
+fn the_example_configuration_is_valid_with_its_commented_settings() {
+    let is_prose = |line: &&str| line.starts_with("# ") && !line.starts_with("#  ");
+    let example = read("systemd/tollgate.yaml");
+    let lines: Vec<_> =
+        example.lines().filter(|line| !is_prose(line)).map(|line| line.trim_start_matches('#')).collect();
+    assert!(lines.contains(&"cluster:"));
+
+    let folder = scratch();
+    write(&folder.path().join("all.yaml"), lines.join("\n"));
+    run(tollgate().args(["config", "check", "all.yaml"]).current_dir(&folder));
+}
