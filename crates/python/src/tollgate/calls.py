@@ -18,6 +18,8 @@ from tollgate.models import (
     Algorithm,
     AnalyticsAnswer,
     AuditList,
+    Backup,
+    BackupProvider,
     BatchAnswer,
     BatchList,
     BatchWebhook,
@@ -56,6 +58,7 @@ from tollgate.models import (
     RedisImportAnswer,
     RedriveAnswer,
     ReportAnswer,
+    RestoreAnswer,
     ResultList,
     RotationAnswer,
     RouteDocument,
@@ -494,6 +497,64 @@ def create_join_token() -> Call[JoinTokenAnswer]:
     from then on.
     """
     return Call("POST", "/v1/cluster/tokens", JoinTokenAnswer)
+
+
+def drain() -> Call[ClusterAnswer]:
+    """Has the node that is asked hand over its leaderships, and take none until its process ends. Nothing is stored:
+    after a restart it leads again.
+    """
+    return Call("POST", "/v1/drain", ClusterAnswer, idempotent=True, takes_ms=10_000)
+
+
+def backup() -> Call[Backup]:
+    """A consistent backup of the limits, providers, routes and tokens, with every change that was answered before. It
+    holds no buckets and no jobs.
+    """
+    return Call("GET", "/v1/backup", Backup, idempotent=True)
+
+
+def restore(
+    format: int,
+    limits: Sequence[LimitDocument],
+    providers: Sequence[BackupProvider],
+    routes: Sequence[RouteDocument],
+    taken_ms: int,
+    tokens: Sequence[TokenAnswer],
+    version: str,
+    *,
+    replace: Optional[bool] = None,
+) -> Call[RestoreAnswer]:
+    """Adds the definitions of a backup that the cluster lacks, and deletes nothing. Tokens are issued again, with new
+    secrets.
+
+    Args:
+        format: Version of this format.
+        limits: The limits, without those that providers set.
+        providers: The providers of AI models.
+        routes: The routes that have a provider.
+        taken_ms: Time of the backup, in Unix milliseconds.
+        tokens: The tokens of clients, without their secrets.
+        version: Version of the node that wrote it.
+        replace: Also replace definitions that differ from the backup
+    """
+    return Call(
+        "POST",
+        "/v1/restore",
+        RestoreAnswer,
+        query=present({"replace": replace}),
+        body=present(
+            {
+                "format": format,
+                "limits": limits,
+                "providers": providers,
+                "routes": routes,
+                "taken_ms": taken_ms,
+                "tokens": tokens,
+                "version": version,
+            }
+        ),
+        takes_ms=3_600_000,
+    )
 
 
 def stats(*, endpoint: Optional[str] = None, prefix: Optional[str] = None) -> Call[StatsAnswer]:

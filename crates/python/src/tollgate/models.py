@@ -401,6 +401,38 @@ class AuditList:
 
 
 @dataclass(frozen=True)
+class Backup:
+    """The definitions of a cluster at one instant. It holds no buckets, no Raft state and no signing key, so restoring
+    it cannot roll back what was spent.
+    """
+
+    #: Version of this format.
+    format: int
+    #: The limits, without those that providers set.
+    limits: list[LimitDocument]
+    #: The providers of AI models.
+    providers: list[BackupProvider]
+    #: The routes that have a provider.
+    routes: list[RouteDocument]
+    #: Time of the backup, in Unix milliseconds.
+    taken_ms: int
+    #: The tokens of clients, without their secrets.
+    tokens: list[TokenAnswer]
+    #: Version of the node that wrote it.
+    version: str
+
+
+@dataclass(frozen=True)
+class BackupProvider:
+    """A provider in a backup."""
+
+    #: Its settings.
+    provider: ProviderDocument
+    #: Its key, encrypted by the master key, and bound to its id and host.
+    sealed_key: Optional[str] = None
+
+
+@dataclass(frozen=True)
 class BatchAnswer:
     """A batch, and how far it is."""
 
@@ -1536,6 +1568,18 @@ class ReserveRequest:
     ttl_ms: Optional[int] = None
     #: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     wait_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class RestoreAnswer:
+    """Answer to `POST /v1/restore`. Definitions are named by kind and name, such as `limit search`."""
+
+    #: Definitions that differ from the backup and were left as they are.
+    kept: list[str]
+    #: Definitions that were added or replaced.
+    restored: list[str]
+    #: Tokens that were issued again, with their new secrets, which are shown only here.
+    tokens: list[TokenAnswer]
 
 
 @dataclass(frozen=True)
