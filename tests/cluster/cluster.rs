@@ -200,6 +200,11 @@ impl Cluster {
         self.member(node).start();
     }
 
+    /// Starts a node unless its process runs, as a supervisor does.
+    pub(crate) fn keep_running(&mut self, node: usize) {
+        self.member(node).keep_running();
+    }
+
     /// `kill -9`.
     pub(crate) fn kill(&mut self, node: usize) {
         self.member(node).kill();

@@ -3,6 +3,10 @@
 
 mod checker;
 mod cluster;
+#[path = "../harness/commands.rs"]
+mod commands;
+#[path = "../harness/example_provider.rs"]
+mod example_provider;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod history;
@@ -44,3 +48,6 @@ mod redis;
 mod reservations;
 mod resets;
 mod rolling;
+mod service_manager;
+mod stateful_set;
+mod upgrades;

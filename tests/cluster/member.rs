@@ -54,6 +54,14 @@ impl Member {
         command
     }
 
+    /// Starts it unless its process runs.
+    pub(crate) fn keep_running(&mut self) {
+        self.child.take_if(|child| child.try_wait().expect("it can be asked").is_some());
+        if self.child.is_none() {
+            self.start();
+        }
+    }
+
     pub(crate) fn is_started(&self) -> bool {
         self.child.is_some()
     }

@@ -12,12 +12,12 @@ use crate::load::Load;
 const STOP: Duration = Duration::from_secs(10);
 
 /// Deadlines of nodes and clients for an answer. They are long, as a debug build on a busy machine needs them: no request may fail, however slow it is.
-const NODES_WAIT: &str = "5s";
-const CLIENTS_WAIT: Duration = Duration::from_secs(7);
+pub(crate) const NODES_WAIT: &str = "5s";
+pub(crate) const CLIENTS_WAIT: Duration = Duration::from_secs(7);
 
 /// An event of a node, and its time.
 #[derive(Clone, Copy, Debug)]
-struct Restart {
+pub(crate) struct Restart {
     node: usize,
     told: u64,
     ended: u64,
@@ -40,6 +40,32 @@ fn fault(record: &Record, restarts: &[Restart]) -> Option<&'static str> {
     }
 }
 
+/// Stops a node, starts it again, and waits until all three answer.
+pub(crate) async fn restart(cluster: &mut Cluster, node: usize, load: &Load) -> Restart {
+    let told = now_ns();
+    let (code, took) = cluster.stop(node, STOP).await;
+    let ended = now_ns();
+    eprintln!("node {node} stopped within {took:?}");
+    assert_eq!(code, Some(0), "node {node}: {}", cluster.log(node));
+    cluster.start(node);
+    cluster.ready().await;
+    let restart = Restart { node, told, ended, ready: now_ns() };
+    load.answers_resume(&[1, 2, 3]).await;
+    restart
+}
+
+/// Ends the load. Expects that no limit was exceeded, and that every node answered exactly while it was up.
+pub(crate) async fn check_answers(load: Load, restarts: &[Restart]) {
+    let records = load.checked().await;
+    let faults: Vec<_> = records.iter().filter_map(|record| Some((fault(record, restarts)?, record))).collect();
+    assert!(
+        faults.is_empty(),
+        "{} faults, {restarts:?}, the first: {:#?}",
+        faults.len(),
+        &faults[..faults.len().min(8)]
+    );
+}
+
 #[tokio::test]
 async fn a_rolling_restart_fails_no_request_and_loses_no_token() {
     let places = places(3).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", NODES_WAIT));
@@ -56,25 +82,10 @@ async fn a_rolling_restart_fails_no_request_and_loses_no_token() {
             assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{answer:?}");
             spent += 1;
         }
-        let told = now_ns();
-        let (code, took) = cluster.stop(node, STOP).await;
-        let ended = now_ns();
-        eprintln!("node {node} stopped within {took:?}");
-        assert_eq!(code, Some(0), "node {node}: {}", cluster.log(node));
-        cluster.start(node);
-        cluster.ready().await;
-        restarts.push(Restart { node, told, ended, ready: now_ns() });
-        load.answers_resume(&[1, 2, 3]).await;
+        restarts.push(restart(&mut cluster, node, &load).await);
     }
     for node in cluster.numbers() {
         assert_eq!(cluster.remaining(node, "saved", "a").await, json!(100 - spent), "at node {node}");
     }
-    let records = load.checked().await;
-    let faults: Vec<_> = records.iter().filter_map(|record| Some((fault(record, &restarts)?, record))).collect();
-    assert!(
-        faults.is_empty(),
-        "{} faults, {restarts:?}, the first: {:#?}",
-        faults.len(),
-        &faults[..faults.len().min(8)]
-    );
+    check_answers(load, &restarts).await;
 }

@@ -1,0 +1,28 @@
+//! Compatibility with the baseline release, 0.2.0.
+//!
+//! The ordinary tests read fixtures that its binary wrote. Those that run that binary are ignored: `cargo xtask upgrade` builds it and runs the
+//! rolling upgrade, and `cargo xtask upgrade --record` writes the fixtures again.
+
+mod contents;
+mod kept_data;
+mod kept_frames;
+mod rolling;
+
+use std::path::{Path, PathBuf};
+
+use crate::cluster::Place;
+
+/// The binary of the baseline release.
+fn baseline() -> PathBuf {
+    std::env::var_os("BASELINE_BINARY").expect("`cargo xtask upgrade` builds the binary and runs this test").into()
+}
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cluster/upgrades/0.2.0").join(name)
+}
+
+/// The same place, where `binary` runs instead of the binary under test.
+fn running(binary: &Path, place: Place) -> Place {
+    let prefix = ["sh", "-c", r#"shift && exec "$0" "$@""#, &binary.display().to_string()].map(str::to_owned).into();
+    Place { prefix, ..place }
+}
