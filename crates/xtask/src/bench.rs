@@ -9,6 +9,7 @@ mod load;
 mod plot;
 mod process;
 mod redis;
+mod sizing;
 mod tls;
 mod upstream;
 
@@ -30,6 +31,7 @@ pub(crate) use llm::{LlmArgs, llm};
 use load::{ACQUIRE, ACQUIRE_MANY, Load, Measured, Target, batches_of, bodies_of};
 pub(crate) use process::Server;
 pub(crate) use redis::{RedisArgs, redis};
+pub(crate) use sizing::{SizingArgs, sizing};
 pub(crate) use tls::{TlsArgs, tls};
 pub(crate) use upstream::{UpstreamArgs, upstream};
 

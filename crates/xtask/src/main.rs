@@ -11,6 +11,7 @@ mod memory;
 mod prepare;
 mod python_package;
 mod sim;
+mod upgrade;
 
 use std::path::Path;
 
@@ -58,6 +59,8 @@ enum Task {
     },
     /// Measure what each fault costs a cluster: units beyond a limit, tokens lost, how long clients wait. Takes three minutes.
     Chaos,
+    /// Upgrade a cluster under load from the oldest compatible release, built from its commit, and roll it back.
+    Upgrade(upgrade::UpgradeArgs),
     /// Run whole clusters in simulation, and shrink what fails to the faults that matter.
     Sim(sim::SimArgs),
     /// Vary what others can send, and see whether a node stands it
@@ -101,6 +104,8 @@ enum Bench {
     Client(bench::ClientArgs),
     /// Bytes a bucket, at a million buckets.
     Memory(memory::MemoryArgs),
+    /// CPU time at fixed rates, and memory and disk for buckets, of three nodes: the figures of the operations guide.
+    Sizing(bench::SizingArgs),
     /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
     Alerts,
     /// The bare axum handler that `http` compares with. Prints its address.
@@ -119,6 +124,7 @@ fn main() -> Result<()> {
         Task::Test { python: true, .. } => test_python_package_alone(),
         Task::Test { all, .. } => test(all),
         Task::Chaos => table("cluster", CHAOS),
+        Task::Upgrade(args) => upgrade::upgrade(&args),
         Task::Sim(args) => sim::sim(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Sbom => components::list(),
@@ -133,6 +139,7 @@ fn main() -> Result<()> {
         Task::Bench(Bench::Client(args)) => bench::client(&args),
         Task::Bench(Bench::RustClient(args)) => bench::rust_client(&args),
         Task::Bench(Bench::Memory(args)) => memory::memory(&args),
+        Task::Bench(Bench::Sizing(args)) => bench::sizing(&args),
         Task::Bench(Bench::Alerts) => table("alerts", HANGING),
         Task::Bench(Bench::BareAxum) => bench::bare_axum(),
         Task::Measure(Measure::Code(args)) => measure::code(&args),
@@ -163,6 +170,7 @@ fn fix() -> Result<()> {
 fn test(all: bool) -> Result<()> {
     prepare::machine()?;
     prepare::python_modules()?;
+    prepare::deploy_tools()?;
     let apart = SIMULATIONS.iter().flat_map(|package| ["--exclude", package]);
     run(cargo(["test", "--workspace", "--tests", "--locked", "--no-fail-fast"]).args(apart))?;
     python_package::test(&prepare::target().join("debug/tollgate"))?;
@@ -183,8 +191,11 @@ fn test_python_package_alone() -> Result<()> {
 
 /// Tests that need a browser, or packages of many others.
 fn test_with_large_programs() -> Result<()> {
+    upgrade::upgrade(&upgrade::UpgradeArgs::default())?;
     prepare::browser()?;
     prepare::litellm()?;
+    prepare::distribution_tools()?;
+    run(cargo(["test", "--locked", "-p", "tollgate", "--test", "deploy", "--", "--ignored", "--test-threads=1"]))?;
     run(cargo(["test", "--locked", "-p", "tollgate", "--test", "llm", "--", "litellm", "--ignored"]))?;
     run(cargo(["test", "--locked", "-p", "tollgate", "--test", "security", "--", "browsers", "--ignored"]))
 }

@@ -41,7 +41,7 @@ pub(crate) struct ClusterArgs {
 }
 
 /// One limit whose buckets refill within the horizon, one whose buckets each need a commit, and one for everybody.
-const LIMITS: &str = "limits:
+pub(super) const LIMITS: &str = "limits:
   - {name: fast, match: {endpoint: users}, by: [user], rate: 1000, per: 1s, burst_limit: 1000}
   - {name: slow, match: {endpoint: reports}, by: [user], rate: 10, per: 1h, burst_limit: 10}
   - {name: hot, match: {endpoint: search}, rate: 1000000, per: 1s, burst_limit: 1000000}
@@ -117,17 +117,22 @@ fn cases(size: usize) -> Vec<(Kind, Place)> {
 
 /// Nodes that run, and who of them leads which shard.
 pub(super) struct Cluster {
-    servers: Vec<Server>,
+    pub(super) servers: Vec<Server>,
     leaders: BTreeMap<u64, SocketAddr>,
 }
 
 impl Cluster {
     /// Starts nodes with a configuration, beside where they are.
     pub(super) fn start(size: usize, config: &str) -> Result<Self> {
+        Self::start_binary(&target().join("release/tollgate"), size, config)
+    }
+
+    /// The same with another binary than the release build.
+    pub(super) fn start_binary(binary: &Path, size: usize, config: &str) -> Result<Self> {
         let peers = free_ports(size)?;
         let nodes: Vec<String> =
             peers.iter().enumerate().map(|(id, port)| format!("{}=127.0.0.1:{port}", id + 1)).collect();
-        let starting = (1..=size).map(|id| start_node(id, size, &nodes.join(","), config));
+        let starting = (1..=size).map(|id| start_node(binary, id, size, &nodes.join(","), config));
         let starting: Vec<Starting> = starting.collect::<Result<_>>()?;
         let servers: Vec<Server> = starting.into_iter().map(Starting::started).collect::<Result<_>>()?;
         let leaders = spread_leaders(&servers)?;
@@ -195,11 +200,11 @@ impl Cluster {
     }
 }
 
-fn start_node(id: usize, size: usize, nodes: &str, settings: &str) -> Result<Starting> {
+fn start_node(binary: &Path, id: usize, size: usize, nodes: &str, settings: &str) -> Result<Starting> {
     let data = tempfile::tempdir_in(target())?;
     let config = data.path().join("tollgate.yaml");
     std::fs::write(&config, settings)?;
-    let mut command = Command::new(target().join("release/tollgate"));
+    let mut command = Command::new(binary);
     command.args(["serve", "--http", "127.0.0.1:0", "--config"]).arg(config);
     command.arg("--data").arg(Path::new(data.path()).join("data"));
     if size > 1 {

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
@@ -11,7 +13,7 @@ use tempfile::TempDir;
 pub(crate) struct Server {
     child: Child,
     address: SocketAddr,
-    _data: Option<TempDir>,
+    data: Option<TempDir>,
 }
 
 impl Server {
@@ -28,6 +30,11 @@ impl Server {
     /// CPU time that it has used, in microseconds.
     pub(crate) fn cpu_micros(&self) -> Result<u64> {
         cpu_micros(&self.child)
+    }
+
+    /// Disk space of its data, in bytes.
+    pub(crate) fn disk_bytes(&self) -> Result<u64> {
+        Ok(allocated_bytes(self.data.as_ref().context("the server has no data")?.path()))
     }
 
     /// Memory that it holds, in bytes.
@@ -51,6 +58,12 @@ fn stat(process: &Child) -> Result<Vec<String>> {
     Ok(fields.split_whitespace().map(str::to_owned).collect())
 }
 
+/// Disk space of a file or a folder. Files may vanish meanwhile, and then count as empty.
+fn allocated_bytes(path: &Path) -> u64 {
+    let inside: u64 = path.read_dir().into_iter().flatten().flatten().map(|entry| allocated_bytes(&entry.path())).sum();
+    inside + path.metadata().map_or(0, |metadata| 512 * metadata.blocks())
+}
+
 /// A server that does not say yet where it listens.
 pub(crate) struct Starting {
     child: Child,
@@ -71,7 +84,7 @@ impl Starting {
         BufReader::new(output).read_line(&mut line)?;
         let address = line.trim().rsplit("://").next().unwrap_or_default().parse();
         let address = address.with_context(|| format!("the server does not say where it listens: {line:?}"))?;
-        Ok(Server { child: self.child, address, _data: self.data })
+        Ok(Server { child: self.child, address, data: self.data })
     }
 }
 
