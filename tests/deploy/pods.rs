@@ -128,6 +128,17 @@ impl Release {
         }
     }
 
+    /// Starts a pod, and again whenever it exits, until it is ready.
+    fn restart_until_ready(&mut self, ordinal: u32) {
+        let readiness = || {
+            if self.pods.get_mut(&ordinal).is_none_or(|pod| pod.process.has_exited()) {
+                self.start(ordinal);
+            }
+            self.readiness(ordinal)
+        };
+        until(readiness, |status| *status == 200);
+    }
+
     /// Deletes a pod: the preStop hook, then SIGTERM.
     fn stop(&mut self, ordinal: u32) {
         let mut pod = self.pods.remove(&ordinal).expect("the pod runs");
@@ -182,7 +193,8 @@ fn a_further_pod_joins_and_after_pruning_joins_again_with_a_new_volume() {
     fs::remove_dir_all(release.volume("data", 3)).expect("the volume can be deleted");
     release.until_ready();
 
-    release.start(3);
+    // The cluster refuses a pruned number for some seconds, during which the node exits.
+    release.restart_until_ready(3);
     release.until_ready();
     assert_eq!(release.spend(3, 0), left);
 }

@@ -127,6 +127,10 @@ impl Process {
         self.child.id()
     }
 
+    pub(crate) fn has_exited(&mut self) -> bool {
+        self.child.try_wait().expect("it is our child").is_some()
+    }
+
     /// Waits for its end, and returns true for exit code 0.
     pub(crate) fn succeeds(&mut self) -> bool {
         until(|| self.child.try_wait().expect("it is our child"), Option::is_some).is_some_and(|end| end.success())
