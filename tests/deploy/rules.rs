@@ -125,6 +125,20 @@ fn each_alert_says_what_is_wrong_what_it_means_and_what_to_do() {
 }
 
 #[test]
+fn each_alert_links_to_the_section_of_the_runbook_that_names_it() {
+    let guide = std::fs::read_to_string(deployed("OPERATIONS.md")).expect("there is a guide");
+    for alert in all().iter().filter(|rule| rule["alert"].is_string()) {
+        let link = text(&alert["annotations"], "runbook_url");
+        let anchor = link.strip_prefix("deploy/OPERATIONS.md#").unwrap_or_else(|| panic!("{link} is not in the guide"));
+        let section = guide.split("\n### ").find(|section| section.lines().next() == Some(anchor));
+        let section = section.unwrap_or_else(|| panic!("{link} leads nowhere"));
+        for name in [&alert["alert"], &alert["labels"]["rule"]].into_iter().filter_map(Value::as_str) {
+            assert!(section.contains(&format!("`{name}`")), "{link} does not name {name}");
+        }
+    }
+}
+
+#[test]
 fn promtool_finds_no_mistake_in_the_rules_and_the_configuration() {
     promtool(2..=3, &["check", "rules", "--lint=all", "--lint-fatal"], &deployed("prometheus/rules.yaml"));
     promtool(2..=3, &["check", "config"], &deployed("prometheus/scrape.yaml"));
