@@ -136,7 +136,7 @@ impl Actor for MetaActor {
         state: &mut MetaState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            MetaMsg::Change(id, change, reply) => state.change(id, change, reply),
+            MetaMsg::Change(id, change, reply) => state.change(id, *change, reply),
             MetaMsg::Changed => state.changed(),
             MetaMsg::Applied => state.applied(),
             MetaMsg::InForce(version) => state.took_effect(version),

@@ -13,7 +13,7 @@ pub(crate) type ChangeReply = oneshot::Sender<Result<Applied, ChangeFailure>>;
 pub(crate) enum MetaMsg {
     /// From this node or another: make a change, known by its number. Answered when it holds on every node; only the leader of group 0
     /// makes it.
-    Change(u128, Change, ChangeReply),
+    Change(u128, Box<Change>, ChangeReply),
     /// From a task of this actor: the change is over, one way or the other.
     Changed,
     /// From a task of this actor: group 0's state has changed here.

@@ -91,7 +91,7 @@ impl ChangeClient {
 
     async fn change_here(&self, id: u128, change: Change) -> Result<Applied, ChangeFailure> {
         let (reply, made) = oneshot::channel();
-        self.actor.cast(MetaMsg::Change(id, change, reply)).map_err(|_| ChangeFailure::NotRunning)?;
+        self.actor.cast(MetaMsg::Change(id, Box::new(change), reply)).map_err(|_| ChangeFailure::NotRunning)?;
         made.await.map_err(|_| ChangeFailure::NotRunning)?
     }
 

@@ -139,9 +139,11 @@ impl RpcDispatcher {
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
-            Request::Change(id, change) => {
-                ask_actor(&self.meta, |reply| MetaMsg::Change(id, change, reply), || Err(ChangeFailure::NotRunning))
-            }
+            Request::Change(id, change) => ask_actor(
+                &self.meta,
+                |reply| MetaMsg::Change(id, Box::new(change), reply),
+                || Err(ChangeFailure::NotRunning),
+            ),
 
             // Answered by any replica that has seen the clock run.
             Request::ShardTime(shard) => {
