@@ -15,7 +15,7 @@ from typing import Any, Optional
 
 import httpx
 import pytest
-from processes import PATIENCE, answers, free_port, wait_until
+from processes import PATIENCE, answers, free_port, running, start_cluster, wait_until
 from test_processes import in_fork
 
 from tollgate import AsyncClient, Client, Refused, calls
@@ -49,8 +49,8 @@ def until_sliced(client: Client, endpoint: str, **request: Any) -> int:
     return count
 
 
-def a_slice(requests: int, ttl_ms: int = 200) -> Slice:
-    answer = AcquireAnswer(allowed=True, degraded=False, limits=[], remaining=100, reset_after_ms=0)
+def a_slice(requests: int, ttl_ms: int = 200, remaining: int = 100) -> Slice:
+    answer = AcquireAnswer(allowed=True, degraded=False, limits=[], remaining=remaining, reset_after_ms=0)
     grant = SliceAnswer(requests=requests, reservation="r", ttl_ms=ttl_ms)
     return Slice({"cost": 2, "costs": {"tokens": 7}}, answer, grant, sent=0.0)
 
@@ -67,6 +67,11 @@ def test_a_slice_is_used_until_it_ends_and_settled_with_what_was_used(
     expected = None if used is None else calls.settle("r", actuals={"requests": 2 * used, "tokens": 7 * used})
     assert granted.end() == expected
     assert granted.take(0.0) is None
+
+
+def test_what_remains_of_a_large_bucket_is_rounded_down() -> None:
+    answers = map(a_slice(4, remaining=4000).take, [0.0] * 5)
+    assert [answer.remaining if answer else None for answer in answers] == [3994, 3994, 3994, 3988, None]
 
 
 def test_slices_are_sized_by_the_request_rate() -> None:
@@ -202,6 +207,26 @@ assert all(app.test_client().get("/{endpoint}").status_code == 200 for _ in rang
             server.terminate()
     assert allowed_by_node(client) - before < 200
     assert spent(client, endpoint) == 220
+
+
+def test_a_slice_counts_as_spent_when_its_leader_is_killed(endpoint: str, tmp_path: Path) -> None:
+    with running(start_cluster(tmp_path, 3)) as nodes:
+        urls = [node.url for node in nodes]
+        with Client(urls, timeout=PATIENCE, attempts=10) as busy, Client(urls, fallback="deny") as other:
+            put_limit(busy, endpoint, on_unavailable="deny")
+            # The second slice is a large one.
+            allowed = until_sliced(busy, endpoint) + sum(bool(busy.acquire(endpoint)) for _ in range(20))
+            shard = busy.acquire(endpoint, cost=0).limits[0].shard
+            nodes[(busy.cluster().shards[shard].leader or 1) - 1].kill()
+            while busy._slices.take(endpoint):
+                allowed += 1
+
+            def is_decided() -> bool:
+                peek = other.acquire(endpoint, cost=0)
+                assert peek.degraded or (peek.remaining or 0) <= QUOTA - allowed
+                return not peek.degraded
+
+            wait_until("another node leads", is_decided)
 
 
 def test_a_ban_holds_once_the_slice_has_ended(client: Client, endpoint: str) -> None:

@@ -61,6 +61,9 @@ class Slice:
         self._remaining = answer.remaining or 0
         unit = next((limit.unit for limit in answer.limits if limit.remaining == answer.remaining), None)
         self._cost = self._costs.get(unit or "requests", 0)
+        # Runs of requests share an answer, whose `remaining` is too low by a thousandth at most.
+        self._run = self._remaining // max(self._cost, 1) // 1000
+        self._answer, self._answers_until = answer, 0
 
     def take(self, now: float) -> Optional[AcquireAnswer]:
         """Lets a request pass; None if the slice has ended or is used up."""
@@ -71,11 +74,15 @@ class Slice:
         if number > self._grant.requests or not self._is_open:
             return None
 
+        if number <= self._answers_until:
+            return self._answer
+
         # The constructor of a frozen dataclass alone takes longer than the rest of the decision.
         answer = object.__new__(AcquireAnswer)
         fields = answer.__dict__
         fields.update(self._fields)
-        fields["remaining"] = self._remaining - number * self._cost
+        fields["remaining"] = max(self._remaining - (number + self._run) * self._cost, 0)
+        self._answer, self._answers_until = answer, number + self._run
         return answer
 
     def end(self) -> Optional[Call[SettleAnswer]]:

@@ -39,12 +39,14 @@ def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
     """A method that looks for a slice first: building the call takes longer than a decision out of one."""
 
     @functools.wraps(call)
-    def method(client: Client, /, *args: Any, **kwargs: Any) -> AcquireAnswer:
+    def method(client: Client, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
         client._own_exchange()
-        passed = client._slices.take(*args, **kwargs)
-        return client.send(call(*args, **kwargs)) if passed is None else passed
+        # Unpacking keywords is slow, even if there are none.
+        take = client._slices.take
+        passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
+        return client.send(calls.acquire(endpoint, labels=labels, **others)) if passed is None else passed
 
-    return method
+    return method  # type: ignore[return-value] # the same parameters, two of them by name
 
 
 def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[Client, P], Reservation]:
