@@ -21,7 +21,7 @@ use anyhow::Result;
 use clap::Args;
 use tollgate_table::{Column, Style};
 
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::prepare::target;
 pub(crate) use batching::{BatchingArgs, batching};
 pub(crate) use client::{ClientArgs, RustClientArgs, client, rust_client};
@@ -60,7 +60,7 @@ pub(crate) struct HttpArgs {
 
 /// Measures a node and a bare handler in turns.
 pub(crate) fn http(args: &HttpArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate", "-p", "xtask"]))?;
+    build_release(&["tollgate", "xtask"])?;
     let duration = Duration::from_secs(args.seconds);
     let load = Load { connections: args.connections, duration, pace: Duration::ZERO };
     let (mut bare, mut node, mut batches) = (Vec::new(), Vec::new(), Vec::new());

@@ -12,6 +12,11 @@ pub(crate) fn cargo<const N: usize>(args: [&str; N]) -> Command {
     command
 }
 
+/// Builds packages one at a time. Together they would share features, and the node would differ from that of `cargo build --release`.
+pub(crate) fn build_release(packages: &[&str]) -> Result<()> {
+    packages.iter().try_for_each(|package| run(cargo(["build", "--release", "--locked", "-p", package])))
+}
+
 /// Runs a command to its end.
 pub(crate) fn run(mut command: impl AsMutCommand) -> Result<()> {
     let command = command.as_mut_command();

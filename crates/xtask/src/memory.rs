@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::bench::Server;
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http;
 use crate::prepare::target;
 
@@ -29,7 +29,7 @@ const LIMITS: [(&str, &str); 2] = [
 
 /// Fills a node with buckets of 14-byte users and measures what its memory grew by.
 pub(crate) fn memory(args: &MemoryArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     println!("{:<22}{:>12}{:>14}{:>14}{:>16}", "buckets", "count", "before MiB", "after MiB", "bytes/bucket");
     for (name, limit) in LIMITS {
         let data = tempfile::tempdir_in(target())?;

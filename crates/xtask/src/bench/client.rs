@@ -16,7 +16,7 @@ use tollgate_table::{Column, Style};
 
 use super::node_server;
 use super::redis::RedisServer;
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http::ask;
 use crate::prepare::{self, target, workspace};
 
@@ -107,7 +107,7 @@ const LIMIT: &str = r#"{"match": {"endpoint": "bench"}, "by": ["user"], "rate": 
 
 /// Measures all clients in turns, each with a single thread.
 pub(crate) fn client(args: &ClientArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate", "-p", "xtask"]))?;
+    build_release(&["tollgate", "xtask"])?;
     let python = prepare::python_limiters()?;
     let node = node_server(&[])?;
     ask(node.address(), "PUT", "/v1/limits/bench", LIMIT)?;

@@ -16,7 +16,7 @@ use super::load::{ACQUIRE, Load, Measured, Target, bodies_of, bodies_of_stranger
 use super::process::{Server, Starting};
 use super::{median, write_plot};
 
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http;
 use crate::prepare::target;
 
@@ -52,7 +52,7 @@ const FORMING: Duration = Duration::from_secs(20);
 
 /// Measures one node and three in turns.
 pub(crate) fn cluster(args: &ClusterArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let load =
         Load { connections: args.connections, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
     let mut measured: BTreeMap<(Kind, Place), Vec<Measured>> = BTreeMap::new();

@@ -16,7 +16,7 @@ use tollgate_table::{Column, Style};
 use super::cluster::Cluster;
 use super::load::{ACQUIRE, Load, Measured, Target, bodies_of};
 use super::{Server, median, node_server};
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http::{ask, ask_with};
 use crate::prepare::{self, target};
 
@@ -62,7 +62,7 @@ const LATENCY_ROUNDS: usize = 7;
 
 /// Measures all of it.
 pub(crate) fn jobs(args: &JobsArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let mut command = Command::new(target().join("release/tollgate"));
     command.args(["example-provider", "--address", "127.0.0.1:0"]);
     let provider = Server::start(command, None)?;

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::load::{Load, Measured, Target};
 use super::{Server, median, node_server, print_table};
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http::ask;
 use crate::prepare::{self, litellm, target};
 
@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Measures the ways in turns. The CPU is that of whoever stands between client and provider, or else of the provider.
 pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let mut command = Command::new(target().join("release/tollgate"));
     command.args(["example-provider", "--address", "127.0.0.1:0"]);
     let provider = Server::start(command, None)?;

@@ -15,7 +15,7 @@ use tollgate_table::{Column, Style, render};
 use super::cluster::free_ports;
 use super::load::{ACQUIRE, ACQUIRE_MANY, Load, Measured, Target, bodies_of};
 use super::process::Server;
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::prepare::target;
 
 /// Options of `cargo xtask bench redis`.
@@ -56,7 +56,7 @@ const COUNTED_EVERY: Duration = Duration::from_millis(500);
 
 /// Measures all states in turns, and how fast Redis is told.
 pub(crate) fn redis(args: &RedisArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let load = Load { connections: 32, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
     let mut measured: Vec<Vec<Measured>> = STATES.iter().map(|_| Vec::new()).collect();
     for _round in 0..args.rounds {

@@ -11,7 +11,7 @@ use tollgate_table::{Column, Style};
 use super::cluster::{Cluster, LIMITS};
 use super::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers, body};
 use super::{Server, write_plot};
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http;
 use crate::prepare::target;
 
@@ -69,7 +69,7 @@ enum Traffic {
 /// Measures CPU time at fixed rates, then memory and disk as buckets are added.
 pub(crate) fn sizing(args: &SizingArgs) -> Result<()> {
     if args.binary.is_none() {
-        run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+        build_release(&["tollgate"])?;
     }
     let binary = args.binary.clone().unwrap_or_else(|| target().join("release/tollgate"));
     let start = || Cluster::start_binary(&binary, NODES, &format!("{LIMITS}{MORE_CONFIG}"));

@@ -14,7 +14,7 @@ use tollgate_testing::{Authority, CertificateFiles};
 
 use super::load::{ACQUIRE, Load, Measured, Target, Way, bodies_of};
 use super::{median, node_server, print_table};
-use crate::command::{cargo, run};
+use crate::command::build_release;
 
 /// Options of `cargo xtask bench tls`.
 #[derive(Args)]
@@ -35,7 +35,7 @@ const GOOD_UNTIL: i32 = 2100;
 
 /// Measures the ways in turns: over connections that stay open, and with one for each request.
 pub(crate) fn tls(args: &TlsArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let folder = tempfile::tempdir()?;
     let authority = Authority::new("ca", folder.path());
     let ca = authority.certificate();

@@ -13,7 +13,7 @@ use tollgate_table::{Column, Style, render};
 
 use super::cluster::Cluster;
 use super::plot;
-use crate::command::{cargo, run};
+use crate::command::build_release;
 use crate::http;
 
 /// Options of `cargo xtask bench upstream`.
@@ -61,7 +61,7 @@ type Done = Vec<(Duration, u64)>;
 
 /// Has three nodes advise sizes by each algorithm.
 pub(crate) fn upstream(args: &UpstreamArgs) -> Result<()> {
-    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))?;
+    build_release(&["tollgate"])?;
     let length = Duration::from_secs(args.seconds);
 
     // All at once: they wait for the upstream most of the time.
