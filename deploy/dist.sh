@@ -25,7 +25,8 @@ if [ "$cpu" != "$(uname -m)" ]; then
 fi
 
 # An explicit --target keeps the flags away from procedural macros, which cannot be static.
-RUSTFLAGS="-C target-feature=+crt-static -C linker=${tools}gcc" \
+# With static glibc, the getrandom crate would read /dev/urandom instead of making the system call.
+RUSTFLAGS="-C target-feature=+crt-static -C linker=${tools}gcc --cfg getrandom_backend=\"linux_getrandom\"" \
     cargo build --locked --profile dist --package tollgate --target "$target" --target-dir target
 
 # The debug link lets gdb, perf and addr2line find tollgate.debug beside the binary.

@@ -70,7 +70,7 @@ impl ContainerSpec {
         let namespace = network.add_host(host);
         self.mount(&network.file("hosts"), "/etc/hosts", false);
         self.mount(&network.file("resolv.conf"), "/etc/resolv.conf", false);
-        for path in ["/proc", "/dev/random", "/dev/urandom"] {
+        for path in ["/proc", "/dev/urandom"] {
             self.mount(Path::new(path), path, false);
         }
 

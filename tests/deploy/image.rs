@@ -81,14 +81,12 @@ fn default_container(dockerfile: &Dockerfile) -> ContainerSpec {
     spec
 }
 
-/// The image's files and the two random devices, which the `getrandom` crate reads when glibc is linked statically.
+/// The image's files alone, without even /proc and /dev.
 fn check_in_bare_chroot(dockerfile: &Dockerfile, root: &Path, network: &Network) {
     let spec = default_container(dockerfile);
-    run(shell("mkdir dev; touch dev/random dev/urandom").current_dir(root));
-    let script = r#"mount --bind /dev/random dev/random; mount --bind /dev/urandom dev/urandom; exec "$@""#;
     let inside = || {
-        let mut command = network.command("sh");
-        spec.chroot(command.args(["-ec", script, "sh"]).current_dir(root), root);
+        let mut command = network.command("setpriv");
+        spec.chroot(command.arg("--no-new-privs"), root);
         command
     };
     assert!(run(inside().args(["tollgate", "version", "--json"])).contains(&COMMIT[..7]));
