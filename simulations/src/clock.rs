@@ -34,10 +34,11 @@ struct Clocks {
 }
 
 impl MachineClock {
-    /// The clocks of a machine that has booted this long ago, and whose wall clock is so much ahead.
-    pub(crate) fn new(boot: u128, up_ns: i64, ahead_ns: i64) -> Self {
+    /// The clocks of a machine that has booted this long ago, and whose wall clock is so much ahead. All machines begin with the same
+    /// boot id, like clones of one virtual machine.
+    pub(crate) fn new(up_ns: i64, ahead_ns: i64) -> Self {
         let wall_ahead_ns = BEGINNING_NS + ahead_ns - up_ns;
-        Self(Mutex::new(Clocks { boot, mono_ns: up_ns, wall_ahead_ns, process: None, latest_ns: up_ns }))
+        Self(Mutex::new(Clocks { boot: 0, mono_ns: up_ns, wall_ahead_ns, process: None, latest_ns: up_ns }))
     }
 
     /// Lets time pass. To be called at the end of each window of time, whether a process ran in it or not.

@@ -110,7 +110,7 @@ impl Machine {
             id,
             disk: Disk::new(seed, id),
             records: MemoryRecords::default(),
-            clock: Arc::new(MachineClock::new(u128::from(id) << 64, up_ns, ahead_ns)),
+            clock: Arc::new(MachineClock::new(up_ns, ahead_ns)),
             told: Arc::default(),
             entropy: Arc::new(entropy),
             process_random: random.bits(),

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::cluster::{Cluster, patient_places};
+use crate::cluster::{Cluster, Place, patient_places};
 use crate::load::Load;
 use crate::machine::Machine;
 
@@ -18,9 +18,22 @@ const SEEN: Duration = Duration::from_secs(2);
 /// Buckets that are empty before the clocks step: enough for nearly every shard to have one.
 const USERS: usize = 48;
 
-async fn check_nothing_refilled(cluster: &Cluster, event: &str) {
+async fn spend(cluster: &Cluster) {
+    // Twelve units an hour: one that is there too early is a step that was believed.
+    let hourly = json!({"match": {"endpoint": "hourly"}, "by": ["user"], "rate": 12, "per": "1h", "burst_limit": 12,
+        "on_unavailable": "deny"});
+    cluster.put_limit(1, "hourly", hourly).await;
     for user in 0..USERS {
-        let answer = cluster.acquire(user % 3 + 1, "hourly", &user.to_string()).await;
+        let all = json!({"endpoint": "hourly", "labels": {"user": user.to_string()}, "cost": 12});
+        let answer = cluster.call(1, Method::POST, "/v1/acquire", all).await;
+        assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{answer:?}");
+    }
+}
+
+async fn check_nothing_refilled(cluster: &Cluster, event: &str) {
+    let nodes = cluster.started();
+    for user in 0..USERS {
+        let answer = cluster.acquire(nodes[user % nodes.len()], "hourly", &user.to_string()).await;
         assert_eq!((answer.status, &answer.body["degraded"]), (429, &json!(false)), "{event}, user {user}: {answer:?}");
     }
 }
@@ -39,15 +52,7 @@ async fn wall_clocks_that_step_by_an_hour_refill_nobody_whoever_fails_and_boots_
         patient_places(3).into_iter().zip(&machines).map(|(place, machine)| machine.place(place)).collect();
     let mut cluster = Cluster::of(&places).await;
     let load = Load::start(&cluster).await;
-    // Twelve units an hour: one that is there too early is a step that was believed.
-    let hourly = json!({"match": {"endpoint": "hourly"}, "by": ["user"], "rate": 12, "per": "1h", "burst_limit": 12,
-        "on_unavailable": "deny"});
-    cluster.put_limit(1, "hourly", hourly).await;
-    for user in 0..USERS {
-        let all = json!({"endpoint": "hourly", "labels": {"user": user.to_string()}, "cost": 12});
-        let answer = cluster.call(1, Method::POST, "/v1/acquire", all).await;
-        assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{answer:?}");
-    }
+    spend(&cluster).await;
     for (node, step_s) in [(1, HOUR_S), (2, -HOUR_S), (3, HOUR_S)] {
         machines[node - 1].step_wall(step_s);
         tokio::time::sleep(SEEN).await;
@@ -73,4 +78,30 @@ async fn wall_clocks_that_step_by_an_hour_refill_nobody_whoever_fails_and_boots_
     cluster.exact().await;
     check_nothing_refilled(&cluster, "all have booted anew with clocks that are behind").await;
     load.checked().await;
+}
+
+#[tokio::test]
+async fn time_namespaces_refill_nobody_after_a_failover_or_a_restart() {
+    let unshared = std::process::Command::new("unshare").args(["--time", "true"]).status();
+    if !unshared.is_ok_and(|status| status.success()) {
+        return eprintln!("SKIPPED: a time namespace cannot be made here (it takes root)");
+    }
+
+    // Each process is one more hour ahead than the one started before it.
+    let starts = tempfile::NamedTempFile::new().expect("a file can be made");
+    let script = r#"echo >>"$0"; exec unshare --time --boottime $((3600 * $(wc -l <"$0"))) "$@""#;
+    let prefix = ["sh", "-c", script, &starts.path().display().to_string()].map(str::to_owned);
+    let places: Vec<_> =
+        patient_places(3).into_iter().map(|place| Place { prefix: prefix.to_vec(), ..place }).collect();
+    let mut cluster = Cluster::of(&places).await;
+    crate::load::put_limits(&cluster).await;
+    spend(&cluster).await;
+
+    cluster.kill(1);
+    cluster.exact().await;
+    check_nothing_refilled(&cluster, "node 1 is killed").await;
+    cluster.numbers().for_each(|node| cluster.kill(node));
+    cluster.start_all().await;
+    cluster.exact().await;
+    check_nothing_refilled(&cluster, "all are restarted").await;
 }

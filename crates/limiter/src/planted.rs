@@ -65,6 +65,8 @@ tollgate_mistakes::planted! {
     OtherFiguresForget = "other-figures-forget",
     /// Units of a slice refill from when they are taken, and not from its end.
     SlicesRefillEarly = "slices-refill-early",
+    /// Nodes whose machines have the same boot id compare their monotonic clocks.
+    EqualBootsShareAClock = "equal-boots-share-a-clock",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

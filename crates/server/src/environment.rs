@@ -9,6 +9,8 @@ use tollgate_limiter::ClockReading;
 /// The machine's clocks.
 pub(crate) struct SystemClock {
     boot: u128,
+    /// Offset of this time namespace. It is taken out, because the next process may run in another.
+    offset_ns: i64,
 }
 
 impl SystemClock {
@@ -17,9 +19,10 @@ impl SystemClock {
     pub(crate) fn new() -> Self {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let bits = boot.and_then(|id| u128::from_str_radix(&id.trim().replace('-', ""), 16).ok());
+        let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
 
         // Without the kernel's word two boots must not seem the same: then the wall clock bridges every restart.
-        Self { boot: bits.unwrap_or_else(|| OsEntropy.bits()) }
+        Self { boot: bits.unwrap_or_else(|| OsEntropy.bits()), offset_ns: boottime_offset_ns(&offsets).unwrap_or(0) }
     }
 }
 
@@ -30,8 +33,17 @@ impl Clock for SystemClock {
 
     fn mono_ns(&self) -> i64 {
         // Goes on while the machine is suspended, so that no lease outlives that.
-        nanos(rustix::time::clock_gettime(rustix::time::ClockId::Boottime))
+        nanos(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).saturating_sub(self.offset_ns)
     }
+}
+
+/// Reads the line `boottime SECONDS NANOSECONDS` of time_namespaces(7).
+fn boottime_offset_ns(offsets: &str) -> Option<i64> {
+    let mut figures = offsets.lines().find_map(|line| line.strip_prefix("boottime"))?.split_whitespace();
+    Some(nanos(rustix::time::Timespec {
+        tv_sec: figures.next()?.parse().ok()?,
+        tv_nsec: figures.next()?.parse().ok()?,
+    }))
 }
 
 /// Nanoseconds since 1970, by a clock that may be wrong, and may be set while this runs.

@@ -62,6 +62,7 @@ use crate::node::hosting::{GroupEvents, GroupHost};
 use crate::node::identity::NodeIdentity;
 use crate::node::msg::SupervisorMsg;
 use crate::node::options::{Bootstrap, START_DEADLINE};
+use crate::node::own_clock::OwnClock;
 use crate::node::report::Reporter;
 use crate::node::status::{ClusterStatus, Fingerprint, ShardStatus};
 use crate::node::supervisor::{SupervisorActor, SupervisorArgs};
@@ -119,7 +120,8 @@ impl Node {
     pub async fn start(options: NodeOptions, environment: Environment, link: Link) -> Result<Arc<Self>, StartError> {
         let me = options.identity.node;
         let incarnation = environment.entropy.bits() as u64;
-        let clock = Arc::clone(&environment.clock);
+        let clock = Arc::new(OwnClock { machine: environment.clock, instance: options.identity.instance });
+        let environment = Environment { clock: Arc::clone(&clock) as _, ..environment };
         let dispatcher = Arc::new(RpcDispatcher::new(incarnation, options.identity.cluster.is_some(), clock));
         let peers =
             Arc::new(Peers::start(me, incarnation, link.transport, link.inbound, RpcHandler(Arc::clone(&dispatcher))));

@@ -15,6 +15,7 @@ pub(crate) mod lasting;
 pub(crate) mod leaderships;
 pub(crate) mod msg;
 pub(crate) mod options;
+pub(crate) mod own_clock;
 pub(crate) mod peer_calls;
 pub(crate) mod replica;
 pub(crate) mod replicas;
