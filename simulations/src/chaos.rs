@@ -22,6 +22,9 @@ const POINT_WITHIN: Ms = 5_000;
 /// Pause after which the processes of a rolling restart are stopped.
 const ROLL_PAUSE: Ms = 2_500;
 
+/// Time after a suspend until the network works again.
+const LINK_UP_AFTER: Ms = 500;
+
 /// Carries out what is planned.
 pub(crate) struct Chaos {
     planned: Vec<Fault>,
@@ -159,7 +162,7 @@ impl Chaos {
         world.network.mend(&all_links(world));
         for machine in world.machines.values_mut() {
             machine.disk.set_condition_well();
-            (machine.drift, machine.paused_until) = (0, 0);
+            (machine.drift, machine.paused_until, machine.suspended_until) = (0, 0, 0);
         }
 
         let down: Vec<NodeId> =
@@ -255,6 +258,11 @@ impl Chaos {
             Harm::Pause => {
                 machine.paused_until = until;
                 Some("pause")
+            }
+            Harm::Suspend => {
+                machine.suspended_until = until;
+                self.cut(around(node, world), lasts + LINK_UP_AFTER, world);
+                Some("suspend")
             }
         }
     }

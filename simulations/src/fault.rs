@@ -60,6 +60,8 @@ pub(crate) enum Machine {
     Drift(i64),
     /// Its process stands still.
     Pause,
+    /// It is suspended: the process and its timers stand still, while the boot clock and the wall clock go on.
+    Suspend,
 }
 
 /// The way in which a node goes down.

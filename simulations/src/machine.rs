@@ -61,6 +61,8 @@ pub(crate) struct Machine {
     gained: i64,
     /// While it is above 0 the process stands still.
     pub(crate) paused_until: Ms,
+    /// End of a suspend, in which timers stand still, too.
+    pub(crate) suspended_until: Ms,
     /// Milliseconds that passed while the process stood still.
     missed: Ms,
     forming: Bootstrap,
@@ -118,6 +120,7 @@ impl Machine {
             drift: 0,
             gained: 0,
             paused_until: 0,
+            suspended_until: 0,
             missed: 0,
             forming,
             starts: 0,
@@ -179,7 +182,7 @@ impl Machine {
 
         runtime.spawn(life.live(link));
         self.process_random = interposer::swap_random(random);
-        (self.paused_until, self.missed) = (0, 0);
+        (self.paused_until, self.suspended_until, self.missed) = (0, 0, 0);
         self.process = Some(Process { runtime, start, lanes, workers });
         self.starts += 1;
     }
@@ -256,9 +259,9 @@ impl Machine {
     /// Lets the next millisecond of true time, which ends at `until`, pass here.
     pub(crate) fn step(&mut self, until: Ms) {
         let ms = self.passing();
-        let is_paused = until <= self.paused_until;
-        if is_paused || self.process.is_none() {
-            self.missed += if self.process.is_some() { ms } else { 0 };
+        let do_timers_run = self.process.is_some() && until > self.suspended_until;
+        if until <= self.paused_until || !do_timers_run {
+            self.missed += if do_timers_run { ms } else { 0 };
             self.clock.pass(ms);
             return;
         }

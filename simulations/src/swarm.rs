@@ -101,6 +101,7 @@ enum Kind {
     StepWall,
     Drift,
     Pause,
+    Suspend,
     Stop,
     Roll,
     Drain,
@@ -125,6 +126,7 @@ fn kinds(scenario: &Scenario) -> Vec<Kind> {
         Kind::FullDisk,
         Kind::BrokenDisk,
         Kind::Pause,
+        Kind::Suspend,
         Kind::Stop,
         Kind::Roll,
         Kind::Drain,
@@ -166,6 +168,7 @@ impl Kind {
                 Action::Machine(who, Machine::Drift(drift))
             }
             Self::Pause => Action::Machine(who, Machine::Pause),
+            Self::Suspend => Action::Machine(*random.one_of(&[who, Who::LeaderOfAll]), Machine::Suspend),
             Self::Kill => Action::Down(who, Down::Killed),
             Self::Crash => Action::Down(who, Down::PowerLost),
             Self::CrashUnsynced => Action::Down(who, Down::WhileUnsynced),

@@ -67,6 +67,8 @@ tollgate_mistakes::planted! {
     SlicesRefillEarly = "slices-refill-early",
     /// Nodes whose machines have the same boot id compare their monotonic clocks.
     EqualBootsShareAClock = "equal-boots-share-a-clock",
+    /// A leader of group 0 gives leases by a confirmation from before its machine was suspended.
+    StaleLeaseAfterSuspend = "stale-lease-after-suspend",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

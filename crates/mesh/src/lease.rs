@@ -100,14 +100,15 @@ impl LeaseTable {
     /// When no node counts by a version before `version` any more: those that have said so, and those whose leases have run out.
     /// `None` when that is so already, or the leadership has ended.
     pub fn outdated_until(&self, nodes: &BTreeSet<NodeId>, version: u64, now: Instant) -> Option<Instant> {
-        let (_, since) = self.since?;
         let holders = nodes.union(&self.leases.keys().copied().collect()).copied().collect::<BTreeSet<_>>();
-        let ends = holders.into_iter().filter_map(|node| match self.leases.get(&node) {
-            Some(given) if given.version >= version => None,
-            Some(given) => Some(given.until + DRIFT),
-            None => Some(since + LEASE + DRIFT),
-        });
-        ends.max().filter(|end| *end > now)
+        let is_outdated = |node: &NodeId| self.leases.get(node).is_none_or(|given| given.version < version);
+        holders.into_iter().filter(is_outdated).filter_map(|node| self.end_of(node)).max().filter(|end| *end > now)
+    }
+
+    /// Time by which the lease of a node has ended, whichever leader gave it; `None` before the first leadership.
+    pub fn end_of(&self, node: NodeId) -> Option<Instant> {
+        let (_, since) = self.since?;
+        Some(self.leases.get(&node).map_or(since + LEASE, |given| given.until) + DRIFT)
     }
 }
 

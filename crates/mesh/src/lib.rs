@@ -12,4 +12,5 @@ pub mod peers;
 pub mod quorum_watch;
 pub mod shard;
 pub mod span;
+pub mod suspend;
 pub mod wake;

@@ -19,6 +19,7 @@ use tollgate_mesh::groups::MetaGroup;
 use tollgate_mesh::lease::Lease;
 use tollgate_mesh::peers::client::Peers;
 use tollgate_mesh::peers::routes::Routes;
+use tollgate_mesh::suspend::SuspendWatch;
 use tollgate_meta::change::ChangeFailure;
 use tollgate_meta::state::{Applied, Change, Command};
 use tollgate_meta::view::View;
@@ -92,6 +93,7 @@ pub(crate) struct MetaState {
     publishing: bool,
     /// The leases given by this node.
     given: Arc<GivenLeases>,
+    suspends: SuspendWatch,
     /// When the lease was renewed last, and whether it is being asked for.
     renewed: Option<Instant>,
     asking: bool,
@@ -156,6 +158,7 @@ impl MetaState {
     fn new(myself: ActorRef<MetaMsg>, args: MetaArgs) -> Self {
         let MetaArgs { me, group, peers, supervisor, publisher, lease, routes, environment } = args;
         Self {
+            suspends: SuspendWatch::new(Instant::now(), environment.clock.mono_ns()),
             me,
             group,
             peers,
@@ -371,6 +374,9 @@ impl MetaState {
         }
 
         let view = self.publisher.view.load_full();
+        if self.may_departed_node_decide(&view) {
+            return;
+        }
         let Some(step) = mover::next_step(&view, &self.group, &self.routes, &self.peers) else {
             return;
         };

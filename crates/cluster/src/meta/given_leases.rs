@@ -1,13 +1,10 @@
 //! The leases that this node gives while it leads group 0.
 
-use std::collections::BTreeSet;
-
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_mesh::groups::MetaGroup;
 use tollgate_mesh::lease::LeaseTable;
-use tollgate_raft::NodeId;
 
 /// The leases given by the leader of group 0.
 #[derive(Default)]
@@ -26,7 +23,9 @@ impl GivenLeases {
         let mut changes = self.changed.subscribe();
         loop {
             changes.mark_unchanged();
-            let nodes: BTreeSet<NodeId> = group.state().read(|state| state.nodes().keys().copied().collect());
+            // A node that has left is a member of the group until its lease has ended.
+            let mut nodes = group.members();
+            group.state().read(|state| nodes.extend(state.nodes().keys()));
             let Some(until) = self.given().outdated_until(&nodes, version, Instant::now()) else { return };
             tokio::select! {
                 _ = changes.changed() => {}

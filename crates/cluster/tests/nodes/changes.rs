@@ -81,3 +81,22 @@ async fn a_remembered_denial_is_forgotten_when_something_is_given_back() {
         assert_eq!(admitted, 3, "{user}");
     }
 }
+
+#[tokio::test]
+async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
+    let cluster = Cluster::start(4, vec![of_burst(10)]).await;
+    let leader = cluster.nodes[&1].leader().expect("the cluster is ready");
+    let (leaving, asked) = (leader % 4 + 1, (leader + 1) % 4 + 1);
+    cluster.nodes[&leader].remove_node(leaving).await.expect("it may leave");
+    cluster.until("it has left", |cluster| cluster.nodes[&leader].cluster_status().nodes.len() == 3).await;
+    cluster.cut_off(leaving);
+
+    // All nodes that stay renew their leases at the next leader, which never hears of the one that left.
+    let change = async {
+        cluster.nodes[&leader].drain().await;
+        cluster.nodes[&asked].put_limit(of_burst(1)).await
+    };
+    let left = tokio::time::Instant::now();
+    assert_eq!(cluster.while_time_passes(change).await, Ok(false));
+    assert!(left.elapsed() >= std::time::Duration::from_millis(1_500), "answered after {:?}", left.elapsed());
+}

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tollgate_limiter::Planted;
 use tollgate_mesh::lease::LEASE;
 use tollgate_mesh::peers::wire::{LeaseGrant, Request};
 use tollgate_mesh::span::nanos;
+use tollgate_meta::view::View;
 use tollgate_raft::NodeId;
 
 use super::MetaState;
@@ -63,10 +65,22 @@ impl MetaState {
         }
     }
 
+    /// True while a node that has left may hold a lease. Until then it stays a member of group 0, by which a later leader knows to wait for it.
+    pub(super) fn may_departed_node_decide(&self, view: &View) -> bool {
+        let (given, now) = (self.given.given(), Instant::now());
+        let mut departed = self.group.members().into_iter().filter(|node| !view.nodes.contains_key(node));
+        departed.any(|node| given.end_of(node).is_none_or(|end| end > now))
+    }
+
     /// Gives a lease to a node that counts by the newest limits, for as long as a quorum has confirmed that this node leads. One that has left
     /// is told of no change any more, so it gets none.
     pub(super) fn give_lease(&mut self, node: NodeId, version: u64) -> Option<LeaseGrant> {
+        let awake_since = self.suspends.awake_since(Instant::now(), self.environment.clock.mono_ns());
         let (leadership, confirmed) = (self.group.leadership()?, self.group.confirmed_at()?);
+        if confirmed < awake_since && !Planted::StaleLeaseAfterSuspend.is_made() {
+            return None;
+        }
+
         let now = Instant::now();
         let until = confirmed + LEASE;
         let is_due = self.group.state().read(|state| state.nodes().contains_key(&node) && version >= state.version());

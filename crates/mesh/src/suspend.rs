@@ -1,0 +1,63 @@
+//! Notices that the machine was suspended.
+//!
+//! Timers and Raft run on `CLOCK_MONOTONIC`, which stops during a suspend. Leases are held on `CLOCK_BOOTTIME`, which does not. So a confirmation
+//! by a quorum from before a suspend looks recent afterwards, and no lease may rest on it.
+
+use tokio::time::Instant;
+
+use crate::lease::DRIFT;
+use crate::span::nanos;
+
+/// Largest difference between the clocks that goes unnoticed. A change waits several times as long beyond a lease.
+const TOLERANCE_NS: i64 = DRIFT.as_nanos() as i64 / 4;
+
+/// Compares the clock of timers with the node's clock.
+#[derive(Clone, Copy, Debug)]
+pub struct SuspendWatch {
+    since: Instant,
+    since_mono_ns: i64,
+}
+
+impl SuspendWatch {
+    /// Begins with a reading of both clocks.
+    pub fn new(now: Instant, mono_ns: i64) -> Self {
+        Self { since: now, since_mono_ns: mono_ns }
+    }
+
+    /// Takes a reading of both clocks, and returns since when they have run together.
+    pub fn awake_since(&mut self, now: Instant, mono_ns: i64) -> Instant {
+        let expected_ns = self.since_mono_ns.saturating_add(nanos(now.saturating_duration_since(self.since)));
+        let slept_ns = mono_ns.saturating_sub(expected_ns);
+
+        // The clocks are read one after the other. An error of the first reading must not hide a later suspend.
+        self.since_mono_ns = self.since_mono_ns.saturating_add(slept_ns.min(0));
+        if slept_ns > TOLERANCE_NS {
+            *self = Self::new(now, mono_ns);
+        }
+        self.since
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_suspend_is_noticed_and_short_ones_add_up() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut watch = SuspendWatch::new(start, 0);
+        for (timers_ms, mono_ms, expected_ms) in [
+            (9_000, 9_000, 0),
+            (9_100, 14_100, 9_100),
+            (9_200, 14_220, 9_100),
+            (9_300, 14_340, 9_300),
+            (9_400, 14_340, 9_300),
+            (9_500, 14_470, 9_500),
+        ] {
+            assert_eq!(watch.awake_since(at(timers_ms), mono_ms * 1_000_000), at(expected_ms), "at {timers_ms} ms");
+        }
+    }
+}
