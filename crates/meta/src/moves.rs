@@ -50,6 +50,29 @@ impl fmt::Display for Step {
     }
 }
 
+/// Chooses among the due steps, so that one that keeps failing holds no other up.
+#[derive(Debug, Default)]
+pub struct StepRotation {
+    /// Due steps that have failed since all were last tried.
+    failed: Vec<Step>,
+}
+
+impl StepRotation {
+    /// The most urgent step that has not failed; the most urgent of all when each has.
+    pub fn choose(&mut self, due: Vec<Step>) -> Option<Step> {
+        self.failed.retain(|step| due.contains(step));
+        if self.failed.len() >= due.len() {
+            self.failed.clear();
+        }
+        due.into_iter().find(|step| !self.failed.contains(step))
+    }
+
+    /// A step has failed, and is tried again after the others.
+    pub fn postpone(&mut self, step: Step) {
+        self.failed.push(step);
+    }
+}
+
 /// Group 0 as its leader sees it.
 #[derive(Clone, Debug, Default)]
 pub struct MetaMembers {
@@ -74,13 +97,8 @@ pub struct KeptShard {
     pub is_settled: bool,
 }
 
-/// The first thing that is not as it should be; `None` when all is. A shard that nobody leads is `None`, and moves later.
-pub fn next_step(
-    view: &View,
-    meta: &MetaMembers,
-    shards: &[Option<KeptShard>],
-    alive: &BTreeSet<NodeId>,
-) -> Option<Step> {
+/// The steps that can be taken now, the most urgent first. A shard that nobody leads is `None`, and moves later.
+pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> Vec<Step> {
     debug_assert_eq!(shards.len(), view.placement.shards() as usize, "each shard has a place");
     let voters = view.meta_voters();
 
@@ -93,18 +111,16 @@ pub fn next_step(
     if !voters.contains(&meta.leader) {
         let may_lead = |node: &&NodeId| voters.contains(*node) && alive.contains(*node);
         if let Some(to) = meta.successors.iter().filter(may_lead).min() {
-            return Some(Step::LeaveMeta { to: *to });
+            return vec![Step::LeaveMeta { to: *to }];
         }
     }
 
     let wanted: BTreeSet<NodeId> = voters.union(&learners).copied().collect();
     let is_moved = meta.voters == voters && meta.all == wanted;
     if !is_moved && wanted.difference(&meta.all).all(|node| alive.contains(node)) {
-        return Some(Step::MoveMeta { voters, learners });
-    }
-
-    if let Some(step) = next_shard(view, shards, alive) {
-        return Some(step);
+        // A node opens no shard before it is in group 0.
+        let started = alive & &meta.all;
+        return [Step::MoveMeta { voters, learners }].into_iter().chain(shard_moves(view, shards, &started)).collect();
     }
 
     // While a shard has no leader, nobody knows who keeps it.
@@ -113,11 +129,12 @@ pub fn next_step(
         shards.iter().any(|shard| shard.as_ref().is_none_or(keeps))
     };
 
-    leaving.into_iter().find(|node| !keeps_any(*node)).map(Step::Forget)
+    let forgotten = leaving.into_iter().filter(|node| !keeps_any(*node)).map(Step::Forget);
+    shard_moves(view, shards, alive).chain(forgotten).collect()
 }
 
-fn next_shard(view: &View, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> Option<Step> {
-    (0..).zip(shards).find_map(|(shard, kept)| {
+fn shard_moves(view: &View, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> impl Iterator<Item = Step> {
+    (0..).zip(shards).filter_map(move |(shard, kept)| {
         let KeptShard { leader, members, .. } = kept.as_ref()?;
         let wanted = view.placement.replicas(shard).iter().copied();
 
@@ -160,6 +177,26 @@ mod tests {
     /// Shards that are where they should be.
     fn in_place(view: &View) -> Vec<Option<KeptShard>> {
         (0..2).map(|shard| kept(view.placement.replicas(shard)[0], view.placement.replicas(shard))).collect()
+    }
+
+    fn next_step(
+        view: &View,
+        meta: &MetaMembers,
+        shards: &[Option<KeptShard>],
+        alive: &BTreeSet<NodeId>,
+    ) -> Option<Step> {
+        StepRotation::default().choose(due_steps(view, meta, shards, alive))
+    }
+
+    #[test]
+    fn steps_that_fail_take_turns() {
+        let (view, all) = (view(&[1, 2, 3], &[1]), set(&[1, 2, 3]));
+        let due = due_steps(&view, &meta(2, &[1, 2, 3], &[1, 2, 3]), &[kept(2, &[1, 2]), kept(3, &[1, 3])], &all);
+        let mut rotation = StepRotation::default();
+        for place in [0, 1, 2, 0] {
+            assert_eq!(rotation.choose(due.clone()).as_ref(), Some(&due[place]));
+            rotation.postpone(due[place].clone());
+        }
     }
 
     #[test]

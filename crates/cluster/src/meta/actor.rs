@@ -21,6 +21,7 @@ use tollgate_mesh::peers::client::Peers;
 use tollgate_mesh::peers::routes::Routes;
 use tollgate_mesh::suspend::SuspendWatch;
 use tollgate_meta::change::ChangeFailure;
+use tollgate_meta::moves::{Step, StepRotation};
 use tollgate_meta::state::{Applied, Change, Command};
 use tollgate_meta::view::View;
 use tollgate_raft::NodeId;
@@ -102,6 +103,7 @@ pub(crate) struct MetaState {
     waiting: VecDeque<(u128, Change, ChangeReply)>,
     /// A shard is being moved.
     moving: bool,
+    steps: StepRotation,
     ticks: u64,
 }
 
@@ -146,7 +148,7 @@ impl Actor for MetaActor {
             MetaMsg::Leader(reply) => drop(reply.send(state.leader())),
             MetaMsg::LeaseWanted => state.ask_for_lease(),
             MetaMsg::LeaseAsked => state.asking = false,
-            MetaMsg::Moved => state.moving = false,
+            MetaMsg::Moved { failed } => state.moved(failed),
             MetaMsg::Tick => state.tick(),
         }
 
@@ -176,6 +178,7 @@ impl MetaState {
             changing: false,
             waiting: VecDeque::new(),
             moving: false,
+            steps: StepRotation::default(),
             ticks: 0,
         }
     }
@@ -377,7 +380,7 @@ impl MetaState {
         if self.may_departed_node_decide(&view) {
             return;
         }
-        let Some(step) = mover::next_step(&view, &self.group, &self.routes, &self.peers) else {
+        let Some(step) = self.steps.choose(mover::due_steps(&view, &self.group, &self.routes, &self.peers)) else {
             return;
         };
 
@@ -387,8 +390,15 @@ impl MetaState {
         let myself = self.myself.clone();
         tokio::spawn(async move {
             tracing::info!(%step, "the cluster changes");
-            mover::take(step, &group, &peers, &supervisor).await;
-            drop(myself.cast(MetaMsg::Moved));
+            let is_done = mover::take(step.clone(), &group, &peers, &supervisor).await;
+            drop(myself.cast(MetaMsg::Moved { failed: (!is_done).then_some(step) }));
         });
+    }
+
+    fn moved(&mut self, failed: Option<Step>) {
+        self.moving = false;
+        if let Some(step) = failed {
+            self.steps.postpone(step);
+        }
     }
 }

@@ -28,8 +28,8 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// Interval at which it is looked whether the node that takes a step is alive.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The first thing that is not as it should be, as this node sees it while it leads group 0.
-pub(crate) fn next_step(view: &View, group: &MetaGroup, routes: &Routes, peers: &Peers) -> Option<Step> {
+/// The steps that can be taken now, as this node sees it while it leads group 0.
+pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: &Peers) -> Vec<Step> {
     let meta = MetaMembers {
         leader: group.leader().unwrap_or_default(),
         voters: group.voters(),
@@ -41,7 +41,7 @@ pub(crate) fn next_step(view: &View, group: &MetaGroup, routes: &Routes, peers: 
         Some(KeptShard { leader, members: led.members.iter().copied().collect(), is_settled: led.settled })
     };
     let shards: Vec<_> = (0..view.placement.shards()).map(kept).collect();
-    moves::next_step(view, &meta, &shards, &peers.alive(view.nodes.keys().copied()))
+    moves::due_steps(view, &meta, &shards, &peers.alive(view.nodes.keys().copied()))
 }
 
 /// Why a step was not taken.
@@ -59,8 +59,8 @@ enum StepFailure {
     LeaderDown(NodeId),
 }
 
-/// Takes a step. One that fails is taken again when it is still the next.
-pub(crate) async fn take(step: Step, group: &MetaGroup, peers: &Peers, supervisor: &ActorRef<SupervisorMsg>) {
+/// Takes a step; `false` if it fails.
+pub(crate) async fn take(step: Step, group: &MetaGroup, peers: &Peers, supervisor: &ActorRef<SupervisorMsg>) -> bool {
     let taken = tokio::time::timeout(STEP_DEADLINE, async {
         match step {
             Step::MoveMeta { voters, learners } => group.change_members(&voters, &learners).await?,
@@ -76,10 +76,11 @@ pub(crate) async fn take(step: Step, group: &MetaGroup, peers: &Peers, superviso
 
     // Whatever was not done is planned again.
     match taken.await {
-        Ok(Ok(())) => {}
+        Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::warn!(%error, "a step of a change of the cluster was not taken"),
         Err(_) => tracing::warn!("a step of a change of the cluster takes longer than {STEP_DEADLINE:?}"),
     }
+    false
 }
 
 async fn move_shard(

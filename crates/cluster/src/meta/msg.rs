@@ -3,6 +3,7 @@
 use tokio::sync::oneshot;
 use tollgate_mesh::peers::wire::LeaseGrant;
 use tollgate_meta::change::ChangeFailure;
+use tollgate_meta::moves::Step;
 use tollgate_meta::state::{Applied, Change};
 use tollgate_raft::NodeId;
 
@@ -29,7 +30,7 @@ pub(crate) enum MetaMsg {
     /// From a task of this actor: the lease was granted or not.
     LeaseAsked,
     /// From a task of this actor: a step of a move is over.
-    Moved,
+    Moved { failed: Option<Step> },
     /// From a timer of this actor.
     Tick,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ractor::{ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
@@ -16,6 +17,9 @@ use tollgate_raft::{Founding, GroupStartError, NodeId};
 use crate::node::hosting::GroupHost;
 use crate::node::msg::SupervisorMsg;
 use crate::node::replica::{ReplicaActor, ReplicaArgs, ReplicaMsg};
+
+/// Pause before a group that failed to open is tried again.
+const REOPEN_AFTER: Duration = Duration::from_secs(5);
 
 /// The replicas that this node keeps: a group for each, and the actor that looks after it.
 pub(crate) struct Replicas {
@@ -62,6 +66,10 @@ impl Replicas {
                 let (hosting, supervisor, shards) = (self.hosting.clone(), self.supervisor.clone(), view.shards);
                 tokio::spawn(async move {
                     let opened = hosting.open_group(shard, shards, Founding::Joined).await;
+                    if let Err(error) = &opened {
+                        tracing::error!(shard, %error, "cannot open a shard; trying again in {REOPEN_AFTER:?}");
+                        tokio::time::sleep(REOPEN_AFTER).await;
+                    }
                     drop(supervisor.cast(SupervisorMsg::Opened(shard, opened)));
                 });
             }
@@ -73,6 +81,7 @@ impl Replicas {
         &mut self,
         shard: ShardId,
         opened: Result<KeptGroup, GroupStartError>,
+        view: &View,
     ) -> Result<(), ActorProcessingErr> {
         let was_opening = self.opening.remove(&shard);
         debug_assert!(was_opening, "shard {shard} was opened, and nobody wanted that");
@@ -82,8 +91,8 @@ impl Replicas {
                 self.start_actor(shard).await
             }
             // The node serves its other shards; the cluster keeps this one on the other replicas.
-            Err(error) => {
-                tracing::error!(shard, %error, "a shard that should be kept here cannot be");
+            Err(_) => {
+                self.open_new(view);
                 Ok(())
             }
         }

@@ -146,7 +146,9 @@ impl Actor for SupervisorActor {
             SupervisorMsg::Follow(shard) => state.leaderships.follow(shard),
             SupervisorMsg::Reshape(done) => answer_when_all(state.leaderships.ask_all(LeaderRequest::Reshape), done),
             SupervisorMsg::PlacementChanged => state.follow_placement().await?,
-            SupervisorMsg::Opened(shard, opened) => state.replicas.opened(shard, opened).await?,
+            SupervisorMsg::Opened(shard, opened) => {
+                state.replicas.opened(shard, opened, &state.args.view.load_full()).await?
+            }
 
             // A shard that was closed may be kept here again by now.
             SupervisorMsg::Closed(shard) => {
