@@ -360,6 +360,7 @@ impl NodeProcess {
             forming: self.forming.clone(),
             cluster: tollgate_cluster::cluster_of(&founders),
             peer: address(self.id),
+            addresses: founders,
             http: address(self.id),
             shards: scenario.shards,
             job_groups: scenario.job_groups,

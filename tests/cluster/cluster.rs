@@ -126,6 +126,14 @@ fn launch(number: usize, place: &Place, nodes: &str, folder: &Path) -> Launch {
     Launch { prefix: place.prefix.clone(), arguments, environment: environment(place, folder) }
 }
 
+fn members(places: &[Place], folder: &Path) -> Vec<Member> {
+    let nodes = list(places);
+    let member = |(number, place): (usize, &Place)| {
+        Member::new(place.http.clone(), launch(number, place, &nodes, folder), folder.join(format!("log-{number}")))
+    };
+    (1..).zip(places).map(member).collect()
+}
+
 impl Cluster {
     /// A cluster of which no node is started yet.
     pub(crate) async fn at(places: &[Place]) -> Self {
@@ -144,12 +152,7 @@ impl Cluster {
         let turns = TURNS.acquire_many(turns).await.expect("nobody closes it");
         let folder = TempDir::new().expect("a temporary folder can be made");
         write_key(folder.path());
-        let nodes = list(places);
-        let member = |(index, place): (usize, &Place)| {
-            let launch = launch(index + 1, place, &nodes, folder.path());
-            Member::new(place.http.clone(), launch, folder.path().join(format!("log-{}", index + 1)))
-        };
-        let members = places.iter().enumerate().map(member).collect();
+        let members = members(places, folder.path());
         let client = Client::builder().timeout(ANSWER).no_proxy().build().expect("a client can be made");
         Self { members, client, folder, _turns: turns }
     }
@@ -174,6 +177,11 @@ impl Cluster {
     pub(crate) async fn start_all(&mut self) {
         self.numbers().for_each(|node| self.start(node));
         self.ready().await;
+    }
+
+    /// Kills all nodes. They are started next at other places, with their data.
+    pub(crate) fn relocate(&mut self, places: &[Place]) {
+        self.members = members(places, self.folder.path());
     }
 
     /// Another process with its own data and log, that counts as one more node.

@@ -103,3 +103,33 @@ async fn a_node_that_joins_takes_part() {
     .await
     .expect("it is in time or has failed");
 }
+
+#[tokio::test]
+async fn nodes_that_all_come_back_at_new_addresses_are_ready_and_refill_nothing() {
+    let mut cluster = Cluster::of(&patient_places(3)).await;
+    put_limits(&cluster).await;
+    cluster.put_limit(1, "once", json!({"match": {"endpoint": "once"}, "rate": 1, "per": "1d"})).await;
+    cluster.exact().await;
+    assert_eq!(cluster.acquire(1, "once", "a").await.status, 200);
+
+    for founded in ["false", "true"] {
+        let places = patient_places(3).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__FOUNDED", founded));
+        cluster.relocate(&places.collect::<Vec<_>>());
+        cluster.start_all().await;
+        cluster.exact().await;
+        assert_eq!(cluster.acquire(2, "once", "a").await.status, 429);
+    }
+}
+
+#[tokio::test]
+async fn a_node_waits_for_the_number_of_one_that_was_just_removed() {
+    let places = patient_places(4);
+    let mut cluster = Cluster::of(&places[..3]).await;
+    let removal = cluster.call(1, reqwest::Method::DELETE, "/v1/cluster/nodes/3", json!(null)).await;
+    assert!(removal.status < 300, "{removal:?}");
+    assert_eq!(cluster.ended(3, READY).await, Some(0));
+
+    let successor = cluster.add(&places[3], &["--node", "3", "--join", &places[0].peer]);
+    cluster.start(successor);
+    cluster.ready().await;
+}

@@ -200,13 +200,17 @@ async fn forming(
     }
 
     if config.nodes.len() > 1 {
-        let founders: BTreeMap<u64, String> =
-            config.nodes.iter().map(|(node, address)| (*node, address.as_str().to_owned())).collect();
+        let founders = addresses(config);
         let cluster = cluster_of(&founders);
         return Ok((Bootstrap::Founders(founders), cluster));
     }
 
     Ok((Bootstrap::Alone, entropy.bits()))
+}
+
+/// The addresses of `cluster.nodes`.
+pub(crate) fn addresses(config: &Cluster) -> BTreeMap<u64, String> {
+    config.nodes.iter().map(|(node, address)| (*node, address.as_str().to_owned())).collect()
 }
 
 /// Asks a node of the cluster, until it answers.

@@ -332,6 +332,7 @@ async fn start_node(
             forming,
             cluster,
             peer: advertised.clone(),
+            addresses: peering::addresses(&config.cluster),
             http,
             shards: config.cluster.shards,
             job_groups: config.jobs.groups,

@@ -17,7 +17,7 @@ pub trait Transport: Send + Sync + 'static {
     fn max_frame_bytes(&self) -> usize;
 
     /// Says where a node is and, once known, which data it has; connects to it. Said again with another address, it
-    /// moves, and what waits for it goes there; said again without an instance, the one said before holds.
+    /// moves, unless it is connected and has named its own, and what waits for it goes there; said again without an instance, the one said before holds.
     fn connect(&self, peer: NodeId, peer_address: PeerAddress);
 
     /// Gives up the connection to a node and makes another: nothing comes back over the one there is, though it seems open.

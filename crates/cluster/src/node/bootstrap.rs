@@ -11,7 +11,7 @@ use tollgate_mesh::peers::wire::{Pong, Request};
 use tollgate_meta::change::{ChangeFailure, checked};
 use tollgate_meta::state::{Applied, Change, Command, Identity};
 use tollgate_raft::{Founding, NodeId};
-use tollgate_transport::{Instance, PeerAddress};
+use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::Bootstrap;
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
@@ -26,6 +26,9 @@ const ANSWER: Duration = Duration::from_millis(200);
 /// Deadline for the answer to an introduction. Then somebody else may lead, and is asked for the same.
 const INTRODUCTION: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// Time for the number of a removed node to become free: its shards move, and the others go on talking to it for five seconds.
+const NUMBER_FREED: Duration = Duration::from_secs(20);
 
 /// Interval of the log lines that say what the node waits for.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -63,7 +66,7 @@ async fn wait_for_quorum(
         let answers = futures::future::join_all(others.iter().copied().map(ask)).await;
         let answers: BTreeMap<NodeId, Pong> = answers.into_iter().flatten().collect();
         let refusals: BTreeMap<NodeId, String> =
-            others.iter().filter_map(|node| Some((*node, peers.refusal(*node)?))).collect();
+            others.iter().filter_map(|node| Some((*node, peers.refusal(*node)?.to_string()))).collect();
 
         // What the answers mean is decided without I/O: see `founding`.
         match founding::next_step(me, &all, &answers, &refusals.keys().copied().collect()) {
@@ -89,8 +92,11 @@ pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Res
         let founding = begin(*me, &options.forming, peers).await?;
         return Ok(hosting.open_meta(founding).await?);
     }
-    let meta = hosting.open_meta(known_founding(options, peers)).await?;
+    let meta = hosting.open_meta(Founding::Joined).await?;
     connect_known(&meta, peers);
+
+    // Configured addresses outrank stored ones: all nodes may have moved.
+    options.addresses.iter().for_each(|(node, address)| connect(peers, *node, address));
     Ok(meta)
 }
 
@@ -199,14 +205,15 @@ impl Joiner<'_> {
     /// Has the node known in the cluster, with where it is and which data it has.
     async fn introduce(&self) -> Result<(), StartError> {
         let id = self.hosting.environment.entropy.bits();
-        let mut told = Instant::now();
+        let begun = Instant::now();
+        let mut told = begun;
 
         // Of a leader that was deposed while it took this node in, this node may never hear that: then the one it knows knows.
         let mut believes = true;
         loop {
             let leader = self.meta.leader().filter(|_| believes);
             let asked = timeout(INTRODUCTION, self.ask_leader(leader, id, self.introduction())).await;
-            let problem = match asked.unwrap_or(Err(IntroductionFailure::Late)) {
+            let mut problem = match asked.unwrap_or(Err(IntroductionFailure::Late)) {
                 // Known there, and soon here: before that the node would take itself for removed.
                 Ok(Applied::Done | Applied::Created) if self.is_introduced() => return Ok(()),
                 Ok(Applied::Done | Applied::Created) => {
@@ -226,7 +233,10 @@ impl Joiner<'_> {
             if let Bootstrap::Join { contact, .. } = &self.options.forming
                 && let Some(refusal) = self.hosting.peers.refusal(*contact)
             {
-                return Err(StartError::Refused(BTreeMap::from([(*contact, refusal)])));
+                if refusal != HelloRefusal::OtherData || begun.elapsed() > NUMBER_FREED {
+                    return Err(StartError::Refused(BTreeMap::from([(*contact, refusal.to_string())])));
+                }
+                problem = IntroductionFailure::NumberInUse;
             }
 
             if told.elapsed() >= TELL_EVERY {
@@ -279,14 +289,8 @@ enum IntroductionFailure {
     Peer(#[from] PeerError),
     #[error("no answer within {INTRODUCTION:?}")]
     Late,
-}
-
-/// A node that took part before knows the others; should all addresses have changed, the configuration may know them.
-fn known_founding(options: &NodeOptions, peers: &Peers) -> Founding {
-    if let Bootstrap::Founders(founders) = &options.forming {
-        founders.iter().for_each(|(node, address)| connect(peers, *node, address));
-    }
-    Founding::Joined
+    #[error("its number is known with other data; if that node was just removed, this passes within seconds")]
+    NumberInUse,
 }
 
 fn connect_known(meta: &MetaGroup, peers: &Peers) {

@@ -44,6 +44,8 @@ pub struct NodeOptions {
     pub cluster: u128,
     /// Where the other nodes reach it.
     pub peer: String,
+    /// Configured addresses of nodes. A node that restarts tries them instead of those that it has stored.
+    pub addresses: BTreeMap<NodeId, String>,
     /// Where its HTTP API is.
     pub http: String,
     /// Number of shards of a new cluster, 1 to [`MAX_SHARDS`](tollgate_limiter::MAX_SHARDS). An existing one keeps what it has.

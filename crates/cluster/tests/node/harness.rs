@@ -260,6 +260,7 @@ async fn start(
         forming: Bootstrap::Alone,
         cluster: 7,
         peer: String::new(),
+        addresses: [].into(),
         http: String::new(),
         shards: 4,
         job_groups: 0,

@@ -129,6 +129,7 @@ impl Cluster {
             forming,
             cluster: 7,
             peer: format!("memory:{id}"),
+            addresses: self.founders.clone(),
             http: format!("http:{id}"),
             shards: SHARDS,
             job_groups: self.job_groups,

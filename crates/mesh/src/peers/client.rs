@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{CallFailure, NodeId, RaftCall};
-use tollgate_transport::{CallError, Calls, CallsOptions, Handler, Inbound, PeerAddress, Transport};
+use tollgate_transport::{CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, PeerAddress, Transport};
 
 use crate::peers::wire::{Notice, Request};
 
@@ -77,8 +77,8 @@ impl Peers {
     }
 
     /// Why a node does not talk to this one, if it said so.
-    pub fn refusal(&self, peer: NodeId) -> Option<String> {
-        self.transport.refusal(tollgate_transport::NodeId(peer)).map(|refusal| refusal.to_string())
+    pub fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
+        self.transport.refusal(tollgate_transport::NodeId(peer))
     }
 
     /// Asks a node and waits for its answer.

@@ -129,6 +129,7 @@ impl Live {
             forming: Bootstrap::Alone,
             cluster: 7,
             peer: String::new(),
+            addresses: [].into(),
             http: String::new(),
             shards: SHARDS,
             job_groups: 0,

@@ -67,7 +67,14 @@ impl Roster {
 
     /// Makes a node known, and tells whether it is now known at another address than before, or only now. A connection of
     /// a node of the same number with other data is closed.
-    pub(super) fn know(&mut self, node: NodeId, peer_address: PeerAddress) -> bool {
+    pub(super) fn know(&mut self, node: NodeId, mut peer_address: PeerAddress) -> bool {
+        // A node that is connected has said itself where it is. The cluster may not have heard of its move yet.
+        let is_same_data = |visit: &Visit| peer_address.instance.is_none_or(|instance| instance == visit.instance);
+        if self.visits.get(&node).is_some_and(|visits| visits.iter().any(is_same_data))
+            && let Some(address) = self.address(node)
+        {
+            peer_address.address = address;
+        }
         self.note(node, peer_address, true)
     }
 
@@ -282,6 +289,7 @@ mod tests {
         assert!(roster.admit(&hello(NODE, DATA)).is_ok_and(|admitted| admitted.has_moved));
         assert!(roster.admit(&hello(NODE, DATA)).is_ok_and(|admitted| !admitted.has_moved));
         assert!(!roster.know(NODE, at("node:7000", Some(DATA))));
+        assert!(!roster.know(NODE, at("stored:7000", Some(DATA))), "its own word holds while it is connected");
     }
 
     #[test]
