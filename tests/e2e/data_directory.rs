@@ -181,3 +181,19 @@ async fn a_state_that_does_not_open_is_moved_aside_and_made_anew_from_the_log() 
     let aside = fs::read_dir(node.home.data()).expect("it can be read").flatten();
     assert!(aside.map(|entry| entry.file_name()).any(|name| name.to_string_lossy().starts_with("state.damaged")));
 }
+
+#[tokio::test]
+async fn a_node_whose_data_is_deleted_reports_it_and_acknowledges_nothing() {
+    for lost in ["", "raft-log", "raft-log/0000000000000001.raftlog", "state"] {
+        let node = Node::start();
+        let path = node.home.data().join(lost);
+        fs::rename(path, node.home.path().join("removed")).expect("it is there");
+        let has_failed = async || node.get("/health").await.status == 503;
+        crate::wait::until("it notices", std::time::Duration::from_secs(10), has_failed).await;
+
+        let store = &node.get("/health").await.body["components"]["store"];
+        assert!(store.to_string().contains("was deleted or replaced"), "{lost}: {store}");
+        let put = node.call(reqwest::Method::PUT, "/v1/limits/new", json!({"rate": 1, "per": "1h"})).await;
+        assert_eq!(put.status, 503, "{lost}");
+    }
+}

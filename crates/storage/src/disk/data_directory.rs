@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::OpenError;
@@ -11,7 +12,7 @@ use super::OpenError;
 pub(super) struct DataDirectory {
     path: PathBuf,
     /// Holds the lock: closing the file, in whatever way the process ends, releases it.
-    _lock: File,
+    lock: File,
 }
 
 const LOCK_FILE: &str = "lock";
@@ -32,7 +33,22 @@ impl DataDirectory {
         if !known {
             write_format(path).map_err(|error| OpenError::from_io(&path.join(FORMAT_FILE), error))?;
         }
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self { path: path.to_owned(), lock })
+    }
+
+    /// The path of the lock, if the file that this process has locked is no longer there.
+    pub(super) fn lost_lock(&self) -> Option<PathBuf> {
+        let path = self.path.join(LOCK_FILE);
+        let is_lost = match path.metadata() {
+            Ok(found) => self.lock.metadata().is_ok_and(|held| held.ino() != found.ino()),
+            Err(error) => matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
+        };
+        is_lost.then_some(path)
+    }
+
+    /// Where the number of synced log records is.
+    pub(super) fn sync_mark(&self) -> PathBuf {
+        self.path.join("synced")
     }
 
     /// Where the log is.
@@ -54,6 +70,13 @@ impl DataDirectory {
     pub(super) fn damaged_state(&self) -> PathBuf {
         let names = (1u32..).map(|number| self.path.join(format!("state.damaged-{number}")));
         names.into_iter().find(|name| !name.exists()).unwrap_or_else(|| self.path.join("state.damaged"))
+    }
+}
+
+impl Drop for DataDirectory {
+    fn drop(&mut self) {
+        // Closing is not enough while a child that was just forked shares the file.
+        drop(self.lock.unlock());
     }
 }
 

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 
 use super::backlog::{self, Backlog};
 use super::data_directory::DataDirectory;
+use super::directory_watch;
 use super::log_engine::{LogEngine, RecoveredLog};
 use super::log_reader::{self, ReadRequest};
 use super::log_writer::{self, LogRequest, LogWriter};
@@ -32,6 +33,7 @@ use crate::{
 #[derive(Debug)]
 pub struct DiskStorage {
     // In the order in which they end: saving a snapshot notes it in the log, and the lock goes last.
+    _watch: Worker<()>,
     snapshots: Worker<SnapshotRequest>,
     reader: Worker<ReadRequest>,
     log: Arc<LogQueue>,
@@ -60,7 +62,7 @@ impl DiskStorage {
     /// See [`OpenError`]; acknowledged data that is damaged is refused, never skipped.
     pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
         let directory = DataDirectory::open(path)?;
-        let (engine, recovered) = LogEngine::open(&directory.log(), options)?;
+        let (engine, recovered) = LogEngine::open(&directory, options)?;
         let opened = snapshot_keeper::open(&directory, options)?;
         let mut notices = recovered.notices.clone();
         notices.extend(opened.notice.clone());
@@ -105,7 +107,8 @@ impl Parts {
         let snapshots = start_keeper(self.opened, &log, &shared, retry_interval)?;
         let snapshot_lost = self.snapshot_lost;
         let directory = Arc::new(self.directory);
-        Ok(DiskStorage { snapshots, reader, log, shared, snapshot_lost, retry_interval, directory })
+        let _watch = directory_watch::start(&directory, &shared)?;
+        Ok(DiskStorage { _watch, snapshots, reader, log, shared, snapshot_lost, retry_interval, directory })
     }
 }
 

@@ -11,8 +11,10 @@ use std::path::Path;
 
 use raft_engine::{Config, Engine, ReadableSize, RecoveryMode};
 
+use super::data_directory::DataDirectory;
 use super::log_encoding::{self, StoredEntry, StoredGroup};
 use super::log_record::{RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY};
+use super::sync_mark::SyncMark;
 use super::{DiskOptions, Notice, OpenError, log_scan};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch};
@@ -21,6 +23,7 @@ use crate::{GroupId, LogBatch};
 /// raft-engine caches the block that a thread read last, and does not tell its engines apart.
 pub(super) struct LogEngine {
     engine: Engine,
+    mark: SyncMark,
 }
 
 /// Content of a log when it was opened.
@@ -42,18 +45,23 @@ pub(super) enum WriteError {
 }
 
 impl LogEngine {
-    /// Verifies and opens the log in `directory`, or makes an empty one.
-    pub(super) fn open(directory: &Path, options: &DiskOptions) -> Result<(Self, RecoveredLog), OpenError> {
+    /// Verifies and opens the log of a data directory, or makes an empty one.
+    pub(super) fn open(data: &DataDirectory, options: &DiskOptions) -> Result<(Self, RecoveredLog), OpenError> {
+        let (directory, mark) = (&data.log(), &data.sync_mark());
         let config = config(directory, options)?;
-        let verified = log_scan::verify(directory)?;
+        let (mark, synced) = SyncMark::open(mark).map_err(|error| OpenError::from_io(mark, error))?;
+        let verified = log_scan::verify(directory, synced)?;
         let opened = guarded(|| Engine::open(config)).unwrap_or_else(|panic| Err(other_error(panic)));
         let engine = opened.map_err(|error| open_error(directory, error))?;
         sync_directory(directory)?;
         let recovered = recover(&engine, directory, verified.notices)?;
+
+        // The scan cannot tell if it finds no record at all: then the last number may be among the rewritten entries.
+        log_scan::check_length(recovered.next_record, synced, directory, 0)?;
         for file in verified.obsolete {
             fs::remove_file(&file).map_err(|error| OpenError::from_io(&file, error))?;
         }
-        Ok((Self { engine }, recovered))
+        Ok((Self { engine, mark }, recovered))
     }
 
     /// Writes `batches` as one record and syncs it. `before` are the bounds as they are written so far. Returns the size
@@ -66,7 +74,9 @@ impl LogEngine {
     ) -> Result<usize, WriteError> {
         // Encoded anew for each attempt: raft-engine leaves a batch that it failed to write unfit for another try.
         let mut record = log_encoding::encode(number, batches, before).map_err(|error| write_error(&error))?;
-        self.attempt(|engine| engine.write(&mut record, true))
+        let bytes = self.attempt(|engine| engine.write(&mut record, true))?;
+        self.mark.set(number + 1);
+        Ok(bytes)
     }
 
     /// Gives up files that hold nothing needed, and copies little of what is needed to free more. Returns the groups that

@@ -3,8 +3,8 @@
 //! Every record is synced before the next is written (see `log_writer`), so only the last record can be unfinished, and
 //! a broken record that is followed by a whole one was acknowledged: then the log is damaged and the node must not start
 //! as if nothing were missing. The last record of all has no follower to testify for it. It is taken for unfinished unless
-//! it was whole up to one changed byte, which unfinished writes practically never are. Not noticed are: more than one
-//! changed byte in the last record, and a log cut off exactly between two records.
+//! it is known to have been synced (see `sync_mark`), or was whole up to one changed byte, which unfinished writes practically
+//! never are.
 //!
 //! The rewrite queue (raft-engine's copies of old entries) may have several unsynced records at its end after a power
 //! loss. If the disk kept a later one and lost an earlier, the log is refused although no data is lost: better than the
@@ -13,6 +13,8 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{Advice, fadvise};
 
 use super::log_record::{self, FILE_HEADER_BYTES, FileHeader};
 use super::{Notice, OpenError};
@@ -70,20 +72,35 @@ pub(super) struct VerifiedLog {
     pub(super) obsolete: Vec<PathBuf>,
 }
 
-/// Verifies the log in `directory`, which need not exist.
+/// Verifies the log in `directory`, which need not exist, and of which `synced` records were acknowledged.
 ///
 /// # Errors
 /// [`OpenError::DamagedLog`], or what the system says about a file.
-pub(super) fn verify(directory: &Path) -> Result<VerifiedLog, OpenError> {
+pub(super) fn verify(directory: &Path, synced: u64) -> Result<VerifiedLog, OpenError> {
     let mut verified = VerifiedLog::default();
     for queue in [Queue::Append, Queue::Rewrite] {
         let mut files = list(directory, queue)?;
+        files.last().map_or(Ok(()), LogFile::flush_cache)?;
         remove_unwritten_end(&mut files)?;
         let obsolete = files.drain(..first_needed(&files));
         verified.obsolete.extend(obsolete.map(|file| file.path));
-        verified.notices.extend(verify_queue(&files, queue)?);
+        verified.notices.extend(verify_queue(&files, queue, synced)?);
     }
     Ok(verified)
+}
+
+/// Refuses a log that ends, at this offset of this file, with fewer `records` than were `synced`.
+pub(super) fn check_length(records: u64, synced: u64, file: &Path, offset: usize) -> Result<(), OpenError> {
+    if records >= synced {
+        return Ok(());
+    }
+    let reason = format!("acknowledged records are missing: the log ends after {records} of {synced}");
+    Err(OpenError::DamagedLog { file: file.to_owned(), offset: offset as u64, reason })
+}
+
+/// The file to which records are appended.
+pub(super) fn newest_file(directory: &Path) -> Result<Option<PathBuf>, OpenError> {
+    Ok(list(directory, Queue::Append)?.pop().map(|file| file.path))
 }
 
 /// The place of the file behind the last gap. raft-engine gives up files in order and reuses some of them later, so what
@@ -93,7 +110,7 @@ fn first_needed(files: &[LogFile]) -> usize {
     gap.map_or(0, |place| place + 1)
 }
 
-fn verify_queue(files: &[LogFile], queue: Queue) -> Result<Option<Notice>, OpenError> {
+fn verify_queue(files: &[LogFile], queue: Queue, synced: u64) -> Result<Option<Notice>, OpenError> {
     let Some((newest, older)) = files.split_last() else {
         return Ok(None);
     };
@@ -101,7 +118,7 @@ fn verify_queue(files: &[LogFile], queue: Queue) -> Result<Option<Notice>, OpenE
     for file in older {
         last_record = verify_older(file, queue, last_record)?;
     }
-    verify_newest(newest, queue, last_record)
+    verify_newest(newest, queue, last_record, synced)
 }
 
 /// A file that is not the newest was closed whole.
@@ -118,11 +135,19 @@ fn verify_older(file: &LogFile, queue: Queue, last_record: Option<u64>) -> Resul
 }
 
 /// Only the newest file may end in an unfinished write, which goes.
-fn verify_newest(file: &LogFile, queue: Queue, last_record: Option<u64>) -> Result<Option<Notice>, OpenError> {
+fn verify_newest(
+    file: &LogFile,
+    queue: Queue,
+    last_record: Option<u64>,
+    synced: u64,
+) -> Result<Option<Notice>, OpenError> {
     let content = file.read()?;
     let scanned = scan(&content, file, queue, last_record)?;
     if let Rest::Damaged(reason) = scanned.rest {
         return Err(file.damaged(scanned.whole_bytes, reason));
+    }
+    if let Some(last) = scanned.last_record {
+        check_length(last.saturating_add(1), synced, &file.path, scanned.whole_bytes)?;
     }
     if scanned.whole_bytes < content.len() {
         file.cut(scanned.whole_bytes)?;
@@ -219,6 +244,16 @@ fn classify(rest: &[u8], file_number: u64, last_record: Option<u64>, reason: &'s
 }
 
 impl LogFile {
+    /// Makes later reads show what the disk has. The last process may have died before its sync, or the sync may have failed: then Linux keeps the
+    /// unwritten pages and marks them clean (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
+    fn flush_cache(&self) -> Result<(), OpenError> {
+        let flushed = File::open(&self.path).and_then(|file| {
+            file.sync_all()?;
+            Ok(fadvise(&file, 0, None, Advice::DontNeed)?)
+        });
+        flushed.map_err(|error| OpenError::from_io(&self.path, error))
+    }
+
     fn read(&self) -> Result<Vec<u8>, OpenError> {
         fs::read(&self.path).map_err(|error| OpenError::from_io(&self.path, error))
     }
@@ -254,6 +289,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::super::DiskOptions;
+    use super::super::data_directory::DataDirectory;
     use super::super::log_engine::LogEngine;
     use super::*;
     use crate::{GroupId, LogBatch, MetadataKey, log_view};
@@ -263,7 +299,8 @@ mod tests {
     /// A log with records of entries and of metadata in one file, and where each record ends.
     fn log(directory: &Path) -> (PathBuf, Vec<usize>) {
         let options = DiskOptions { log_file_bytes: 4096, log_reclaim_bytes: 4096, ..DiskOptions::default() };
-        let (engine, recovered) = LogEngine::open(directory, &options).expect("the log opens");
+        let data = DataDirectory::open(directory).expect("it is empty");
+        let (engine, recovered) = LogEngine::open(&data, &options).expect("the log opens");
         let mut bounds = BTreeMap::new();
         let mut ends = vec![FILE_HEADER_BYTES];
         for number in 0..RECORDS {
@@ -280,7 +317,7 @@ mod tests {
             ends.push(ends[ends.len() - 1] + length);
         }
 
-        (directory.join("0000000000000001.raftlog"), ends)
+        (data.log().join("0000000000000001.raftlog"), ends)
     }
 
     fn log_bounds_next(bounds: &BTreeMap<GroupId, crate::log_bounds::LogBounds>) -> u64 {

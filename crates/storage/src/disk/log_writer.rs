@@ -228,6 +228,9 @@ impl Writing {
     }
 
     fn write_record(&mut self, record: &[LogBatch]) -> Result<(), NotWritten> {
+        if let StorageError::Failed { reason } = self.writer.shared.refusal(Part::Directory) {
+            return Err(NotWritten::Failed(reason));
+        }
         let number = self.writer.next_record;
         let bytes = self.until_it_fits(|this| this.writer.engine.write(number, record, &this.written))?;
         self.writer.next_record += 1;

@@ -3,6 +3,7 @@
 //! ```text
 //! <data>/lock       held for as long as the storage is open; names the process
 //! <data>/format     what this directory is, and the version of its layout
+//! <data>/synced     the number of log records that were synced
 //! <data>/raft-log/  raft-engine: entries and metadata of all groups       thread tollgate-log writes, tollgate-read reads
 //! <data>/state/     sled: snapshots of all groups                         thread tollgate-snap
 //! <data>/records/   redb: a file for each state that is too large for memory, and a thread tollgate-records
@@ -10,6 +11,7 @@
 
 mod backlog;
 mod data_directory;
+mod directory_watch;
 mod disk_storage;
 mod log_encoding;
 mod log_engine;
@@ -26,6 +28,7 @@ mod record_keeper;
 mod shared;
 mod snapshot_keeper;
 mod snapshot_store;
+mod sync_mark;
 mod worker;
 
 pub use data_directory::FORMAT_VERSION;

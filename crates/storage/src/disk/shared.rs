@@ -21,6 +21,7 @@ struct Health {
     log: StorageHealth,
     snapshots: StorageHealth,
     records: StorageHealth,
+    directory: StorageHealth,
 }
 
 /// Parts with a health of their own.
@@ -29,12 +30,13 @@ pub(super) enum Part {
     Log,
     Snapshots,
     Records,
+    Directory,
 }
 
 impl Shared {
     pub(super) fn new(view: LogView) -> Self {
-        let [log, snapshots, records] = [const { StorageHealth::Healthy }; 3];
-        let health = Health { log, snapshots, records };
+        let [log, snapshots, records, directory] = [const { StorageHealth::Healthy }; 4];
+        let health = Health { log, snapshots, records, directory };
         Self { view: Mutex::new(view), groups_to_purge: Mutex::default(), health: Mutex::new(health) }
     }
 
@@ -49,7 +51,7 @@ impl Shared {
     /// Health of the worst part.
     pub(super) fn health(&self) -> StorageHealth {
         let health = self.health.lock();
-        let parts = [&health.log, &health.snapshots, &health.records];
+        let parts = [&health.directory, &health.log, &health.snapshots, &health.records];
         let is_worst = |part: &&&StorageHealth| matches!(part, StorageHealth::Failed { .. });
         let worst = parts.iter().find(is_worst).or_else(|| parts.iter().find(|part| !part.is_healthy()));
         worst.map_or(StorageHealth::Healthy, |part| (*part).clone())
@@ -88,6 +90,7 @@ impl Health {
         match part {
             Part::Log => &mut self.log,
             Part::Snapshots => &mut self.snapshots,
+            Part::Directory => &mut self.directory,
             Part::Records => &mut self.records,
         }
     }

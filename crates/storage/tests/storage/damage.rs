@@ -19,9 +19,20 @@ fn entry(index: u64) -> Vec<u8> {
 
 /// A closed data directory with some acknowledged entries in one log file.
 fn data_directory() -> TempDir {
+    data_up_to(LAST)
+}
+
+/// The same after a loss of power before the last entry was acknowledged.
+fn data_with_unacknowledged_end() -> TempDir {
+    let data = data_directory();
+    fs::copy(data_up_to(LAST - 1).path().join("synced"), data.path().join("synced")).expect("there is a mark");
+    data
+}
+
+fn data_up_to(last: u64) -> TempDir {
     let directory = temporary_directory();
     let storage = open_quietly(directory.path());
-    for index in 1..=LAST {
+    for index in 1..=last {
         append_synced(&storage, GROUP, index, entry(index));
     }
     drop(storage);
@@ -47,7 +58,7 @@ fn expected(last: u64) -> Vec<(u64, Vec<u8>)> {
 
 #[test]
 fn a_flipped_byte_is_refused_wherever_it_is() {
-    let data = data_directory();
+    let data = data_with_unacknowledged_end();
     let log = log_file(data.path());
     for offset in (0..log.len()).step_by(41).chain(log.len() - 8..log.len()) {
         let mut damaged = log.clone();
@@ -72,7 +83,7 @@ fn a_refused_log_is_left_as_it_was() {
 
 #[test]
 fn a_log_that_ends_in_the_middle_of_its_last_record_opens_without_it() {
-    let data = data_directory();
+    let data = data_with_unacknowledged_end();
     let log = log_file(data.path());
     let last_record_bytes = entry(LAST).len();
     // One byte less is a record cut short; one byte zeroed is a record that changed, which is refused.
@@ -130,5 +141,48 @@ fn a_log_file_without_a_header_is_taken_for_one_that_was_just_begun() {
         assert_eq!(notices, []);
         assert_eq!(all_entries(&storage, GROUP), Ok(expected(LAST)));
         assert_eq!(storage.metadata(GROUP, MetadataKey::Vote), None);
+    }
+}
+
+#[test]
+fn acknowledged_records_that_are_cut_or_overwritten_from_any_offset_are_refused() {
+    let data = data_directory();
+    let (file, log) = (&log_files(data.path())[0], log_file(data.path()));
+    let last_two = log_file(data_up_to(LAST - 2).path()).len()..log.len();
+    for (offset, tail) in last_two.flat_map(|offset| [(offset, vec![]), (offset, vec![!log[offset]; 600])]) {
+        let damaged = [&log[..offset], &tail].concat();
+        fs::write(file, &damaged).expect("the log can be written");
+        let opened = DiskStorage::open(data.path(), &options());
+        assert!(matches!(opened, Err(OpenError::DamagedLog { .. })), "from {offset} of {}: {opened:?}", log.len());
+        assert_eq!(log_file(data.path()), damaged);
+    }
+}
+
+#[test]
+fn a_missing_log_file_is_refused_at_every_start() {
+    for entries in [1, 9] {
+        let data = temporary_directory();
+        let storage = open_quietly(data.path());
+        (1..=entries).for_each(|index| append_synced(&storage, GROUP, index, vec![7; 10_000]));
+        drop(storage);
+
+        for missing in 0..log_files(data.path()).len() {
+            let copy = temporary_directory();
+            copy_directory(data.path(), copy.path());
+            fs::remove_file(&log_files(copy.path())[missing]).expect("it is there");
+            for _start in 0..2 {
+                let opened = DiskStorage::open(copy.path(), &options());
+                assert!(matches!(opened, Err(OpenError::DamagedLog { .. })), "file {missing}: {opened:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_torn_mark_refuses_no_whole_log() {
+    let data = data_directory();
+    for mark in [&[][..], &[0xff; 9], &[0xff; 16]] {
+        fs::write(data.path().join("synced"), mark).expect("it can be written");
+        assert_eq!(all_entries(&open_quietly(data.path()), GROUP), Ok(expected(LAST)));
     }
 }

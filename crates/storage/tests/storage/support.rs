@@ -67,8 +67,12 @@ pub(crate) fn log_files(data: &Path) -> Vec<PathBuf> {
 /// Copies a directory as it is now, which is what a killed process leaves behind.
 pub(crate) fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory can be made");
-    for entry in fs::read_dir(from).expect("the directory can be read") {
-        let path = entry.expect("the directory can be read").path();
+    let entries = fs::read_dir(from).expect("the directory can be read");
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("the directory can be read").path()).collect();
+
+    // The mark of synced records goes before the log, which may still grow.
+    paths.sort_by_key(|path| path.is_dir());
+    for path in paths {
         let target = to.join(path.file_name().expect("an entry has a name"));
         if path.is_dir() {
             copy_directory(&path, &target);

@@ -1,0 +1,55 @@
+//! Notices that the data directory is deleted or replaced. Writes to open files would go on succeeding, and be gone after a restart.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::data_directory::DataDirectory;
+use super::log_scan::newest_file;
+use super::shared::{Part, Shared};
+use super::worker::{StopSignal, Worker};
+use crate::StorageHealth;
+
+/// Interval between two looks, each a few system calls.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Starts the thread that watches. It takes no requests, and marks the storage as failed when something is gone.
+pub(super) fn start(directory: &Arc<DataDirectory>, shared: &Arc<Shared>) -> io::Result<Worker<()>> {
+    let newest = newest_file(&directory.log()).map_err(io::Error::other)?;
+    let mut watch = DirectoryWatch { directory: Arc::clone(directory), newest };
+    let health = Arc::clone(shared);
+    Worker::start("tollgate-watch", 0, Part::Directory, Arc::clone(shared), move |_, stop_signal: StopSignal| {
+        while stop_signal.wait(INTERVAL).is_ok() {
+            if let Some(path) = watch.lost() {
+                let reason = format!("{} was deleted or replaced", path.display());
+                return health.set_health(Part::Directory, StorageHealth::Failed { reason });
+            }
+        }
+    })
+}
+
+struct DirectoryWatch {
+    directory: Arc<DataDirectory>,
+    /// The log file that was being written at the last look.
+    newest: Option<PathBuf>,
+}
+
+impl DirectoryWatch {
+    /// A path that is gone. Other errors, such as too many open files, prove no loss.
+    fn lost(&mut self) -> Option<PathBuf> {
+        let is_gone = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
+        if let Some(lost) = self.directory.lost_lock().or(Some(self.directory.state()).filter(|state| is_gone(state))) {
+            return Some(lost);
+        }
+
+        // A log file is recycled only when there are later ones, so those are listed after it was missed.
+        let is_newest_gone = self.newest.as_deref().is_some_and(is_gone);
+        let listed = newest_file(&self.directory.log()).ok()?;
+        if listed > self.newest {
+            self.newest = listed;
+            return None;
+        }
+        self.newest.clone().filter(|_| is_newest_gone)
+    }
+}
