@@ -1,14 +1,17 @@
 //! Encoding of everything that is stored or sent: a version byte, then bincode with fixed-size little-endian integers.
 
-use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
+use bincode::config::{Config, Configuration, Fixint, Limit, LittleEndian};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version that is written. A later one that cannot be read as this one gets another number.
 pub const VERSION: u8 = 11;
 
-/// The most bytes that a decoder allocates for, whatever the input claims: a snapshot of a shard with ten million buckets.
+/// The most bytes that a decoder allocates for, whatever a frame or an entry claims.
 const MAX_DECODED_BYTES: usize = 1 << 30;
+
+/// Size beyond which a state is decoded without that bound: what was written must be read.
+const LARGE_STATE_BYTES: usize = MAX_DECODED_BYTES / 2;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -63,11 +66,20 @@ pub fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
 /// # Errors
 /// Bytes of another format version, or that are no such value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    decode_by(bytes, configuration())
+}
+
+/// Decodes the state of a group, which may be of any size.
+pub(crate) fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    if bytes.len() > LARGE_STATE_BYTES { decode_by(bytes, configuration().with_no_limit()) } else { decode(bytes) }
+}
+
+fn decode_by<T: DeserializeOwned>(bytes: &[u8], configuration: impl Config) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if *version != VERSION {
         return Err(DecodeError::Version { found: *version });
     }
-    let (value, read) = bincode::serde::decode_from_slice(body, configuration())?;
+    let (value, read) = bincode::serde::decode_from_slice(body, configuration)?;
     match body.len() - read {
         0 => Ok(value),
         extra => Err(DecodeError::Trailing { extra }),
@@ -82,6 +94,12 @@ mod tests {
     fn what_was_encoded_decodes() {
         let value = (7_u64, "text".to_owned(), vec![Some(1_i64), None]);
         assert_eq!(decode::<(u64, String, Vec<Option<i64>>)>(&encode(&value)).expect("it decodes"), value);
+    }
+
+    #[test]
+    fn a_snapshot_beyond_the_bound_of_frames_decodes() {
+        let state = bytes::Bytes::from(vec![0; MAX_DECODED_BYTES + 1]);
+        assert_eq!(decode_state::<bytes::Bytes>(&encode(&state)).expect("it decodes").len(), state.len());
     }
 
     #[test]

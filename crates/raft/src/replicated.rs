@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::arrivals::{Arrival, Arrivals};
-use crate::codec::{decode, encode, encode_into};
+use crate::codec::{decode, decode_state, encode, encode_into};
 use crate::machine::Machine;
 use crate::types::{LogId, NodeId, Payload, SnapshotMeta, StoredMembership};
 
@@ -51,7 +51,7 @@ pub struct Replicated<M: Machine> {
 impl<M: Machine> Replicated<M> {
     /// The state of a snapshot, or that of a new group.
     pub(crate) fn open(snapshot: Option<&[u8]>, arrivals: Arc<Arrivals<M::Reading>>) -> io::Result<Self> {
-        let position = snapshot.map_or_else(|| Ok(Position::default()), decode)?;
+        let position = snapshot.map_or_else(|| Ok(Position::default()), decode_state)?;
         Ok(Self { position: Mutex::new(position), arrivals, changes: watch::Sender::new(0) })
     }
 
@@ -184,7 +184,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
     }
 
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install> {
-        let mut installed: Position<M> = decode(snapshot)?;
+        let mut installed: Position<M> = decode_state(snapshot)?;
         Ok(Box::new(move || {
             let arrival = self.arrivals.now(false);
             let mut current = self.position.lock();
