@@ -360,7 +360,7 @@ pub(crate) fn units(limit: &Limit, cost: u64) -> u64 {
 
 /// True if a request to this endpoint meets the limit.
 pub(crate) fn meets(limit: &Limit, endpoint: &str) -> bool {
-    limit.selectors.iter().flat_map(|selector| &selector.any_of).any(|pattern| pattern.matches(endpoint))
+    limit.selectors.iter().flat_map(|selector| selector.any_of.iter()).any(|pattern| pattern.matches(endpoint))
 }
 
 /// The bucket of a limit that a request meets: its user's, or `None` where all share one.

@@ -14,6 +14,7 @@ mod alerts;
 mod backups;
 mod bad_input;
 mod batches;
+mod bounds;
 mod command_line;
 mod connections;
 mod contract;

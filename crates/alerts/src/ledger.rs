@@ -32,7 +32,7 @@ const REMEMBERED: usize = 1_000;
 pub const MAX_SILENCES: usize = 1_000;
 
 /// The most bytes of all silences that are known, those that are over among them.
-const MAX_SILENCES_BYTES: usize = 1 << 20;
+pub const MAX_SILENCES_BYTES: usize = 1 << 20;
 
 /// The cluster's agreement on its alerts. Times are Unix milliseconds, as the entries say them.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

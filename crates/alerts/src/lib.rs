@@ -31,7 +31,8 @@ mod window;
 pub use delivery::{Attempt, Delivery, DeliveryOutcome, RecordedOutcome, Retry, RetryLater};
 pub use evaluator::{Evaluator, Subject, Transition};
 pub use ledger::{
-    Applied, Entry, InheritedAttempts, Ledger, MAX_SILENCES, Over, Standing, Suppressions, Undelivered, Waiting,
+    Applied, Entry, InheritedAttempts, Ledger, MAX_SILENCES, MAX_SILENCES_BYTES, Over, Standing, Suppressions,
+    Undelivered, Waiting,
 };
 pub use message::{Alerts, Content, Digest, DigestedRule, MOST_NAMED, Message, Named, Status};
 pub use options::AlertOptions;

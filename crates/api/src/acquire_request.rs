@@ -40,7 +40,7 @@ pub struct AcquireRequest<'a> {
     pub labels: Labels<'a>,
     /// Cost in requests, the unit of limits that name none; 0 takes nothing and only looks. The same as `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
-    #[schema(default = 1, format = "uint64")]
+    #[schema(default = 1, format = "uint64", maximum = 18446744073709551615u64)]
     pub cost: u64,
     /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
@@ -156,7 +156,7 @@ pub struct ReserveRequest<'a> {
     pub labels: Labels<'a>,
     /// Cost in requests, the unit of limits that name none; what is really spent is told by settling. The same as `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
-    #[schema(default = 1, format = "uint64")]
+    #[schema(default = 1, format = "uint64", maximum = 18446744073709551615u64)]
     pub cost: u64,
     /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]

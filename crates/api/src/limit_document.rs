@@ -7,6 +7,12 @@ use utoipa::ToSchema;
 
 use crate::{FieldError, LabelPatterns, Period, SlicesDocument, integer, sizes, unique_map, validate_prefix};
 
+/// Most `*` in all patterns of a limit. Each costs every request a search; patterns without one are looked up.
+const MAX_WILDCARDS: usize = 256;
+
+/// Most labels in `match` or `by`: those that a request can carry, and its endpoint.
+const MAX_NAMED_LABELS: usize = sizes::MAX_LABELS + 1;
+
 /// A limit as in the configuration file and in `PUT /v1/limits/{name}`.
 ///
 /// It says only what was written. Which fields go together, and what an absent one means, depends
@@ -37,6 +43,7 @@ pub struct LimitDocument {
     pub unit: Option<String>,
     /// Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64` counts by the first 64 bits of the label `ip`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 17)]
     pub by: Vec<String>,
     /// Algorithm of the limit.
     #[serde(default)]
@@ -176,6 +183,11 @@ impl LimitDocument {
     pub fn validate(&self) -> Result<(), FieldError> {
         self.prefix.as_deref().map_or(Ok(()), validate_prefix)?;
         self.matches.iter().try_for_each(|(name, patterns)| validate_patterns(name, patterns))?;
+        let patterns = self.matches.values().flat_map(LabelPatterns::as_slice);
+        let wildcards = patterns.map(|pattern| pattern.matches('*').count()).sum();
+        at_most("match", wildcards, MAX_WILDCARDS, "wildcards (`*`)")?;
+        at_most("match", self.matches.len(), MAX_NAMED_LABELS, "labels")?;
+        at_most("by", self.by.len(), MAX_NAMED_LABELS, "labels")?;
         self.by.iter().enumerate().try_for_each(|(index, name)| self.validate_by(index, name))
     }
 
@@ -190,6 +202,13 @@ impl LimitDocument {
         }
         Ok(())
     }
+}
+
+fn at_most(field: &str, found: usize, most: usize, things: &str) -> Result<(), FieldError> {
+    if found > most {
+        return Err(FieldError::new(field, format!("has {found} {things}, at most {most} are allowed")));
+    }
+    Ok(())
 }
 
 fn validate_patterns(name: &str, patterns: &LabelPatterns) -> Result<(), FieldError> {

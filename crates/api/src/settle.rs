@@ -8,14 +8,14 @@ use utoipa::ToSchema;
 use crate::{FieldError, UnitCosts, integer, unit_costs};
 
 /// Longest name of a reservation, in bytes; those that nodes give are shorter.
-pub const MAX_RESERVATION_BYTES: usize = 16 << 10;
+pub const MAX_RESERVATION_BYTES: usize = 256 << 10;
 
 /// The body of `POST /v1/settle`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SettleRequest {
     /// The `reservation` of the answer to a reserve.
-    #[schema(pattern = "^[!-~]{1,16384}$")]
+    #[schema(pattern = "^[!-~]+$", max_length = 262144)]
     pub reservation: String,
     /// Requests really spent; what was reserved beyond it is given back, what is missing is charged. The same as `actuals.requests`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]

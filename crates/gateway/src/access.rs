@@ -323,7 +323,7 @@ mod tests {
 
     fn limit(by: &str, selected: Option<(&str, &str)>) -> Limit {
         let selector =
-            |(label, value): (&str, _)| Selector { label: label.to_owned(), any_of: vec![Pattern::new(value)] };
+            |(label, value): (&str, _)| Selector { label: label.to_owned(), any_of: vec![Pattern::new(value)].into() };
         Limit {
             selectors: selected.map(selector).into_iter().collect(),
             by: vec![by.to_owned()],

@@ -1,12 +1,12 @@
 //! A limit: which requests it matches, what it counts by, and how.
 
-use std::borrow::{Borrow, Cow};
+use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BucketStatus, Calendar, ClientSlices, Grouping, LimitError, Pace, Quota, Unit, Zone};
+use crate::{BucketStatus, Calendar, ClientSlices, LimitError, Pace, Quota, Selector, Unit, Zone};
 
 /// The name of a limit: 1–64 characters of `[A-Za-z0-9_.-]`, so that it can stand in a path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -189,53 +189,6 @@ impl Limit {
     }
 }
 
-/// A condition on one label of a request.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Selector {
-    /// The label's name.
-    pub label: String,
-    /// The label's value must fit one of these.
-    pub any_of: Vec<Pattern>,
-}
-
-impl Selector {
-    /// True if a request can have this value of the label.
-    pub fn takes(&self, value: &str) -> bool {
-        let fits = |value: &str| self.any_of.iter().any(|pattern| pattern.matches(value));
-        fits(value)
-            || matches!(Grouping::new(&self.label).normalised(value), Cow::Owned(normalised) if fits(&normalised))
-    }
-}
-
-/// A value with `*` for any run of characters.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Pattern(String);
-
-impl Pattern {
-    /// The pattern as it is written in a limit's document.
-    pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
-    }
-
-    /// As it was written.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// True if `value` fits, in time linear in its length for each `*`.
-    pub fn matches(&self, value: &str) -> bool {
-        let mut parts = self.0.split('*');
-        let first = parts.next().unwrap_or("");
-        let Some(mut rest) = value.strip_prefix(first) else { return false };
-        let Some(last) = parts.next_back() else { return rest.is_empty() };
-        for part in parts {
-            let Some(found) = rest.find(part) else { return false };
-            rest = &rest[found + part.len()..];
-        }
-        rest.ends_with(last)
-    }
-}
-
 /// Algorithm of a limit.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Algorithm {
@@ -370,34 +323,6 @@ pub enum OnUnavailable {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_star_stands_for_any_run_of_characters() {
-        let cases = [
-            ("search", "search", true),
-            ("search", "searching", false),
-            ("search", "", false),
-            ("", "", true),
-            ("*", "", true),
-            ("*", "anything", true),
-            ("reports/*", "reports/", true),
-            ("reports/*", "reports/daily", true),
-            ("reports/*", "report", false),
-            ("*/daily", "reports/daily", true),
-            ("a*b", "ab", true),
-            ("a*b", "a", false),
-            ("a*a", "a", false),
-            ("a*b*c", "a1b2c", true),
-            ("a*b*c", "acb", false),
-            ("*a*a*", "a", false),
-            ("*a*a*", "banana", true),
-            ("**", "x", true),
-            ("ü*é", "über é", true),
-        ];
-        for (pattern, value, expected) in cases {
-            assert_eq!(Pattern::new(pattern).matches(value), expected, "{pattern:?} on {value:?}");
-        }
-    }
 
     #[test]
     fn an_adaptive_limit_is_cut_to_its_part_and_never_above_it() {

@@ -162,7 +162,7 @@ impl Provider {
             ("window", Unit::REQUESTS, per_window),
         ];
         let limit = |what: &str, unit: &str, algorithm| {
-            let selector = Selector { label: PROVIDER_LABEL.to_owned(), any_of: vec![Pattern::new(id)] };
+            let selector = Selector { label: PROVIDER_LABEL.to_owned(), any_of: vec![Pattern::new(id)].into() };
             Ok(Limit {
                 selectors: vec![selector],
                 unit: Unit::new(unit)?,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tollgate_access::MAX_TOKENS;
-use tollgate_alerts::{Applied as Ledgered, MAX_SILENCES};
+use tollgate_alerts::{Applied as Ledgered, MAX_SILENCES, MAX_SILENCES_BYTES};
 use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES};
 
 use crate::state::{Applied, MAX_LIMITS, MAX_NODES};
@@ -41,7 +41,9 @@ pub enum ChangeError {
     #[error("there is no silence of this number, or it is over")]
     UnknownSilence,
     /// The cluster has as many silences as it may.
-    #[error("the cluster has {MAX_SILENCES} silences already")]
+    #[error(
+        "no room for this silence: the cluster keeps at most {MAX_SILENCES}, with {MAX_SILENCES_BYTES} bytes of text in all"
+    )]
     TooManySilences,
     /// Another change came first, and this one does not follow from it.
     #[error("another change came first")]

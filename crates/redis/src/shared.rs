@@ -41,6 +41,6 @@ fn counts_endpoint(limit: &Limit) -> bool {
 /// Endpoints that a limit names in full.
 fn endpoints(limit: &Limit) -> Vec<&str> {
     let of_endpoint = limit.selectors.iter().filter(|selector| selector.label == ENDPOINT);
-    let patterns = of_endpoint.flat_map(|selector| &selector.any_of).map(|pattern| pattern.as_str());
+    let patterns = of_endpoint.flat_map(|selector| selector.any_of.iter()).map(|pattern| pattern.as_str());
     patterns.filter(|pattern| !pattern.contains('*')).collect()
 }

@@ -33,6 +33,7 @@ use crate::request::{Request, ReserveOptions, ttl_ns};
 use crate::reservation::{Part, Reservation, UnitsSpent};
 use crate::settler::{SettleReservationError, Settled, Settler};
 use crate::shard_client::ShardClient;
+use crate::token::MAX_MATCHED;
 use crate::unreturned::Unreturned;
 use crate::verdict::{AcquireError, Verdict};
 
@@ -221,6 +222,9 @@ impl Router {
         drop(limits);
 
         let reserve = request.reserve;
+        if matched.len() > MAX_MATCHED {
+            return Err(AcquireError::TooManyMatches(matched.len()));
+        }
         check_capacity(&matched)?;
 
         // Without a lease, limits may have changed that this node has not heard of.

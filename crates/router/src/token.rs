@@ -9,8 +9,11 @@ use tollgate_raft::codec::{decode, encode};
 /// Bytes of the signature: 128 bits cannot be guessed.
 const SIGNATURE_BYTES: usize = 16;
 
-/// The longest token that is looked at. A reservation of 64 limits is shorter.
-const MAX_TOKEN_CHARS: usize = 16 << 10;
+/// The longest token that is looked at. A reservation takes about 200 characters for each limit, if its unit has the longest name.
+const MAX_TOKEN_CHARS: usize = 256 << 10;
+
+/// The most limits that one request may meet, so that its reservation fits a token.
+pub(crate) const MAX_MATCHED: usize = 1_000;
 
 /// The token of a value, of characters that stand in any text.
 pub fn sign(value: &impl Serialize, secret: &[u8; 32]) -> String {

@@ -9,6 +9,7 @@ use tollgate_shard::Unavailable;
 
 use crate::request::DEFAULT_TTL_NS;
 use crate::reservation::{Part, Reservation};
+use crate::token::MAX_MATCHED;
 
 /// The pause before a request asks again for a permit, which comes back with the end of another.
 const PERMIT_PAUSE: Duration = Duration::from_secs(1);
@@ -88,6 +89,9 @@ pub enum AcquireError {
         /// The unit that it counts.
         unit: Unit,
     },
+    /// The request meets this many limits, whose reservation could not be settled.
+    #[error("the request meets {0} limits, and at most {MAX_MATCHED} are allowed: narrow their `match`")]
+    TooManyMatches(usize),
     /// The node holds as many buckets as it may.
     #[error("the node holds as many buckets as max_buckets allows")]
     NoRoom,

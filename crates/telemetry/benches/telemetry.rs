@@ -20,7 +20,7 @@ const USERS: usize = 1_000;
 
 fn limit(name: &str, label: &str, value: &str) -> Limit {
     Limit {
-        selectors: vec![Selector { label: label.to_owned(), any_of: vec![Pattern::new(value)] }],
+        selectors: vec![Selector { label: label.to_owned(), any_of: vec![Pattern::new(value)].into() }],
         by: vec!["user".to_owned()],
         ..Limit::new(
             LimitName::new(name).expect("a legal name"),

@@ -175,7 +175,7 @@ impl Telemetry {
     /// never fit.
     pub fn refused(&self, endpoint: &str, error: &AcquireError) {
         let (outcome, is_failure) = match error {
-            AcquireError::NeverFits { .. } => (&self.outcomes.never_fits, false),
+            AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_) => (&self.outcomes.never_fits, false),
             AcquireError::NoRoom => (&self.outcomes.no_room, true),
             AcquireError::Overloaded(_) | AcquireError::Overdue | AcquireError::Contended => {
                 (&self.outcomes.overloaded, true)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
+use percent_encoding::percent_decode_str;
 
 use super::respond::{ProblemResponse, bad_field, bad_request};
 
@@ -26,10 +27,6 @@ impl Parameters {
     fn new(pairs: Vec<(String, String)>) -> Result<Self, ProblemResponse> {
         let mut parameters = BTreeMap::new();
         for (name, value) in pairs {
-            // What is no UTF-8 is decoded to this character, and would be one label value for many.
-            if [&name, &value].iter().any(|text| text.contains('\u{fffd}')) {
-                return Err(bad_request(format!("the query: {name:?} is not UTF-8")));
-            }
             if parameters.contains_key(&name) {
                 return Err(bad_field(&name, "is given twice"));
             }
@@ -55,6 +52,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
+        // Decoding would replace such bytes, and make one label value of many.
+        let mut encoded = parts.uri.query().unwrap_or_default().split('&');
+        if let Some(pair) = encoded.find(|pair| percent_decode_str(pair).decode_utf8().is_err()) {
+            let name = pair.split_once('=').map_or(pair, |(name, _)| name);
+            return Err(bad_request(format!("the query: {name:?} is not UTF-8")));
+        }
+
         let pairs = Query::<Vec<(String, String)>>::from_request_parts(parts, state).await;
         let Query(pairs) = pairs.map_err(|error| bad_request(format!("the query: {}", error.body_text())))?;
         Self::new(pairs)
@@ -74,7 +78,6 @@ mod tests {
             (&[("b", "1"), ("a", "")], Ok([Some(String::new()), Some("1".to_owned())])),
             (&[("a", "1"), ("a", "1")], Err("is given twice")),
             (&[("a", "1"), ("c", "1")], Err("is no parameter of this call, which takes `a` and `b`")),
-            (&[("a", "\u{fffd}")], Err("the query: \"a\" is not UTF-8")),
         ] {
             let pairs = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let found = Parameters::new(pairs).and_then(|parameters| parameters.only(["a", "b"]));

@@ -116,6 +116,7 @@ pub fn refusal(error: &AcquireError) -> Problem {
         AcquireError::NeverFits { unit, .. } => {
             problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field(field_of_unit("cost", unit))
         }
+        AcquireError::TooManyMatches(_) => problem(StatusCode::UNPROCESSABLE_ENTITY, detail),
         AcquireError::NoRoom
         | AcquireError::Contended
         | AcquireError::Overloaded(_)

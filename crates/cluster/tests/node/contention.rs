@@ -73,8 +73,10 @@ async fn a_leaky_bucket_denies_nobody_for_one_that_is_itself_denied() {
 async fn a_request_of_one_limit_waits_for_what_another_holds() {
     for algorithm in counting_alike() {
         let org = Limit { by: vec!["org".into()], ..limit("org", algorithm) };
-        let user =
-            tollgate_limiter::Selector { label: "user".into(), any_of: vec![tollgate_limiter::Pattern::new("a*")] };
+        let user = tollgate_limiter::Selector {
+            label: "user".into(),
+            any_of: vec![tollgate_limiter::Pattern::new("a*")].into(),
+        };
         let mut of_user = limit("user", algorithm);
         of_user.selectors.push(user);
         let fixture = Fixture::start(vec![of_user, org]).await;

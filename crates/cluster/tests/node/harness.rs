@@ -294,7 +294,7 @@ pub(crate) fn settled(reserved: u64, actual: u64, returned: u64, charged: u64) -
 /// A limit by user that every request meets.
 pub(crate) fn limit(name: &str, algorithm: Algorithm) -> Limit {
     Limit {
-        selectors: vec![Selector { label: "endpoint".into(), any_of: vec![Pattern::new("*")] }],
+        selectors: vec![Selector { label: "endpoint".into(), any_of: vec![Pattern::new("*")].into() }],
         by: vec!["user".into()],
         reservation_ttl_ns: 60 * SECOND,
         ..Limit::new(LimitName::new(name).expect("a valid name"), algorithm)
