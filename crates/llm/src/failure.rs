@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -110,7 +111,8 @@ pub fn retry_after<'a>(header: impl Fn(&str) -> Option<&'a str>, now_ms: i64) ->
     }
     let text = header("retry-after")?;
     span(text, 1.0).or_else(|| {
-        let until_ms = DateTimeParser::new().parse_timestamp(text.trim()).ok()?.as_millisecond();
+        let until = httpdate::parse_http_date(text.trim()).map(|date| date.try_into().unwrap_or(Timestamp::MAX));
+        let until_ms = until.or_else(|_| DateTimeParser::new().parse_timestamp(text.trim())).ok()?.as_millisecond();
         let pause = Duration::from_millis(until_ms.saturating_sub(now_ms).max(0).unsigned_abs());
         Some(pause.min(LONGEST_PAUSE))
     })
@@ -191,6 +193,9 @@ mod tests {
             ("retry-after", "1e99", Some(86_400_000)),
             ("retry-after", "Wed, 23 Dec 2026 04:26:50 GMT", Some(10_000)),
             ("retry-after", "Wed, 23 Dec 2020 04:26:50 GMT", Some(0)),
+            ("retry-after", "Wednesday, 23-Dec-26 04:26:50 GMT", Some(10_000)),
+            ("retry-after", "Wed Dec 23 04:26:50 2026", Some(10_000)),
+            ("retry-after", "Fri, 31 Dec 9999 23:59:59 GMT", Some(86_400_000)),
             ("retry-after", "-1", None),
             ("retry-after", "soon", None),
             ("date", "3", None),

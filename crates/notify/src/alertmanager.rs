@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_alerts::{Alerts, Attempt, Content, Labels, RetryLater, Status};
 
 use super::ReceiversError;
-use super::http::Http;
+use super::http::{Http, below};
 use super::redactor::Redactor;
 use super::rendered::{RenderedMessage, timestamp};
 use crate::settings;
@@ -85,7 +85,7 @@ impl Alertmanager {
     }
 
     fn url(&self) -> String {
-        format!("{}/api/v2/alerts", self.settings.url.expose().trim_end_matches('/'))
+        below(self.settings.url.expose(), "/api/v2/alerts")
     }
 
     /// Alerts of a rule of this cluster that the Alertmanager has; none if it does not let us see them.

@@ -203,17 +203,44 @@ async fn read_body(mut response: Response, deadline: Instant, most_bytes: usize)
 /// For how long a receiver wants to be left alone: seconds, or a time (RFC 9110, 10.2.3). What is neither says nothing.
 pub(super) fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let pause = match text.parse() {
-        Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
-            let until = DateTimeParser::new().parse_timestamp(text).ok()?;
-            Duration::try_from(until.duration_since(now)).unwrap_or_default()
-        }
+    let seconds = match text.parse::<f64>() {
+        Ok(seconds) if text.starts_with(|first: char| first.is_ascii_digit()) => seconds,
+        _ => date(text)?.duration_since(now).as_secs_f64(),
     };
-    Some(pause.min(LONGEST_PAUSE))
+    Some(Duration::from_secs_f64(seconds.clamp(0.0, LONGEST_PAUSE.as_secs_f64())))
+}
+
+/// A date in any of the three forms of RFC 9110, 5.6.7, or with a zone as in mail.
+fn date(text: &str) -> Option<Timestamp> {
+    match httpdate::parse_http_date(text) {
+        Ok(date) => Some(Timestamp::try_from(date).unwrap_or(Timestamp::MAX)),
+        Err(_) => DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok(),
+    }
+}
+
+/// The URL of `path` below `base`, whose query stays a query.
+pub(super) fn below(base: &str, path: &str) -> String {
+    let (base, query) = base.split_at(base.find(['?', '#']).unwrap_or(base.len()));
+    format!("{}{path}{query}", base.trim_end_matches('/'))
 }
 
 /// A header of ours with a text that may hold what a header cannot.
 pub(super) fn header(name: &'static str, text: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((HeaderName::from_static(name), HeaderValue::from_str(text).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::below;
+
+    #[test]
+    fn a_path_goes_before_the_query() {
+        for (base, expected) in [
+            ("http://host", "http://host/api"),
+            ("http://host?x=1/", "http://host/api?x=1/"),
+            ("http://host/a/#b", "http://host/a/api#b"),
+        ] {
+            assert_eq!(below(base, "/api"), expected);
+        }
+    }
 }

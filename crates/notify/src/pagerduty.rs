@@ -13,7 +13,7 @@ use tollgate_alerts::{Attempt, Content, RetryLater, Status};
 
 use super::ReceiversError;
 use super::context::{status, subject};
-use super::http::{Answer, Http};
+use super::http::{Answer, Http, below};
 use super::printable::{cut, one_line};
 use super::redactor::Redactor;
 use super::rendered::RenderedMessage;
@@ -37,7 +37,7 @@ pub(super) struct PagerDuty {
 
 impl PagerDuty {
     pub(super) fn new(settings: &settings::PagerDuty, redactor: &Arc<Redactor>) -> Result<Self, ReceiversError> {
-        let url = format!("{}/v2/enqueue", settings.url.trim_end_matches('/'));
+        let url = below(&settings.url, "/v2/enqueue");
         Ok(Self { settings: settings.clone(), url, http: Http::new(NAME, &settings.url, redactor)? })
     }
 

@@ -59,14 +59,19 @@ async fn a_status_says_whether_it_is_worth_another_attempt() {
 #[tokio::test]
 async fn a_receiver_that_asks_to_be_left_alone_is() {
     for (pause, expected) in [
-        ("7", Some(7)),
-        ("0", Some(0)),
-        ("Tue, 14 Nov 2023 22:13:50 GMT", Some(30)),
-        ("Tue, 14 Nov 2023 22:13:00 GMT", Some(0)),
-        ("99999999999999999", Some(86_400)),
+        ("7", Some(7.0)),
+        ("0", Some(0.0)),
+        ("Tue, 14 Nov 2023 22:13:50 GMT", Some(30.0)),
+        ("Tue, 14 Nov 2023 22:13:00 GMT", Some(0.0)),
+        ("99999999999999999", Some(86_400.0)),
         ("-5", None),
         ("soon", None),
-        ("7.5", None),
+        ("NaN", None),
+        ("3.5", Some(3.5)),
+        (&"9".repeat(40), Some(86_400.0)),
+        ("Tuesday, 14-Nov-23 22:13:50 GMT", Some(30.0)),
+        ("Tue Nov 14 22:13:50 2023", Some(30.0)),
+        ("Fri, 31 Dec 9999 23:59:59 GMT", Some(86_400.0)),
     ] {
         let server = answering(&[(429, &format!("retry-after: {pause}"))]).await;
         for (name, receivers) in all_at(&server.url) {
@@ -75,7 +80,7 @@ async fn a_receiver_that_asks_to_be_left_alone_is() {
             else {
                 panic!("{name}: {pause}");
             };
-            assert_eq!(after, expected.map(Duration::from_secs), "{name}: {pause}");
+            assert_eq!(after, expected.map(Duration::from_secs_f64), "{name}: {pause}");
         }
     }
 }
