@@ -120,3 +120,36 @@ fn an_address_in_use_is_told() {
     let errors = String::from_utf8(output.expect("it starts").stderr).expect("text");
     assert!(errors.contains(&address), "{errors}");
 }
+
+#[test]
+fn a_write_error_is_exit_code_2_and_a_closed_pipe_ends_quietly() {
+    let node = Node::start();
+    for line in ["limits --json", "cluster", "backup", "completions bash", "man", "version"] {
+        let run = |stdout: std::process::Stdio| {
+            let output = tollgate().args(line.split(' ')).env("TOLLGATE_URL", &node.url).stdout(stdout).output();
+            let output = output.expect("it starts");
+            (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+        };
+        let (code, errors) = run(std::fs::File::create("/dev/full").expect("Linux has it").into());
+        assert!(code == Some(2) && errors.contains("cannot write to standard output"), "{line}: {code:?} {errors}");
+        let (_, closed) = std::io::pipe().expect("a pipe can be made");
+        assert_eq!(run(closed.into()), (Some(0), String::new()), "{line}");
+    }
+}
+
+#[test]
+fn requests_to_this_machine_use_no_proxy() {
+    let node = Node::start();
+    for host in ["127.0.0.1", "localhost", "0.0.0.0"] {
+        let mut health = tollgate();
+        health.env_clear().env("HTTP_PROXY", "http://127.0.0.1:1");
+        let output = health.args(["health", "--url", &node.url.replace("127.0.0.1", host)]).output();
+        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{host}: {output:?}");
+    }
+}
+
+#[test]
+fn a_missing_socket_is_named() {
+    let errors = crate::commands::run("unix:/no/such.sock", "health", 2);
+    assert!(errors.contains("cannot connect to unix:/no/such.sock"), "{errors}");
+}

@@ -10,7 +10,7 @@ use crate::api::Api;
 use crate::call::Call;
 use crate::reply::Reply;
 use crate::route::OneNode;
-use crate::sender::{Sender, parse_base};
+use crate::sender::{Sender, parse_base, socket_base};
 use crate::target::Target;
 use crate::{Error, Options};
 
@@ -54,12 +54,12 @@ impl Client {
     pub fn with_options(base_url: &str, options: Options) -> Result<Self, Error> {
         let http = reqwest::Client::builder();
         let (http, base) = match base_url.strip_prefix("unix:") {
-            Some(path) => (http.unix_socket(path), parse_base("http://localhost")?),
+            Some(path) => (http.unix_socket(path), socket_base(base_url)?),
             None => (http, parse_base(base_url)?),
         };
-        let uses_slices = options.slices;
-        let sender = Sender::new(http, base.scheme() == "https", options)?;
-        Ok(Self::of(Node { base: Arc::new(base), sender }, uses_slices))
+        let (base, uses_slices) = (Arc::new(base), options.slices);
+        let sender = Sender::new(http, std::slice::from_ref(&base), options)?;
+        Ok(Self::of(Node { base, sender }, uses_slices))
     }
 
     /// Recent measurements of the node: of all its requests, or of those to one endpoint.

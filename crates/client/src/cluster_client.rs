@@ -72,10 +72,9 @@ impl ClusterClient {
             return Err(Error::InvalidUrl { url: String::new(), problem: "a cluster needs one at least".to_owned() });
         }
         let http = reqwest::Client::builder().connect_timeout(CONNECT_DEADLINE);
-        let speaks_tls = seeds.iter().any(|seed| seed.scheme() == "https");
-        let view = SharedView::new(View::new(seeds));
         let uses_slices = options.slices;
-        Ok(Self::of(Cluster { sender: Sender::new(http, speaks_tls, options)?, view }, uses_slices))
+        let sender = Sender::new(http, &seeds, options)?;
+        Ok(Self::of(Cluster { sender, view: SharedView::new(View::new(seeds)) }, uses_slices))
     }
 }
 

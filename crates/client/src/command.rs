@@ -57,10 +57,14 @@ pub async fn run_analytics(arguments: &AnalyticsArguments, connection: &Connecti
 }
 
 fn print(outcome: Outcome) -> ExitCode {
-    // A reader that has closed the pipe, such as `head`, has what it wants; the verdict still
-    // stands.
-    let _ = io::stdout().write_all(outcome.text.as_bytes());
-    match outcome.verdict {
+    let verdict = match io::stdout().write_all(outcome.text.as_bytes()).and_then(|()| io::stdout().flush()) {
+        // A reader that has closed the pipe, such as `head`, has what it wants; the verdict still stands.
+        Err(source) if source.kind() != io::ErrorKind::BrokenPipe => {
+            outcome.verdict.and(Err(Failure::Unwritable { file: "to standard output".to_owned(), source }))
+        }
+        Ok(()) | Err(_) => outcome.verdict,
+    };
+    match verdict {
         Ok(Verdict::Yes) => ExitCode::SUCCESS,
         Ok(Verdict::No) => ExitCode::from(1),
         Err(failure) => {

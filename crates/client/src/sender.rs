@@ -1,6 +1,7 @@
 //! Sends calls and repeats them, wherever they go.
 
 use std::error::Error as StdError;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,11 +33,14 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// A sender over the connections that `http` makes.
+    /// A sender over the connections that `http` makes to these nodes.
     ///
     /// # Errors
     /// [`Error::Setup`].
-    pub(crate) fn new(http: ClientBuilder, speaks_tls: bool, options: Options) -> Result<Self, Error> {
+    pub(crate) fn new(http: ClientBuilder, nodes: &[Arc<Url>], options: Options) -> Result<Self, Error> {
+        // A proxy would look for the node on its own machine, and see the token.
+        let http = if nodes.iter().any(|node| is_on_this_machine(node)) { http.no_proxy() } else { http };
+        let speaks_tls = nodes.iter().any(|node| node.scheme() == "https");
         let http = http.default_headers(credential(&options)?).redirect(Policy::none());
         let http = match &options.ca_file {
             Some(file) if speaks_tls => http.tls_certs_only(authorities(file)?),
@@ -115,7 +119,7 @@ impl Sender {
         read(response).await.map_err(|error| failure(node, &error))
     }
 
-    /// Duration of to pause before trying again, at another node if there is one; `None` if this outcome is the.
+    /// The pause before trying again, at another node if there is one; `None` if this outcome is final.
     fn pause(&self, call: &Call, attempt: u32, outcome: &Result<Reply, Error>, has_other: bool) -> Option<Duration> {
         let asked = least_pause(call, outcome)?;
         let at_least = if has_other { Duration::ZERO } else { asked };
@@ -156,8 +160,22 @@ pub(crate) fn parse_base(base_url: &str) -> Result<Url, Error> {
     }
 }
 
+fn is_on_this_machine(node: &Url) -> bool {
+    let host = node.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
+    match host.parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
+        Err(_) => host.rsplit('.').next() == Some("localhost"),
+    }
+}
+
+/// The URL for requests to a socket such as `unix:admin.sock`. Its fragment, which is never sent, names the socket in errors.
+pub(crate) fn socket_base(socket: &str) -> Result<Url, Error> {
+    parse_base(&format!("http://localhost#{socket}"))
+}
+
 fn address(node: &Url) -> String {
-    node.as_str().trim_end_matches('/').to_owned()
+    let socket = node.fragment().filter(|fragment| fragment.starts_with("unix:"));
+    socket.unwrap_or(node.as_str().trim_end_matches('/')).to_owned()
 }
 
 fn url(node: &Url, call: &Call) -> Result<Url, Error> {

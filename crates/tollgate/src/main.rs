@@ -110,7 +110,7 @@ fn manual(folder: Option<&Path>) -> Result<(), String> {
 }
 
 fn print(text: impl AsRef<[u8]>) -> Result<(), String> {
-    match std::io::stdout().write_all(text.as_ref()) {
+    match std::io::stdout().write_all(text.as_ref()).and_then(|()| std::io::stdout().flush()) {
         // A reader that has seen enough, such as `head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| format!("cannot write to standard output: {error}")),
