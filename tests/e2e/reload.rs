@@ -88,3 +88,14 @@ async fn an_older_file_is_ignored_with_a_warning_and_limits_name_their_source() 
     node.until_logged("--force");
     assert_eq!(node.get("/ready").await.status, 200);
 }
+
+#[test]
+fn a_file_that_blocks_its_reader_is_given_up_and_the_node_still_stops() {
+    let mut node = Home::with_config(BEFORE).start();
+    std::fs::remove_file(node.home.config()).expect("it is there");
+    rustix::fs::mkfifoat(rustix::fs::CWD, node.home.config(), rustix::fs::Mode::RWXU).expect("a FIFO can be made");
+    node.signal(Signal::HUP);
+    node.until_logged("was not read within");
+    node.signal(Signal::HUP);
+    assert_eq!(node.stop().0, Some(0));
+}

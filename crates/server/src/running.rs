@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::interval;
+use tokio::sync::oneshot;
+use tokio::time::{interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_cluster::{Clock, LimitFile};
 use tollgate_config::Config;
@@ -70,6 +71,9 @@ const RENEWAL: Duration = Duration::from_secs(10);
 /// Interval at which the log is told of certificates that end soon, or have ended.
 const VALIDITY: Duration = Duration::from_hours(24);
 
+/// Deadline for reading files while the node runs. A FIFO may never answer.
+const READ_DEADLINE: Duration = Duration::from_secs(5);
+
 impl Running {
     /// Looks after the node until a signal stops it, or it has left its cluster, or fails.
     /// `credentials` has watched keys and certificates since before they were read.
@@ -90,9 +94,13 @@ impl Running {
                 asked = signals.next() => match asked {
                     Asked::Reload => {
                         service_manager::reloading();
-                        config = self.reload(config).await;
+                        config = tokio::select! {
+                            new = self.reload(config) => new,
+                            _ = signals.terminate.recv() => return Ok(()),
+                            _ = signals.interrupt.recv() => return Ok(()),
+                        };
                         credentials = watch(&config);
-                        self.renew_credentials(&config);
+                        self.renew_credentials(&config).await;
                         if has_started {
                             service_manager::ready();
                         }
@@ -101,10 +109,13 @@ impl Running {
                 },
                 _ = renewal.tick() => {
                     if credentials.has_changed() {
-                        self.renew_credentials(&config);
+                        self.renew_credentials(&config).await;
                     }
                 }
-                _ = validity.tick() => warn_of_certificates(&config, self.clock.read().since_epoch()),
+                _ = validity.tick() => {
+                    let now = self.clock.read().since_epoch();
+                    read_in_time(&config, move |config| warn_of_certificates(config, now)).await;
+                }
                 () = self.gateway.node().failed() => return Err(ServeError::Failed),
                 // Removed by an operator: exit with success, or a service manager would start it again.
                 () = &mut left => {
@@ -116,28 +127,35 @@ impl Running {
     }
 
     /// Reads keys and certificates again. Connections that there are stay, but for those by a key that is not taken any more, and so does what was read before if there is a mistake in the new.
-    fn renew_credentials(&self, config: &Config) {
-        match trust::read(&config.cluster, &config.data) {
+    async fn renew_credentials(&self, config: &Config) {
+        let (tls, now) = (self.tls.clone(), self.clock.read().since_epoch());
+        let read = read_in_time(config, move |config| {
+            if let Some((tls, settings)) = tls.as_ref().zip(config.tls.as_ref())
+                && let Err(error) = https::renew(tls, settings)
+            {
+                tracing::error!(%error, "the certificates for clients stay as they were");
+            }
+            warn_of_certificates(config, now);
+            (trust::read(&config.cluster, &config.data), master_keys::read(&config.secrets))
+        });
+        let Some((trust, master_keys)) = read.await else { return };
+
+        match trust {
             Ok(Some(trust)) => self.transport.set_trust(trust),
             Ok(None) => {}
             Err(error) => tracing::error!(%error, "the key or the certificates for other nodes stay as they were"),
         }
-        if let Some((tls, settings)) = self.tls.as_ref().zip(config.tls.as_ref())
-            && let Err(error) = https::renew(tls, settings)
-        {
-            tracing::error!(%error, "the certificates for clients stay as they were");
-        }
-        match master_keys::read(&config.secrets) {
+        match master_keys {
             Ok(keys) => self.secrets.replace_keys(keys),
             Err(error) => tracing::error!(%error, "the master key stays as it was"),
         }
         tracing::info!("keys and certificates are read again");
-        warn_of_certificates(config, self.clock.read().since_epoch());
     }
 
     /// Reads the configuration again. With a mistake in it, the old one stays.
     async fn reload(&self, old: Config) -> Config {
-        let new = match old.reload() {
+        let Some(read) = read_in_time(&old, Config::reload).await else { return old };
+        let new = match read {
             Ok(new) => new,
             Err(error) => {
                 tracing::error!(%error, "the configuration has a mistake; the old one stays");
@@ -166,6 +184,24 @@ impl Running {
         tracing::info!(limits = self.gateway.node().limits().len(), "the configuration is read again");
         new
     }
+}
+
+/// Reads files that the configuration names; `None`, and a log line, if that takes too long.
+async fn read_in_time<T: Send + 'static>(
+    config: &Config,
+    read: impl FnOnce(&Config) -> T + Send + 'static,
+) -> Option<T> {
+    let (config, (done, result)) = (config.clone(), oneshot::channel());
+
+    // Not on the runtime's blocking pool, for which the process would wait at its end. If no thread starts, the channel closes.
+    drop(std::thread::Builder::new().name("tollgate-reload".to_owned()).spawn(move || drop(done.send(read(&config)))));
+    let result = timeout(READ_DEADLINE, result).await.ok().and_then(Result::ok);
+    if result.is_none() {
+        tracing::error!(
+            "the configuration or a file that it names was not read within {READ_DEADLINE:?}; the old one stays"
+        );
+    }
+    result
 }
 
 pub(crate) fn limit_file(config: &Config) -> LimitFile {
