@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use tollgate_api::{MAX_LABELS, validate_labels};
 
 use super::error::ReplayError;
+use super::log_format::LogFormat;
 use super::logged_request::Mapping;
 
 /// Labels that a line can give: `user`, `ip`, `method`, `status`, `path`, `host`, `referer`, `agent`.
@@ -31,9 +32,12 @@ Examples:
 Exit code: 0 reported, 2 error"
 )]
 pub struct ReplayArgs {
-    /// Access log of Apache or nginx, in the combined or common format, plain or gzip; - reads standard input
+    /// Access log of Apache, nginx, Caddy, Traefik or Envoy, plain or gzip; - reads standard input
     #[arg(value_name = "ACCESS_LOG")]
     pub(super) log: PathBuf,
+    /// auto, combined, common, vhost_combined, json, or a pattern as in nginx: '$remote_addr $time_iso8601 "$request"'
+    #[arg(long, default_value = "auto")]
+    pub(super) format: LogFormat,
     /// Configuration whose limits are tried; variables of the environment do not change it
     #[arg(long, value_name = "FILE")]
     pub(super) config: PathBuf,

@@ -2,7 +2,7 @@
 //!
 //! An access log goes through three stages that know nothing of each other:
 //!
-//! 1. Bytes become requests with their times (`log_source`, `log_lines`, `log_line`, `logged_request`).
+//! 1. Bytes become requests with their times (`log_source`, `log_lines`, `log_format`, `logged_request`).
 //! 2. The real limiter decides them at those times (`replayer`, `shard`), so a limit that was tried here does the same
 //!    when it is live.
 //! 3. What it said is counted (`tally`, `series`) and reported (`report`, `difference`, `rendering`, `plot`).
@@ -13,7 +13,11 @@
 mod arguments;
 mod difference;
 mod error;
+mod fields;
 mod journal;
+mod json_line;
+mod log_address;
+mod log_format;
 mod log_line;
 mod log_lines;
 mod log_source;
@@ -27,6 +31,7 @@ mod report;
 mod screen;
 mod series;
 mod tally;
+mod template;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -38,6 +43,7 @@ pub use error::ReplayError;
 
 use difference::Difference;
 use journal::Journal;
+use log_format::LogFormat;
 use log_line::{LineProblem, LogLine};
 use log_lines::{LogLines, MAX_LINE_BYTES, RawLine};
 use log_source::LogSource;
@@ -50,7 +56,7 @@ use trial::Trial;
 #[cfg(fuzzing)]
 pub fn read_line(bytes: &[u8]) {
     if let Ok(line) = str::from_utf8(bytes) {
-        drop(LogLine::parse(line).map_err(|problem| problem.to_string()));
+        drop(LogFormat::Auto.read(line, |_| ()).map_err(|problem| problem.to_string()));
     }
 }
 
@@ -72,7 +78,7 @@ fn run_to(args: &ReplayArgs, screen: Screen, out: &mut impl Write) -> Result<(),
     let second = args.against.as_deref().map(Trial::load).transpose()?;
     let mut replay = Replay { mapping, first, second, journal: Journal::default(), newly_allowed: 0, newly_denied: 0 };
     let source = LogSource::open(&args.log)?;
-    replay.read(source).map_err(|source| ReplayError::unreadable(&args.log, source))?;
+    replay.read(source, &args.format).map_err(|source| ReplayError::unreadable(&args.log, source))?;
     let report = replay.into_report(args.log.display().to_string())?;
     if args.json {
         serde_json::to_writer_pretty(&mut *out, &report).map_err(io::Error::from)?;
@@ -99,12 +105,12 @@ struct Replay {
 
 impl Replay {
     /// Reads a log to its end, or to where it is damaged.
-    fn read(&mut self, source: LogSource) -> io::Result<()> {
+    fn read(&mut self, source: LogSource, format: &LogFormat) -> io::Result<()> {
         let LogSource { reader, is_gzip, progress } = source;
         let mut lines = LogLines::new(reader);
         let result = loop {
             match lines.next() {
-                Ok(Some(line)) => self.line(&line),
+                Ok(Some(line)) => self.line(&line, format),
                 Ok(None) => break Ok(()),
                 // A log that is still being written ends within a compressed block: what came before is worth a report.
                 Err(error) if is_gzip => {
@@ -119,14 +125,13 @@ impl Replay {
         result
     }
 
-    fn line(&mut self, line: &RawLine<'_>) {
-        let parsed = match line {
-            RawLine::Text(text) => LogLine::parse(text),
+    fn line(&mut self, line: &RawLine<'_>, format: &LogFormat) {
+        let read = match line {
+            RawLine::Text(text) => format.read(text, |line| self.request(line)),
             RawLine::TooLong => Err(LineProblem::TooLong(MAX_LINE_BYTES)),
         };
-        match parsed {
-            Ok(line) => self.request(&line),
-            Err(problem) => self.journal.skip(problem),
+        if let Err(problem) = read {
+            self.journal.skip(problem);
         }
     }
 

@@ -8,6 +8,7 @@
 
 use tollgate_limiter::ShardTime;
 
+use super::log_address::{self, Sender};
 use super::log_time;
 
 /// The most characters of a line that a message repeats.
@@ -22,6 +23,8 @@ pub(super) struct LogLine<'a> {
     pub(super) user: Option<&'a str>,
     /// When the server logged the request; Unix time.
     pub(super) at: ShardTime,
+    /// The virtual host.
+    pub(super) host: Option<&'a str>,
     pub(super) method: &'a str,
     /// The path and query, in any form that a request line may have it.
     pub(super) target: &'a str,
@@ -52,6 +55,14 @@ pub(super) enum LineProblem {
     BadStatus(String),
     #[error("the {0} has no closing quote")]
     OpenQuote(&'static str),
+    #[error("no address of a client is recognised in `{0}`: describe the line with --format")]
+    BadAddress(String),
+    #[error("it is not a JSON object")]
+    NoJson,
+    #[error("it has none of the fields {}", .0.join(", "))]
+    NoField(&'static [&'static str]),
+    #[error("it does not fit --format from `{0}` on")]
+    OtherFormat(String),
 }
 
 impl<'a> LogLine<'a> {
@@ -64,14 +75,14 @@ impl<'a> LogLine<'a> {
             return Err(LineProblem::Empty);
         }
         let (who, at, rest) = split_at_time(line)?;
-        let (address, user) = parse_who(who)?;
+        let Sender { host, address, login } = parse_sender(who)?;
         let (request, rest) = quoted(rest).ok_or(LineProblem::NoRequest)?;
         let request = request.ok_or(LineProblem::OpenQuote("request"))?;
         let (method, target) = parse_request(request).ok_or_else(|| LineProblem::BadRequest(excerpt(request)))?;
         let (status, rest) = parse_status(rest).ok_or_else(|| LineProblem::BadStatus(excerpt(rest)))?;
         let (referer, rest) = parse_quoted(rest, "referer")?;
         let (agent, _) = parse_quoted(rest, "user agent")?;
-        Ok(Self { address, user, at, method, target, status, referer, agent })
+        Ok(Self { address, user: present(login), at, host, method, target, status, referer, agent })
     }
 }
 
@@ -88,16 +99,16 @@ fn split_at_time(line: &str) -> Result<(&str, ShardTime, &str), LineProblem> {
     })
 }
 
-/// The address and the login of `address identity login`; the identity of RFC 1413 is of no use to anybody.
-fn parse_who(who: &str) -> Result<(&str, Option<&str>), LineProblem> {
-    let (address, rest) = who.split_once(' ').ok_or(LineProblem::NoTime)?;
-    let (_, user) = rest.split_once(' ').ok_or(LineProblem::NoTime)?;
-    if address.is_empty() { Err(LineProblem::NoTime) } else { Ok((address, present(user))) }
+fn parse_sender(fields: &str) -> Result<Sender<'_>, LineProblem> {
+    if fields.split_whitespace().count() < 3 {
+        return Err(LineProblem::NoTime);
+    }
+    log_address::sender(fields).ok_or_else(|| LineProblem::BadAddress(excerpt(fields)))
 }
 
 /// The method and target of a request line. HTTP/0.9 has no version in it, and a client that does not escape its paths
 /// puts spaces into the target.
-fn parse_request(request: &str) -> Option<(&str, &str)> {
+pub(super) fn parse_request(request: &str) -> Option<(&str, &str)> {
     let (method, rest) = request.split_once(' ')?;
     let target = match rest.rsplit_once(' ') {
         Some((target, version)) if version.starts_with("HTTP/") => target,
@@ -139,12 +150,12 @@ fn quoted(rest: &str) -> Option<(Option<&str>, &str)> {
     Some(end.map_or((None, ""), |end| (Some(&text[..end]), &text[end + 1..])))
 }
 
-fn present(field: &str) -> Option<&str> {
+pub(super) fn present(field: &str) -> Option<&str> {
     Some(field).filter(|field| !matches!(*field, "" | "-"))
 }
 
 /// The beginning of a text, fit to be shown in a terminal.
-fn excerpt(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     let shown: String = text.trim().chars().take(MAX_QUOTED_CHARS).flat_map(char::escape_debug).collect();
     if text.trim().chars().count() > MAX_QUOTED_CHARS { shown + "…" } else { shown }
 }

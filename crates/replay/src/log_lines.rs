@@ -31,6 +31,7 @@ impl<R: BufRead> LogLines<R> {
     /// # Errors
     /// Error of the reader. A line that it cuts off is lost.
     pub(super) fn next(&mut self) -> io::Result<Option<RawLine<'_>>> {
+        self.skip_zeros()?;
         self.buffer.clear();
         let most = MAX_LINE_BYTES as u64 + 1;
         if self.reader.by_ref().take(most).read_until(b'\n', &mut self.buffer)? == 0 {
@@ -47,6 +48,17 @@ impl<R: BufRead> LogLines<R> {
 
         let line = self.buffer.strip_suffix(b"\n").unwrap_or(&self.buffer);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
         Ok(Some(RawLine::Text(String::from_utf8_lossy(line))))
+    }
+
+    /// Skips the hole that logrotate's `copytruncate`, or a crash, leaves before a line.
+    fn skip_zeros(&mut self) -> io::Result<()> {
+        loop {
+            match self.reader.fill_buf()?.iter().take_while(|byte| **byte == 0).count() {
+                0 => return Ok(()),
+                zeros => self.reader.consume(zeros),
+            }
+        }
     }
 }

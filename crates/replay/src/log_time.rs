@@ -27,6 +27,15 @@ pub(super) fn parse(text: &str) -> Option<ShardTime> {
     i64::try_from(at.as_nanosecond()).ok().map(ShardTime::from_nanos)
 }
 
+/// Reads a time as [`parse`] does, by RFC 3339, or as seconds since 1970.
+pub(super) fn parse_any(text: &str) -> Option<ShardTime> {
+    let since_epoch = match text.parse::<Timestamp>() {
+        Ok(at) => Some(at.as_duration()),
+        Err(_) => format!("PT{text}S").parse::<SignedDuration>().ok(),
+    };
+    since_epoch.and_then(|span| i64::try_from(span.as_nanos()).ok()).map(ShardTime::from_nanos).or_else(|| parse(text))
+}
+
 /// Reads `+0530`.
 fn offset(text: &str) -> Option<Offset> {
     let (sign, text) = match text.strip_prefix('-') {

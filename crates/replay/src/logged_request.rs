@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollgate_api::{DEFAULT_PREFIX, MAX_LABEL_VALUE_BYTES};
+use tollgate_limiter::Grouping;
 
 use super::arguments::{EndpointStyle, UserSource};
 use super::log_line::LogLine;
@@ -53,18 +54,19 @@ impl Mapping {
     /// The request of a line. What the line does not say is left out of the labels.
     pub(super) fn request(&self, line: &LogLine<'_>) -> LoggedRequest {
         let target = Target::of(line.target);
+        let address = Grouping::new("ip").normalised(line.address);
         let user = match self.user {
-            UserSource::Address => Some(line.address),
+            UserSource::Address => Some(&*address),
             UserSource::Login => line.user,
         };
 
         let labels = [
             ("user", user),
-            ("ip", Some(line.address)),
+            ("ip", Some(&*address)),
             ("method", Some(line.method)),
             ("status", line.status),
             ("path", Some(target.path)),
-            ("host", target.host),
+            ("host", target.host.or(line.host)),
             ("referer", line.referer),
             ("agent", line.agent),
         ];

@@ -13,6 +13,7 @@ fn whole<'a>() -> LogLine<'a> {
         address: "192.0.2.7",
         user: None,
         at: at(TIME),
+        host: None,
         method: "GET",
         target: "/a?b",
         status: Some("200"),
@@ -156,7 +157,9 @@ fn a_line_of_any_length_and_any_bytes_is_one_line() {
     let longest = "x".repeat(MAX_LINE_BYTES);
     let too_long = "x".repeat(MAX_LINE_BYTES + 1);
     let far_too_long = "x".repeat(5 * MAX_LINE_BYTES);
-    let cases: [(Vec<u8>, Vec<Option<usize>>); 7] = [
+    let cases: [(Vec<u8>, Vec<Option<usize>>); 9] = [
+        ("\u{feff}ab".into(), vec![Some(2)]),
+        ([vec![0; 2 * MAX_LINE_BYTES], b"ab".to_vec()].concat(), vec![Some(2)]),
         (b"".to_vec(), vec![]),
         (b"ab\nc".to_vec(), vec![Some(2), Some(1)]),
         (b"ab\r\n\nc\n".to_vec(), vec![Some(2), Some(0), Some(1)]),

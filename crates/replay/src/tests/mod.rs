@@ -1,3 +1,4 @@
+mod formats;
 mod harness;
 mod lines;
 mod live;

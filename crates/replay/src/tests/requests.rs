@@ -14,6 +14,7 @@ fn line<'a>(target: &'a str, agent: &'a str) -> LogLine<'a> {
         address: "192.0.2.7",
         user: Some("ann"),
         at: at("17/May/2015:10:05:03 +0000"),
+        host: None,
         method: "GET",
         target,
         status: Some("200"),

@@ -1,0 +1,37 @@
+//! A line that is a JSON object.
+
+use serde_json::{Map, Value};
+
+use super::fields::Fields;
+use super::log_line::LineProblem;
+
+/// Longest name of a field that is kept: longer than any that is read.
+const MAX_NAME_BYTES: usize = 32;
+
+/// The object of a line, behind whatever a log collector has put in front. In a line of text, the quoted request comes before any brace.
+pub(super) fn object(line: &str) -> Option<&str> {
+    let (before, _) = line.split_once('"')?;
+    Some(&line[before.trim_end().strip_suffix('{')?.len()..])
+}
+
+/// The fields of a line.
+pub(super) fn fields(line: &str) -> Result<Fields, LineProblem> {
+    let object = serde_json::from_str(object(line).unwrap_or(line)).map_err(|_| LineProblem::NoJson)?;
+    let mut fields = Fields::default();
+    flatten("", &object, &mut fields);
+    Ok(fields)
+}
+
+fn flatten(parent: &str, object: &Map<String, Value>, fields: &mut Fields) {
+    for (name, value) in object.iter().filter(|(name, _)| parent.len() + name.len() <= MAX_NAME_BYTES) {
+        let name = format!("{parent}{name}");
+
+        // Caddy has a list for each header.
+        match value.get(0).unwrap_or(value) {
+            Value::Object(nested) => flatten(&(name + "."), nested, fields),
+            Value::String(text) => drop(fields.0.insert(name, text.replace('\\', r"\\"))),
+            Value::Number(number) => drop(fields.0.insert(name, number.to_string())),
+            Value::Null | Value::Bool(_) | Value::Array(_) => {}
+        }
+    }
+}
