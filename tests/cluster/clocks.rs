@@ -38,8 +38,7 @@ async fn check_nothing_refilled(cluster: &Cluster, event: &str) {
     }
 }
 
-/// A node goes by the clock that it was given, to be seen in how it dates its answers. (While a clock is behind what it was, the date
-/// stands still, so this is asked of nodes that have just been started.)
+/// A node goes by the clock that it was given, to be seen in how it dates its answers.
 async fn expect_step(cluster: &Cluster, node: usize, step_s: i64) {
     let ahead_s = cluster.date(node).await - Timestamp::now().as_second();
     assert!((ahead_s - step_s).abs() < HOUR_S / 2, "node {node} is {ahead_s} s ahead");
@@ -56,6 +55,7 @@ async fn wall_clocks_that_step_by_an_hour_refill_nobody_whoever_fails_and_boots_
     for (node, step_s) in [(1, HOUR_S), (2, -HOUR_S), (3, HOUR_S)] {
         machines[node - 1].step_wall(step_s);
         tokio::time::sleep(SEEN).await;
+        expect_step(&cluster, node, step_s).await;
         check_nothing_refilled(&cluster, &format!("the clock of node {node} has stepped")).await;
         cluster.kill(node);
         machines[node - 1].boot();

@@ -9,7 +9,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::node::Node;
+use crate::node::{Home, Node};
+use crate::wait::until;
+
+/// Deadline of what these tests wait for.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A connection that is read response by response.
 struct Connection(BufReader<TcpStream>);
@@ -33,6 +37,22 @@ impl Connection {
         let mut line = String::new();
         self.0.read_line(&mut line).expect("the node answers in text");
         line.trim_end().to_owned()
+    }
+
+    /// Begins a request, and returns once the node waits for its body of so many bytes.
+    fn stalled(node: &Node, bytes: usize) -> Self {
+        let mut connection = Self::open(node);
+        connection.write(&format!(
+            "POST /v1/acquire HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: {bytes}\r\n\r\n"
+        ));
+        assert_eq!([connection.line(), connection.line()], ["HTTP/1.1 100 Continue", ""]);
+        connection
+    }
+
+    /// Sends a request, and returns the status of its response.
+    fn ask(&mut self, request: &str) -> u16 {
+        self.write(request);
+        self.response().0[9..12].parse().expect("a status")
     }
 
     fn response(&mut self) -> Response {
@@ -141,4 +161,94 @@ fn a_node_that_stops_writes_the_response_to_its_end() {
     sending.join().expect("no panic");
     let (code, log, _) = node.stop();
     assert_eq!(code, Some(0), "{log}");
+}
+
+const ACQUIRE: &str = r#"{"endpoint":"e"}"#;
+
+fn get(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n")
+}
+
+#[tokio::test]
+async fn beyond_the_bound_of_connections_only_probes_are_answered_until_one_is_idle() {
+    for (bound, status_of_others) in [("max: 2", 503), ("max_per_address: 2", 200)] {
+        let node = Home::with_config(&format!("connections: {{{bound}}}")).start();
+        let [mut busy, mut idle] = [(); 2].map(|()| Connection::stalled(&node, ACQUIRE.len()));
+        let _flood: Vec<_> = (0..100).map(|_| Connection::open(&node)).collect();
+        let requests = [get("/health"), get("/ready"), get("/metrics"), post("/v1/acquire", ACQUIRE)];
+        assert_eq!(requests.each_ref().map(|request| Connection::open(&node).ask(request)), [200, 200, 200, 503]);
+
+        let other =
+            reqwest::Client::builder().no_proxy().local_address(Some([127, 0, 0, 2].into())).build().expect("a client");
+        let answer = other.get(format!("{}/v1/limits", node.url)).send().await.expect("it answers");
+        assert_eq!(answer.status(), status_of_others, "{bound}");
+
+        assert_eq!(idle.ask(ACQUIRE), 200);
+        until("the idle one makes room", PATIENCE, async || Connection::open(&node).ask(&requests[3]) == 200).await;
+        assert_eq!((idle.line(), busy.ask(ACQUIRE)), (String::new(), 200));
+    }
+}
+
+#[tokio::test]
+async fn an_idle_connection_is_closed_and_one_that_waits_for_its_turn_is_not() {
+    let node = Home::with_config("{connections: {idle_timeout: 1s}, limits: [{name: l, rate: 1, per: 2s}]}").start();
+    for path in ["/v1/acquire", "/v1/acquire?"] {
+        let mut connection = Connection::open(&node);
+        let request = post(path, r#"{"endpoint":"e","wait_ms":9000}"#);
+        assert_eq!([connection.ask(&request), connection.ask(&request)], [200, 200]);
+        assert_eq!(connection.line(), "");
+    }
+}
+
+#[test]
+fn a_client_that_reads_nothing_is_cut_off() {
+    let node = Home::with_config("connections: {write_timeout: 1s}").start();
+    let many = post("/v1/acquire_many", &format!(r#"{{"requests":[{}]}}"#, [ACQUIRE; 1_000].join(",")));
+    for request in [get("/openapi.json"), many] {
+        let mut stream = Connection::open(&node).0.into_inner();
+        stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+        let error = std::iter::repeat_with(|| stream.write_all(request.as_bytes())).find_map(Result::err);
+        assert_ne!(error.map(|error| error.kind()), Some(std::io::ErrorKind::WouldBlock));
+    }
+}
+
+#[tokio::test]
+async fn stalled_bodies_use_up_the_budget_of_large_requests_and_give_it_back() {
+    let node = Home::with_config("connections: {max_in_flight_mb: 32}").start();
+    let mut stalled: Vec<_> = (0..32).map(|_| Connection::stalled(&node, 1 << 20)).collect();
+    let large = post("/v1/acquire", &(" ".repeat(100_000) + ACQUIRE));
+    assert_eq!(Connection::open(&node).ask(&large), 200, "heads alone hold nothing");
+
+    // A probe may take the room of a body that is still being read, so others follow.
+    let nearly_all = " ".repeat((1 << 20) - 1);
+    stalled.iter_mut().for_each(|connection| connection.write(&nearly_all));
+    let is_used_up = async || {
+        stalled.push(Connection::stalled(&node, 1 << 20));
+        stalled.last_mut().expect("it was just added").write(&nearly_all[..50_000]);
+        Connection::open(&node).ask(&large) == 503
+    };
+    until("the budget is used up", PATIENCE, is_used_up).await;
+    assert_eq!(node.acquire("a").await.status, 200);
+    let many = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": "e"}); 900]})).await;
+    assert_eq!(many.body["results"][99]["status"], 503);
+
+    drop(stalled);
+    until("the budget is back", PATIENCE, async || Connection::open(&node).ask(&large) == 200).await;
+}
+
+#[test]
+fn ambiguous_heads_are_refused() {
+    let node = Node::start();
+    let (plain, chunked) = (format!("content-length: 16||{ACQUIRE}"), format!("chunked||10|{ACQUIRE}|0||"));
+    for (rest, status) in [
+        (format!("1.1|{plain}"), 400),
+        (format!("1.0|{plain}"), 200),
+        (format!("1.1|host: localhost|host: localhost|{plain}"), 400),
+        (format!("1.1|host: localhost|transfer-encoding: {chunked}"), 200),
+        (format!("1.1|host: localhost|transfer-encoding: identity, {chunked}"), 501),
+        (format!("1.1|host: localhost|transfer-encoding: chunked|transfer-encoding: {chunked}"), 501),
+    ] {
+        let request = format!("POST /v1/acquire HTTP/{rest}").replace('|', "\r\n");
+        assert_eq!(Connection::open(&node).ask(&request), status, "{rest}");
+    }
 }

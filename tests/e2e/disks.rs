@@ -46,7 +46,6 @@ async fn clients_that_only_connect_leave_files_for_storage() {
     let address = node.url.strip_prefix("http://").expect("a URL of HTTP");
     // The connection over which all is asked below.
     assert_eq!(node.get("/ready").await.status, 200);
-    // Those beyond what the node takes wait in the kernel's queue, which may be as short as 128.
     let idle: Vec<_> = (0..220).map(|_| TcpStream::connect(address).expect("there is room in the queue")).collect();
     // Enough for logs to be begun anew, for which files are opened.
     for rate in 1..60 {

@@ -11,8 +11,8 @@ use tollgate_rules::{limit_from_document, limit_from_tier};
 
 use super::checks::in_range;
 use super::{
-    Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, HttpTls, Jobs, Llm, Load, Log, Metrics, Modes,
-    Penalty, Queue, Redis, Secrets, Webhooks,
+    Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, Connections, HttpTls, Jobs, Llm, Load, Log,
+    Metrics, Modes, Penalty, Queue, Redis, Secrets, Webhooks,
 };
 use crate::providers::{ConfiguredCatalog, read_catalog};
 
@@ -29,6 +29,7 @@ pub(super) struct Document {
     pub(super) hosts: Vec<String>,
     pub(super) cors: Vec<String>,
     pub(super) trusted_proxies: Vec<AddressRange>,
+    pub(super) connections: Connections,
     pub(super) audit: Audit,
     pub(super) auth: Auth,
     pub(super) tls: Option<HttpTls>,
@@ -63,6 +64,7 @@ impl Default for Document {
             hosts: Vec::new(),
             cors: Vec::new(),
             trusted_proxies: Vec::new(),
+            connections: Connections::default(),
             audit: Audit::default(),
             auth: Auth::default(),
             tls: None,
@@ -127,6 +129,7 @@ impl Document {
         }
         in_range("max_buckets", &self.max_buckets, &(1..=1_000_000_000_000))?;
         self.cluster.check().map_err(|error| error.within("cluster"))?;
+        self.connections.check().map_err(|error| error.within("connections"))?;
         self.llm.check().map_err(|error| error.within("llm"))?;
         self.secrets.check().map_err(|error| error.within("secrets"))?;
         self.redis.as_ref().map_or(Ok(()), Redis::check).map_err(|error| error.within("redis"))?;

@@ -20,6 +20,7 @@ mod auth;
 mod checks;
 mod circuit_breaker;
 mod cluster;
+mod connections;
 mod deserializer;
 mod document;
 mod duration;
@@ -59,6 +60,7 @@ pub use audit::Audit;
 pub use auth::Auth;
 pub use circuit_breaker::CircuitBreaker;
 pub use cluster::{Cluster, PeerTls};
+pub use connections::Connections;
 pub use error::{ConfigError, Place};
 pub use flags::Flags;
 pub use jobs::Jobs;
@@ -93,6 +95,8 @@ pub struct Config {
     pub cors: Vec<String>,
     /// Proxies that are believed where a request comes from.
     pub trusted_proxies: Vec<AddressRange>,
+    /// Bounds on the clients of the HTTP API.
+    pub connections: Connections,
     /// Where changes are written down.
     pub audit: Audit,
     /// Permissions of clients without a token.
@@ -176,6 +180,7 @@ impl Config {
             ("cors", self.cors != new.cors),
             ("tls", self.tls.is_some() != new.tls.is_some()),
             ("trusted_proxies", self.trusted_proxies != new.trusted_proxies),
+            ("connections", self.connections != new.connections),
             ("audit", self.audit != new.audit),
             ("auth", self.auth != new.auth),
             ("data", self.data != new.data),

@@ -123,6 +123,7 @@ impl Sources {
             hosts: document.hosts,
             cors: document.cors,
             trusted_proxies: document.trusted_proxies,
+            connections: document.connections,
             audit: document.audit,
             auth: document.auth,
             tls: document.tls,

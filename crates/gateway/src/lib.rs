@@ -4,6 +4,7 @@
 
 mod access;
 mod batches;
+mod byte_budget;
 mod import;
 mod joining;
 mod observer;
@@ -28,6 +29,7 @@ use tracing::Instrument;
 
 pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL};
 pub use batches::{BatchNotDecided, NotReported};
+pub use byte_budget::{BudgetExhausted, ByteBudget, HeldBytes};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
 pub use observer::{Decided, DecisionObserver};
@@ -48,6 +50,7 @@ pub struct Gateway {
     importer: Option<Arc<dyn RedisImport>>,
     join_tokens: Option<Arc<dyn JoinTokens>>,
     inline_limits: u32,
+    in_flight: ByteBudget,
 }
 
 /// The cause of a request that was not decided.
@@ -88,6 +91,7 @@ impl Gateway {
             importer,
             join_tokens,
             inline_limits,
+            in_flight: ByteBudget::new(usize::MAX),
         }
     }
 
@@ -95,6 +99,13 @@ impl Gateway {
     #[must_use]
     pub fn with_inline_limits(mut self, most: u32) -> Self {
         self.inline_limits = most;
+        self
+    }
+
+    /// Bounds the memory of the requests in flight.
+    #[must_use]
+    pub fn with_bytes_in_flight(mut self, most: usize) -> Self {
+        self.in_flight = ByteBudget::new(most);
         self
     }
 
@@ -129,6 +140,11 @@ impl Gateway {
     /// The node that decides.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
+    }
+
+    /// Memory that requests may hold until they are answered.
+    pub fn in_flight(&self) -> &ByteBudget {
+        &self.in_flight
     }
 
     /// Keys of AI providers.

@@ -140,13 +140,13 @@ async fn answer(
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
     // The body may take seconds to come, and whoever sends it may have lost its token by then.
-    let mut request = if is_upload(request.method(), path) {
+    let (mut request, _held) = if is_upload(request.method(), path) {
         let mut request = request;
         request.extensions_mut().insert(Confirmation::new(gateway, &grant, caller, scope));
-        request
+        (request, None)
     } else {
-        match body::receive(request, largest_body).await {
-            Ok(request) => request,
+        match body::receive(request, largest_body, gateway.in_flight()).await {
+            Ok((request, held)) => (request, Some(held)),
             Err(problem) => return Ok(ProblemResponse(problem).into_response()),
         }
     };

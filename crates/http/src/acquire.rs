@@ -13,8 +13,11 @@ use tollgate_cluster::{Slice, Verdict};
 
 use super::access::refusal;
 use super::body::Raw;
-use super::respond::{ANSWER_BYTES, FullResponse, acquire_problem, answer, millis, verdict_response};
+use super::respond::{ANSWER_BYTES, FullResponse, acquire_problem, answer, millis, over_budget, verdict_response};
 use tollgate_gateway::{Gateway, Grant, costs_of, in_order};
+
+/// Memory of one request of a list while it waits for its decision.
+const REQUEST_BYTES: usize = 2 << 10;
 
 /// The answer to a verdict; it names a reservation where a permit was given, since only settling that returns it.
 fn answer_to(gateway: &Gateway, request: &AcquireRequest<'_>, verdict: &Verdict) -> AcquireAnswer {
@@ -178,8 +181,13 @@ pub(super) async fn answer_all(
     gateway: &Gateway,
     requests: &[AcquireRequest<'_>],
 ) -> impl ExactSizeIterator<Item = Result<AcquireAnswer, Problem>> {
-    let verdicts = gateway.acquire_many(requests).await;
-    requests.iter().zip(verdicts).map(move |(request, verdict)| {
+    let mut verdicts = match gateway.in_flight().hold(requests.len() * REQUEST_BYTES) {
+        Ok(_held) => Ok(gateway.acquire_many(requests).await.into_iter()),
+        Err(error) => Err(error),
+    };
+    requests.iter().map(move |request| {
+        let verdict =
+            verdicts.as_mut().map_err(|error| over_budget(*error))?.next().expect("each request has a verdict");
         verdict.map(|verdict| answer_to(gateway, request, &verdict)).map_err(acquire_problem)
     })
 }

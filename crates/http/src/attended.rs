@@ -17,6 +17,7 @@ use hyper_util::service::TowerToHyperService;
 use tollgate_api::Problem;
 
 use super::access::Origin;
+use super::connection_table::Admission;
 use super::respond::{ProblemResponse, problem};
 use super::shared_stream::SharedStream;
 
@@ -28,11 +29,12 @@ const GRACE: Duration = Duration::from_millis(50);
 pub(super) struct Attended {
     router: TowerToHyperService<RouterIntoService<Incoming>>,
     stream: SharedStream,
+    admission: Admission,
 }
 
 impl Attended {
-    pub(super) fn new(router: &Router, stream: SharedStream) -> Self {
-        Self { router: TowerToHyperService::new(router.clone().into_service()), stream }
+    pub(super) fn new(router: &Router, stream: SharedStream, admission: Admission) -> Self {
+        Self { router: TowerToHyperService::new(router.clone().into_service()), stream, admission }
     }
 }
 
@@ -43,6 +45,7 @@ impl Service<Request<Incoming>> for Attended {
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(Origin::Client(self.stream.client_address()));
+        request.extensions_mut().insert(self.admission);
         let (answer, stream) = (self.router.call(request), self.stream.clone());
         async move {
             stream.begin_answer();
@@ -60,7 +63,12 @@ fn until_gone(response: Response, stream: SharedStream) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
     }
-    let gone = async move { gone(&stream).await }.boxed();
+    let in_use = stream.in_use();
+    let gone = async move {
+        gone(&stream).await;
+        drop(in_use);
+    }
+    .boxed();
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(gone)))
 }
 
@@ -152,7 +160,9 @@ mod tests {
 
         let quick = async || "quick";
         let router = Router::new().route("/wait", get(wait)).route("/soon", get(soon)).route("/quick", get(quick));
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), None).await.expect("loopback can be listened on");
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), None, tollgate_config::Connections::default())
+            .await
+            .expect("loopback can be listened on");
         let address = listener.address().expect("it is bound");
         let (stop, stopped) = oneshot::channel::<()>();
         let (_, apis) = watch::channel(Api { router, gateway: None, pages: Arc::default(), proxies: Arc::default() });

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tollgate_access::Scope;
 use tollgate_gateway::{Caller, Gateway, Grant};
 
@@ -39,9 +39,6 @@ const KEPT_BYTES: usize = 64 << 10;
 
 /// Time for a body to arrive. Of a client that is slower, hyper reads the rest.
 const BODY_DEADLINE: Duration = Duration::from_secs(1);
-
-/// Longest time in which a client takes nothing of its response.
-const RESPONSE_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Call {
@@ -130,9 +127,10 @@ fn place_of(bytes: &[u8], part: &[u8]) -> Range<usize> {
 
 /// The length of a body that comes as it is; `None` where the headers ask for more than to read it and to answer.
 fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Option<usize> {
-    let mut length = None;
+    let (mut length, mut hosts) = (None, 0);
     for Header { name, value } in headers {
         let is = |other: &str| name.eq_ignore_ascii_case(other);
+        hosts += usize::from(is("host"));
         if is("content-length") {
             let digits = str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))?;
             if length.replace(digits.parse().ok()?).is_some() {
@@ -150,7 +148,7 @@ fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Op
         }
     }
 
-    length.filter(|length| *length <= MAX_BYTES)
+    length.filter(|length| *length <= MAX_BYTES && hosts == 1)
 }
 
 /// Answers calls until the client has gone or the node stops, which gives `None`, or until there is another request: then, what was read
@@ -166,7 +164,7 @@ pub(super) async fn serve(
 ) -> io::Result<Option<Bytes>> {
     let mut connection = stream.clone();
     let (mut received, mut head) = (BytesMut::new(), Vec::new());
-    let (mut date, mut body_until) = (Date::default(), None);
+    let (mut date, mut body_until, mut held) = (Date::default(), None, None);
     loop {
         // A head is waited for by the rules of all connections, and a body for a moment.
         let rules = Rules { pages, is_open: !gateway.open_scopes().is_empty() };
@@ -175,6 +173,8 @@ pub(super) async fn serve(
                 let text = |place: Option<Range<usize>>| str::from_utf8(&received[place?]).ok();
                 let address = proxies.client(stream.client_address(), text(forwarded));
                 let caller = Caller::Client { credential: text(credential), address };
+                drop(held.take());
+                let Ok(_bytes) = gateway.in_flight().hold(body.len()) else { return Ok(Some(received.freeze())) };
                 let answer = async {
                     let grant = match gateway.authorize(caller, Scope::Acquire) {
                         Ok(grant) => grant,
@@ -192,7 +192,7 @@ pub(super) async fn serve(
                 let is_last = *stopping.borrow();
                 head.clear();
                 write_head(&mut head, &answer, date.now(), is_last);
-                write(&mut connection, Buf::chain(&*head, &*answer.body)).await?;
+                connection.write_all_buf(&mut Buf::chain(&*head, &*answer.body)).await?;
                 stream.end_answer();
                 if is_last {
                     return Ok(None);
@@ -200,15 +200,17 @@ pub(super) async fn serve(
 
                 received.advance(body.end);
                 body_until = None;
-                if received.is_empty() && body.end > KEPT_BYTES {
-                    received = BytesMut::new();
+                if body.end > KEPT_BYTES {
+                    received = BytesMut::from(&received[..]);
                 }
                 continue;
             }
             Received::Call(Head { body, credential, .. }) => {
-                // Hyper refuses by the head: nothing more is read of those who may not ask.
+                // Hyper refuses by the head: nothing more is read of those who may not ask, or for whom there is no memory.
                 let credential = credential.and_then(|place| str::from_utf8(&received[place]).ok());
-                if !gateway.may_open(credential, Scope::Acquire) {
+                drop(held.take());
+                held = gateway.in_flight().hold(received.len()).ok().map(|bytes| (bytes, stream.in_use()));
+                if held.is_none() || !gateway.may_open(credential, Scope::Acquire) {
                     return Ok(Some(received.freeze()));
                 }
                 Some(body.end - received.len())
@@ -217,7 +219,7 @@ pub(super) async fn serve(
             Received::Other => return Ok(Some(received.freeze())),
         };
 
-        received.reserve(missing_bytes.unwrap_or(READ_BYTES));
+        received.reserve(missing_bytes.unwrap_or(READ_BYTES).min(received.len().max(KEPT_BYTES)));
         let read = connection.read_buf(&mut received);
         let read = match missing_bytes {
             Some(_) => timeout_at(*body_until.get_or_insert_with(|| Instant::now() + BODY_DEADLINE), read).await,
@@ -229,18 +231,6 @@ pub(super) async fn serve(
             Ok(Ok(0)) | Err(_) => return Ok(Some(received.freeze())),
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(error),
-        }
-    }
-}
-
-/// Writes a response, as long as its client takes some of it.
-async fn write(connection: &mut SharedStream, mut response: impl Buf) -> io::Result<()> {
-    loop {
-        let left = response.remaining();
-        match timeout(RESPONSE_PAUSE, connection.write_all_buf(&mut response)).await {
-            Ok(written) => return written,
-            Err(_) if response.remaining() < left => {}
-            Err(elapsed) => return Err(elapsed.into()),
         }
     }
 }
@@ -293,8 +283,8 @@ mod tests {
     fn calls_with_a_body_of_known_length_are_answered_here() {
         for (head, call, body_bytes) in [
             ("POST /v1/acquire HTTP/1.1|host: localhost:80|content-length: 2", Call::Acquire, 2),
-            ("POST /v1/acquire_many HTTP/1.1|Content-Length: 1048576", Call::AcquireMany, 1_048_576),
-            ("POST /v1/acquire HTTP/1.1|Connection: Keep-Alive|CONTENT-LENGTH: 0", Call::Acquire, 0),
+            ("POST /v1/acquire_many HTTP/1.1|host: localhost|Content-Length: 1048576", Call::AcquireMany, 1_048_576),
+            ("POST /v1/acquire HTTP/1.1|host: localhost|Connection: Keep-Alive|CONTENT-LENGTH: 0", Call::Acquire, 0),
         ] {
             let head_bytes = head.replace('|', "\r\n").len() + 4;
             let expected = Head { call, body: head_bytes..head_bytes + body_bytes, credential: None, forwarded: None };
@@ -310,7 +300,8 @@ mod tests {
             ("api-key: sk-1", Some("sk-1")),
             ("cookie: tg_1", None),
         ] {
-            let text = format!("POST /v1/acquire HTTP/1.1|{headers}|content-length: 2||{{}}").replace('|', "\r\n");
+            let text = format!("POST /v1/acquire HTTP/1.1|host: localhost|{headers}|content-length: 2||{{}}")
+                .replace('|', "\r\n");
             let Received::Call(Head { credential, .. }) = parse_bytes(text.as_bytes()) else { panic!("{text}") };
             assert_eq!(credential.map(|place| &text[place]), expected, "{headers}");
         }
@@ -319,28 +310,30 @@ mod tests {
     #[test]
     fn every_other_request_goes_to_hyper() {
         for head in [
-            "GET /v1/acquire HTTP/1.1|content-length: 2",
-            "POST /v1/acquire?a HTTP/1.1|content-length: 2",
-            "POST /v1/reserve HTTP/1.1|content-length: 2",
-            "POST /v1/acquire HTTP/1.0|content-length: 2",
+            "GET /v1/acquire HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/acquire?a HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/reserve HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/acquire HTTP/1.0|host: localhost|content-length: 2",
             "POST /v1/acquire HTTP/1.1",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|content-length: 2",
-            "POST /v1/acquire HTTP/1.1|content-length: +2",
-            "POST /v1/acquire HTTP/1.1|content-length: 2, 2",
-            "POST /v1/acquire HTTP/1.1|content-length:",
-            "POST /v1/acquire HTTP/1.1|content-length: 1048577",
-            "POST /v1/acquire HTTP/1.1|content-length: 99999999999999999999999",
-            "POST /v1/acquire HTTP/1.1|transfer-encoding: chunked|content-length: 2",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|expect: 100-continue",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|connection: close",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|upgrade: h2c",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: +2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2, 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length:",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 1048577",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 99999999999999999999999",
+            "POST /v1/acquire HTTP/1.1|host: localhost|transfer-encoding: chunked|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|expect: 100-continue",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|connection: close",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|upgrade: h2c",
             "POST /v1/acquire HTTP/1.1|content-length: 2|host: elsewhere",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|origin: http://localhost",
-            "POST /v1/acquire HTTP/1.1|content-length: 2|sec-fetch-site: none",
-            "POST /v1/acquire HTTP/1.1|no header",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|origin: http://localhost",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|sec-fetch-site: none",
+            "POST /v1/acquire HTTP/1.1|host: localhost|no header",
+            "POST /v1/acquire HTTP/1.1|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|host: localhost|content-length: 2",
             "PRI * HTTP/2.0",
             "\u{1}\u{3}",
-            &format!("POST /v1/acquire HTTP/1.1{}|content-length: 2", "|a: b".repeat(MAX_HEADERS)),
+            &format!("POST /v1/acquire HTTP/1.1|host: localhost{}|content-length: 2", "|a: b".repeat(MAX_HEADERS)),
         ] {
             assert_eq!(parse(head), Received::Other, "{head}");
         }

@@ -11,6 +11,7 @@ mod backup;
 mod batches;
 mod buckets;
 mod cluster;
+mod connection_table;
 mod fast_path;
 mod limits;
 mod listener;
@@ -21,6 +22,7 @@ mod observe;
 mod open_files;
 mod pages;
 mod pipeline;
+mod protocol;
 mod providers;
 mod proxies;
 mod redis;
@@ -89,14 +91,14 @@ impl Api {
             .merge(router(Arc::clone(&gateway)).layer(Extension(llm)).layer(Extension(Arc::new(jobs))));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
         let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
-        let router = llm::with_errors_of_providers(router);
+        let router = llm::with_errors_of_providers(protocol::guard(router));
         Self { router, gateway: Some(gateway), pages, proxies }
     }
 
     /// The answers of a node that takes part in no cluster yet: that it does not.
     pub fn starting() -> Self {
         let router = Router::new().route("/health", axum::routing::get(observe::health_at_start)).fallback(starting);
-        Self { router, gateway: None, pages: Arc::default(), proxies: Arc::default() }
+        Self { router: protocol::guard(router), gateway: None, pages: Arc::default(), proxies: Arc::default() }
     }
 }
 

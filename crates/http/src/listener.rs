@@ -13,22 +13,23 @@ use std::time::Duration;
 use axum::Router;
 use bytes::Bytes;
 use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, Chain, Join};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
+use tollgate_config::Connections;
 
 use crate::attended::Attended;
-use crate::open_files::room_for_connections;
+use crate::connection_table::{Admission, ConnectionTable};
+use crate::protocol::BUFFER_BYTES;
 use crate::shared_stream::SharedStream;
 use crate::{Api, Tls, fast_path};
 
-/// The most connections at once, if as many files may be open. Beyond it new ones wait in the kernel's queue.
-const MAX_CONNECTIONS: usize = 10_000;
+/// Length of the kernel's queue of new connections. With the default, 128, a burst makes clients wait a second for their next try.
+const BACKLOG: i32 = 4_096;
 
-/// Longest idle time of a connection: longer than clients keep theirs (90 s in reqwest and Go), so that a client never writes to one that is
-/// being closed here. (Hyper counts the time of a head with it: see [`SharedStream::stalled_head`].)
-pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(120);
+/// Lifetime of a connection of the reserve.
+const RESERVE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The pause after an error that concerns more than one connection, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -40,6 +41,7 @@ const STOP_PAUSE: Duration = Duration::from_millis(5);
 pub struct Listener {
     listener: TcpListener,
     tls: Option<Tls>,
+    bounds: Connections,
 }
 
 impl Listener {
@@ -47,8 +49,10 @@ impl Listener {
     ///
     /// # Errors
     /// An address that is taken, or is not this machine's.
-    pub async fn bind(address: SocketAddr, tls: Option<Tls>) -> io::Result<Self> {
-        Ok(Self { listener: TcpListener::bind(address).await?, tls })
+    pub async fn bind(address: SocketAddr, tls: Option<Tls>, bounds: Connections) -> io::Result<Self> {
+        let listener = TcpListener::bind(address).await?;
+        socket2::SockRef::from(&listener).listen(BACKLOG)?;
+        Ok(Self { listener, tls, bounds })
     }
 
     /// Where it listens: the port that was picked, if it was asked to pick one.
@@ -60,7 +64,8 @@ impl Listener {
     /// connection is answered by the API that there is when it begins.
     pub async fn serve(self, api: watch::Receiver<Api>, stop: impl Future<Output = ()>, grace: Duration) {
         let stopping = watch::Sender::new(false);
-        let permits = Arc::new(Semaphore::new(room_for_connections(MAX_CONNECTIONS)));
+        let mut table = ConnectionTable::new(&self.bounds);
+        let permits = Arc::new(Semaphore::new(table.sockets()));
         tokio::pin!(stop);
         loop {
             let accepted = async {
@@ -68,7 +73,7 @@ impl Listener {
                 (self.listener.accept().await, permit)
             };
 
-            // No more connections are taken than there is room for.
+            // A connection that was displaced holds its socket for a moment longer.
             let (accepted, permit) = tokio::select! {
                 () = &mut stop => break,
                 accepted = accepted => accepted,
@@ -76,8 +81,12 @@ impl Listener {
 
             match accepted {
                 Ok((stream, _)) => {
+                    let stream = shared(stream);
+                    let slot = table.admit(&stream);
                     let connection = Connection {
-                        stream: shared(stream),
+                        stream,
+                        admission: slot.admission,
+                        bounds: self.bounds,
                         tls: self.tls.clone(),
                         api: api.borrow().clone(),
                         apis: api.clone(),
@@ -85,7 +94,7 @@ impl Listener {
                     };
                     tokio::spawn(async move {
                         connection.serve().await;
-                        drop(permit);
+                        drop((slot, permit));
                     });
                 }
                 Err(error) if is_of_one_connection(&error) => {}
@@ -108,6 +117,8 @@ impl Listener {
 /// One client's connection.
 struct Connection {
     stream: SharedStream,
+    admission: Admission,
+    bounds: Connections,
     tls: Option<Tls>,
     api: Api,
     /// Of the API that there will be.
@@ -117,10 +128,25 @@ struct Connection {
 }
 
 impl Connection {
-    /// Answers requests until the connection ends.
+    /// Answers requests until the connection ends or times out.
     async fn serve(self) {
+        let (stream, admission, bounds) = (self.stream.clone(), self.admission, self.bounds);
+        let timed_out = async {
+            match admission {
+                Admission::Regular => stream.timed_out(bounds).await,
+                Admission::Reserve => tokio::time::sleep(RESERVE_DEADLINE).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.converse() => {}
+            () = timed_out => tracing::debug!("connection closed: idle or write timeout"),
+        }
+    }
+
+    async fn converse(self) {
         if let Some(tls) = self.tls {
-            if let Err(error) = tls.serve(self.stream, self.apis, self.stopping).await {
+            if let Err(error) = tls.serve(self.stream, self.admission, self.apis, self.stopping).await {
                 tracing::debug!(%error, "a connection by TLS broke off");
             }
             return;
@@ -140,11 +166,12 @@ impl Connection {
 
     async fn answer(mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
         let mut received = Bytes::new();
-        if let Some(gateway) = &self.api.gateway {
+        if let Some(gateway) = &self.api.gateway
+            && self.admission == Admission::Regular
+        {
             let other = tokio::select! {
                 biased;
                 other = fast_path::serve(gateway, (&self.api.pages, &self.api.proxies), &self.stream, &self.stopping) => other?,
-                () = self.stream.abandoned(IDLE_DEADLINE) => None,
                 () = idle_at_stop(&self.stream, self.stopping.clone()) => None,
             };
 
@@ -155,7 +182,7 @@ impl Connection {
         }
 
         // Whatever else a client asks for is answered by hyper from here on.
-        let connection = hyper_connection(received, self.stream, &self.api.router);
+        let connection = hyper_connection(received, self.stream, &self.api.router, self.admission);
         tokio::pin!(connection);
         tokio::select! {
             // It looks at what was read before it is told to end: else it would count as idle.
@@ -185,15 +212,19 @@ fn shared(stream: TcpStream) -> SharedStream {
 /// A connection's stream as hyper takes it: what was read already comes first.
 type Io = TokioIo<Join<Chain<Cursor<Bytes>, SharedStream>, SharedStream>>;
 
-fn hyper_connection(received: Bytes, stream: SharedStream, router: &Router) -> http1::Connection<Io, Attended> {
+fn hyper_connection(
+    received: Bytes,
+    stream: SharedStream,
+    router: &Router,
+    admission: Admission,
+) -> http1::Connection<Io, Attended> {
     let io = tokio::io::join(Cursor::new(received).chain(stream.clone()), stream.clone());
     http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_DEADLINE)
+        .max_buf_size(BUFFER_BYTES)
         // Else hyper drops a request as soon as its client closes its side, if nothing is to be read before that; `Attended` sees it in
         // any case, and gives an answer that is nearly there a moment.
         .half_close(true)
-        .serve_connection(TokioIo::new(io), Attended::new(router, stream))
+        .serve_connection(TokioIo::new(io), Attended::new(router, stream, admission))
 }
 
 fn is_of_one_connection(error: &io::Error) -> bool {

@@ -2,15 +2,18 @@
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its connections")]
 
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Shutdown};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
+use tollgate_config::Connections;
 
 /// Deadline of a request's head, from its first byte on. It is noticed after at most twice that time.
 const HEAD_DEADLINE: Duration = Duration::from_secs(10);
@@ -23,6 +26,25 @@ struct Shared {
     stream: TcpStream,
     client_address: IpAddr,
     phase: AtomicU32,
+    /// Number of [`InUse`].
+    uses: AtomicU32,
+    /// Origin of the times below, which are in microseconds.
+    opened: Instant,
+    /// End of the last answer; 0 before the first.
+    used_us: AtomicU64,
+    /// Start of a write that waits for the client; 0 if none does.
+    blocked_us: AtomicU64,
+}
+
+/// Keeps a connection from counting as idle.
+pub(super) struct InUse(SharedStream);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let Self(stream) = self;
+        stream.stamp(&stream.0.used_us);
+        stream.0.uses.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// Phases of a connection, in the lowest bits of `phase`. The bits above count the requests.
@@ -35,7 +57,15 @@ impl SharedStream {
     pub(super) fn new(stream: TcpStream) -> Self {
         // A client that has gone already is nowhere.
         let client_address = stream.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
-        Self(Arc::new(Shared { stream, client_address, phase: AtomicU32::new(IDLE) }))
+        Self(Arc::new(Shared {
+            stream,
+            client_address,
+            phase: AtomicU32::new(IDLE),
+            uses: AtomicU32::new(0),
+            opened: Instant::now(),
+            used_us: AtomicU64::new(0),
+            blocked_us: AtomicU64::new(0),
+        }))
     }
 
     /// Where the other side is.
@@ -51,6 +81,7 @@ impl SharedStream {
 
     /// The request is answered.
     pub(super) fn end_answer(&self) {
+        self.stamp(&self.0.used_us);
         let requests = self.0.phase.load(Ordering::Relaxed) & !PHASE;
         self.0.phase.store(requests | IDLE, Ordering::Relaxed);
     }
@@ -74,16 +105,65 @@ impl SharedStream {
         self.0.phase.load(Ordering::Relaxed) & PHASE == IDLE
     }
 
-    /// Waits until no request has come for so long, or for twice that at most.
-    pub(super) async fn abandoned(&self, idle: Duration) {
-        let mut before = None;
+    /// Counts the connection as in use until what this returns is dropped: for streamed responses, and requests that share it by HTTP/2.
+    pub(super) fn in_use(&self) -> InUse {
+        self.0.uses.fetch_add(1, Ordering::Relaxed);
+        InUse(self.clone())
+    }
+
+    /// True if no request has come yet.
+    pub(super) fn is_unused(&self) -> bool {
+        !self.is_busy() && self.0.used_us.load(Ordering::Relaxed) == 0
+    }
+
+    /// Time since the last answer; zero while a request is under way.
+    pub(super) fn idle_time(&self, now: Instant) -> Duration {
+        if self.is_busy() { Duration::ZERO } else { self.since(self.0.used_us.load(Ordering::Relaxed), now) }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.0.phase.load(Ordering::Relaxed) & PHASE == ANSWERING || self.0.uses.load(Ordering::Relaxed) > 0
+    }
+
+    /// Waits until the connection has been idle, or its client has taken nothing, for too long.
+    pub(super) async fn timed_out(&self, bounds: Connections) {
         loop {
-            let phase = self.0.phase.load(Ordering::Relaxed);
-            if before.replace(phase) == Some(phase) && phase & PHASE == IDLE {
+            tokio::time::sleep(bounds.idle_timeout.min(bounds.write_timeout) / 4).await;
+            let is_over = match self.0.blocked_us.load(Ordering::Relaxed) {
+                0 => self.idle_time(Instant::now()) >= bounds.idle_timeout,
+                blocked_us => self.since(blocked_us, Instant::now()) >= bounds.write_timeout,
+            };
+            if is_over {
                 return;
             }
-            tokio::time::sleep(idle).await;
         }
+    }
+
+    /// Ends the connection, whoever reads or writes it.
+    pub(super) fn close(&self) {
+        // It fails only if the client has gone already.
+        drop(SockRef::from(&self.0.stream).shutdown(Shutdown::Both));
+    }
+
+    fn stamp(&self, time_us: &AtomicU64) {
+        time_us.store(self.0.opened.elapsed().as_micros().max(1) as u64, Ordering::Relaxed);
+    }
+
+    fn since(&self, time_us: u64, now: Instant) -> Duration {
+        now.saturating_duration_since(self.0.opened + Duration::from_micros(time_us))
+    }
+
+    /// Notes since when writes have been waiting for the client.
+    fn note_write<T>(&self, written: Poll<T>) -> Poll<T> {
+        match (written.is_ready(), self.0.blocked_us.load(Ordering::Relaxed)) {
+            (false, 0) => self.stamp(&self.0.blocked_us),
+            (true, 1..) => {
+                self.0.blocked_us.store(0, Ordering::Relaxed);
+                self.stamp(&self.0.used_us);
+            }
+            (false, 1..) | (true, 0) => {}
+        }
+        written
     }
 
     /// Waits until the other side has closed its side, or the connection is broken; whatever is there to be read before that.
@@ -140,7 +220,7 @@ impl AsyncRead for SharedStream {
 
 impl AsyncWrite for SharedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_io(cx, TcpStream::poll_write_ready, |stream| stream.try_write(bytes))
+        self.note_write(self.poll_io(cx, TcpStream::poll_write_ready, |stream| stream.try_write(bytes)))
     }
 
     fn poll_write_vectored(
@@ -148,7 +228,7 @@ impl AsyncWrite for SharedStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll_io(cx, TcpStream::poll_write_ready, |stream| stream.try_write_vectored(parts))
+        self.note_write(self.poll_io(cx, TcpStream::poll_write_ready, |stream| stream.try_write_vectored(parts)))
     }
 
     fn is_write_vectored(&self) -> bool {

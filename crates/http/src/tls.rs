@@ -2,16 +2,16 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use axum::Extension;
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::Response;
+use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -26,7 +26,8 @@ use tokio_rustls::rustls::{Error, RootCertStore, ServerConfig};
 
 use crate::Api;
 use crate::access::Origin;
-use crate::listener::IDLE_DEADLINE;
+use crate::connection_table::Admission;
+use crate::protocol::BUFFER_BYTES;
 use crate::shared_stream::SharedStream;
 
 /// Deadline of a handshake, and then of the first request.
@@ -66,23 +67,22 @@ impl Tls {
     /// The handshake failed, or the connection broke off.
     pub(crate) async fn serve(
         &self,
-        stream: SharedStream,
+        socket: SharedStream,
+        admission: Admission,
         mut apis: watch::Receiver<Api>,
         mut stopping: watch::Receiver<bool>,
     ) -> io::Result<()> {
-        let origin = Origin::Client(stream.client_address());
-        let accepting = timeout(HANDSHAKE_DEADLINE, TlsAcceptor::from(self.0.load_full()).accept(stream));
+        let accepting = timeout(HANDSHAKE_DEADLINE, TlsAcceptor::from(self.0.load_full()).accept(socket.clone()));
         let stream = tokio::select! {
             accepted = accepting => accepted??,
             _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
         };
 
         let api = apis.borrow_and_update().clone();
-        let activity = Arc::new(Activity::default());
-        let router = api.router.layer(from_fn_with_state(Arc::clone(&activity), count));
-        let router = router.layer(map_response(with_hsts)).layer(Extension(origin));
+        let router = api.router.layer(from_fn_with_state((socket.clone(), admission), attend));
+        let router = router.layer(map_response(with_hsts));
         let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_DEADLINE);
+        builder.http1().max_buf_size(BUFFER_BYTES);
         builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
         let service = TowerToHyperService::new(router.into_service::<Incoming>());
         let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -90,7 +90,7 @@ impl Tls {
         tokio::select! {
             biased;
             ended = &mut connection => return ended.map_err(io::Error::other),
-            () = activity.ended() => return Ok(()),
+            () = never_used(&socket) => return Ok(()),
             _ = stopping.wait_for(|stopping| *stopping) => {}
             // By HTTP/2 a client would go on asking the answers of a node that starts.
             _ = apis.changed(), if api.gateway.is_none() => {}
@@ -100,42 +100,34 @@ impl Tls {
     }
 }
 
-/// Requests of a connection.
-#[derive(Debug, Default)]
-struct Activity {
-    begun: AtomicU64,
-    ended: AtomicU64,
-}
-
-impl Activity {
-    /// Waits until no first request has come in time, or no other for long.
-    async fn ended(&self) {
-        let mut pause = HANDSHAKE_DEADLINE;
-        let mut before = 0;
-        loop {
-            tokio::time::sleep(pause).await;
-            let (begun, ended) = (self.begun.load(Ordering::Relaxed), self.ended.load(Ordering::Relaxed));
-            if begun == before && ended == begun {
-                return;
-            }
-            (before, pause) = (begun, IDLE_DEADLINE);
-        }
+/// Resolves if the first request does not come in time.
+async fn never_used(stream: &SharedStream) {
+    tokio::time::sleep(HANDSHAKE_DEADLINE).await;
+    if !stream.is_unused() {
+        std::future::pending().await
     }
 }
 
-/// Counts a request as ended however it ends.
-struct UnderWay(Arc<Activity>);
-
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        self.0.ended.fetch_add(1, Ordering::Relaxed);
+/// Tells a request where it came from, and keeps its connection in use until it is answered, or its stream has ended.
+async fn attend(
+    State((stream, admission)): State<(SharedStream, Admission)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    request.extensions_mut().insert(Origin::Client(stream.client_address()));
+    request.extensions_mut().insert(admission);
+    let _in_use = stream.in_use();
+    let response = next.run(request).await;
+    if response.body().size_hint().exact().is_some() {
+        return response;
     }
-}
 
-async fn count(State(activity): State<Arc<Activity>>, request: Request, next: Next) -> Response {
-    activity.begun.fetch_add(1, Ordering::Relaxed);
-    let _under_way = UnderWay(activity);
-    next.run(request).await
+    // Only the wait for the next part counts. By HTTP/2 a client can take nothing without blocking the socket, and then it is idle.
+    let next_part = async |(mut parts, stream): (BodyDataStream, SharedStream)| {
+        let _in_use = stream.in_use();
+        Some((parts.next().await?, (parts, stream)))
+    };
+    response.map(|body| Body::from_stream(unfold((body.into_data_stream(), stream), next_part).fuse()))
 }
 
 async fn with_hsts(mut response: Response) -> Response {

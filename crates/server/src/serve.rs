@@ -229,6 +229,7 @@ fn answers(
     redis: Option<&Arc<RedisAdapter>>,
     clock: &Arc<dyn Clock>,
 ) -> Result<(Api, Arc<LlmProxy>), ServeError> {
+    let gateway = gateway.with_bytes_in_flight(config.connections.max_in_flight_mb << 20);
     let gateway = match redis {
         Some(redis) => gateway.observed_by(redis.observer()).sharing(redis.shared_limits()).importing(redis.importer()),
         None => gateway,
@@ -384,7 +385,7 @@ async fn wait_for(stopped: oneshot::Receiver<()>) {
 async fn bind(config: &Config, tls: Option<Tls>) -> Result<Listener, ServeError> {
     let failed = |source| ServeError::Listen { address: config.http.to_string(), source };
     let address = config.http.resolve().await.map_err(failed)?;
-    Listener::bind(address, tls).await.map_err(failed)
+    Listener::bind(address, tls, config.connections).await.map_err(failed)
 }
 
 /// A core dump would hold every key and token that the node has in memory.

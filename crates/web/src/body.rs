@@ -5,13 +5,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_LENGTH, EXPECT};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{StatusCode, Version};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use tollgate_api::{Problem, parse_json};
+use tollgate_gateway::{ByteBudget, HeldBytes};
 
-use super::respond::{ProblemResponse, problem};
+use super::respond::{ProblemResponse, over_budget, problem};
 
 /// The largest body that is read, but for calls to AI providers.
 pub const MAX_BYTES: usize = 1 << 20;
@@ -22,6 +23,9 @@ pub const MAX_CALL_BYTES: usize = 32 << 20;
 /// Part of a body that is too large which is read before the answer: a client that only reads once it has written still
 /// sees the answer, and one that never ends does not keep us.
 const MAX_DISCARDED_BYTES: usize = 32 << 20;
+
+/// Least share of the budget of a request by HTTP/2: the bound of connections does not bound their number.
+const STREAM_BYTES: usize = 20 << 10;
 
 /// Deadline of a body. A client that is slower holds a connection for nothing.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -53,32 +57,31 @@ impl<S: Send + Sync> FromRequest<S> for Raw {
     }
 }
 
-/// Waits for the body of a request, which may have so many bytes. The request has it at hand from then on.
-pub async fn receive(request: Request, max_bytes: usize) -> Result<Request, Problem> {
+/// Waits for the body of a request, which may have so many bytes. The request has it at hand from then on; its share of the budget is to be
+/// kept until it is answered.
+pub async fn receive(
+    request: Request,
+    max_bytes: usize,
+    budget: &ByteBudget,
+) -> Result<(Request, HeldBytes<'_>), Problem> {
     let (head, body) = request.into_parts();
-    let body = read(&head.headers, body, max_bytes).await?;
-    Ok(Request::from_parts(head, Body::from(body)))
-}
-
-async fn read(headers: &HeaderMap, body: Body, max_bytes: usize) -> Result<Bytes, Problem> {
-    let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-    let request_waits = headers.contains_key(EXPECT);
-    if announced.is_some_and(|announced: usize| announced > max_bytes) {
+    let announced = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
+    if announced > max_bytes {
         // A client with `Expect: 100-continue` is refused at once. Any other sends the body anyway, and sees no answer before it is read.
-        if !request_waits {
+        if !head.headers.contains_key(EXPECT) {
             tokio::time::timeout(DISCARD_DEADLINE, discard(body, 0)).await.ok();
         }
-
         return Err(too_large(max_bytes));
     }
 
-    match tokio::time::timeout(DEADLINE, collect(body, announced.unwrap_or(0), max_bytes)).await {
-        Ok(result) => result,
-        Err(_) => {
-            let detail = format!("the body did not arrive within {} s", DEADLINE.as_secs());
-            Err(problem(StatusCode::REQUEST_TIMEOUT, detail))
-        }
-    }
+    // Bytes count as they arrive, so that heads alone cannot use the budget up.
+    let mut held = budget.hold(if head.version == Version::HTTP_2 { STREAM_BYTES } else { 0 }).map_err(over_budget)?;
+    let make_room =
+        |bytes| if bytes > max_bytes { Err(too_large(max_bytes)) } else { held.grow_to(bytes).map_err(over_budget) };
+    let late =
+        |_| problem(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {} s", DEADLINE.as_secs()));
+    let body = tokio::time::timeout(DEADLINE, collect(body, announced, make_room)).await.map_err(late)??;
+    Ok((Request::from_parts(head, Body::from(body)), held))
 }
 
 fn broken_off(error: &axum::Error) -> Problem {
@@ -90,14 +93,19 @@ fn too_large(max_bytes: usize) -> Problem {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE.as_u16(), "Content Too Large", detail)
 }
 
-async fn collect(mut body: Body, announced: usize, max_bytes: usize) -> Result<Bytes, Problem> {
-    let mut bytes = BytesMut::with_capacity(announced.min(max_bytes));
+async fn collect(
+    mut body: Body,
+    announced: usize,
+    mut make_room: impl FnMut(usize) -> Result<(), Problem>,
+) -> Result<Bytes, Problem> {
+    let mut bytes = BytesMut::with_capacity(announced.min(MAX_BYTES));
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| broken_off(&error))?;
         let Ok(data) = frame.into_data() else { continue };
-        if bytes.len() + data.len() > max_bytes {
-            tokio::time::timeout(DISCARD_DEADLINE, discard(body, bytes.len() + data.len())).await.ok();
-            return Err(too_large(max_bytes));
+        if let Err(problem) = make_room(bytes.len() + data.len()) {
+            let read = std::mem::take(&mut bytes).len() + data.len();
+            tokio::time::timeout(DISCARD_DEADLINE, discard(body, read)).await.ok();
+            return Err(problem);
         }
         bytes.extend_from_slice(&data);
     }

@@ -8,7 +8,7 @@ use tollgate_api::headers::{
 };
 use tollgate_api::{AcquireAnswer, LimitAnswer, Problem, QuotaExceeded};
 use tollgate_cluster::{AcquireError, ChangeError, LimitVerdict, SettleReservationError, Verdict};
-use tollgate_gateway::NotDecided;
+use tollgate_gateway::{BudgetExhausted, NotDecided};
 use tollgate_limiter::{Algorithm, BucketStatus, Unit};
 
 /// Name of the header that tells when to ask again.
@@ -107,6 +107,11 @@ pub fn acquire_problem(error: NotDecided) -> Problem {
         NotDecided::Refused(error) => refusal(&error),
         NotDecided::TooManyLimits => problem(StatusCode::CONFLICT, error.to_string()).with_field("limit"),
     }
+}
+
+/// The problem of a request for which there is no memory.
+pub fn over_budget(error: BudgetExhausted) -> Problem {
+    problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
 /// The problem of a request that the node refused.

@@ -5,7 +5,7 @@ use std::fs;
 use super::{Files, flags, load_variables, load_yaml, variables};
 use crate::{Config, Flags};
 
-const KEYS: &str = "http, hosts, cors, trusted_proxies, audit, auth, tls, data, cluster, max_buckets, inline_limits, rate_limits, limits, providers, routes, secrets, llm, redis, circuit_breaker, modes, jobs, webhooks, \
+const KEYS: &str = "http, hosts, cors, trusted_proxies, connections, audit, auth, tls, data, cluster, max_buckets, inline_limits, rate_limits, limits, providers, routes, secrets, llm, redis, circuit_breaker, modes, jobs, webhooks, \
                     queue, load, penalty, alerts, metrics, log";
 
 fn check(yaml: &str, expected: &str) {
@@ -101,6 +101,7 @@ fn values_out_of_range_are_told_with_the_range() {
         ("data: ''", "data: must be a directory"),
         ("hosts: ['a:80']", "hosts[0]: must be a name such as `tollgate.internal`, without a port"),
         ("cors: ['*']", "cors[0]: must be an origin such as `https://console.example`, without a path"),
+        ("connections: {max_per_address: 0}", "connections.max_per_address: must be from 1 to 1000000"),
         ("max_buckets: 0", "max_buckets: must be from 1 to 1000000000000"),
         ("log: '[[['", "log.filter: must be a filter such as `info` or `warn,tollgate_server=debug`"),
         ("cluster: {node: 0}", "cluster.node: must be at least 1"),

@@ -1,0 +1,77 @@
+//! Bounds the memory of the requests in flight.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Size up to which a request is not counted. The number of connections bounds these, and large ones must not starve ordinary decisions.
+const FREE_BYTES: usize = 16 << 10;
+
+/// Bytes that requests may still take.
+#[derive(Debug)]
+pub struct ByteBudget {
+    left: AtomicUsize,
+}
+
+/// The budget is used up.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("overloaded: requests in flight hold as much memory as connections.max_in_flight_mb allows")]
+pub struct BudgetExhausted;
+
+/// Bytes of a budget that are given back when this is dropped.
+#[derive(Debug)]
+pub struct HeldBytes<'a> {
+    budget: &'a ByteBudget,
+    bytes: usize,
+}
+
+impl ByteBudget {
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self { left: AtomicUsize::new(bytes) }
+    }
+
+    /// Takes so many bytes.
+    ///
+    /// # Errors
+    /// Fewer are left.
+    pub fn hold(&self, bytes: usize) -> Result<HeldBytes<'_>, BudgetExhausted> {
+        let mut held = HeldBytes { budget: self, bytes: 0 };
+        held.grow_to(bytes).map(|()| held)
+    }
+}
+
+impl HeldBytes<'_> {
+    /// Holds at least so many bytes in all.
+    ///
+    /// # Errors
+    /// Too few are left. What was held stays so.
+    pub fn grow_to(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
+        if bytes > self.bytes.max(FREE_BYTES) {
+            let take = |left: usize| left.checked_sub(bytes - self.bytes);
+            self.budget.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| BudgetExhausted)?;
+            self.bytes = bytes;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for HeldBytes<'_> {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.budget.left.fetch_add(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_counted_once_and_come_back_and_small_requests_always_fit() {
+        let budget = ByteBudget::new(100_000);
+        let mut held = budget.hold(60_000).expect("it fits");
+        assert_eq!([100_001, 100_000, 70_000].map(|bytes| held.grow_to(bytes).is_ok()), [false, true, true]);
+        assert_eq!([FREE_BYTES, FREE_BYTES + 1].map(|bytes| budget.hold(bytes).is_ok()), [true, false]);
+        drop(held);
+        assert_eq!([100_000, 100_001].map(|bytes| budget.hold(bytes).is_ok()), [true, false]);
+    }
+}
