@@ -149,6 +149,12 @@ if [ "$prod" = yes ] && [ -z "$compose_command" ]; then
     fail "--prod needs a running container engine with Compose (check 'docker info'); without one, use the systemd service: $root/README.md"
 fi
 
+# Production is a project of its own, or a trial would replace its containers.
+if [ "$prod" = yes ]; then
+    compose_command="$compose_command -p tollgate-prod"
+    BIND_ADDRESS=${BIND_ADDRESS:-$(sed -n 's/^BIND_ADDRESS=//p' "$root/compose/.env")}
+fi
+
 if [ "$down" = yes ]; then
     if [ -n "$compose_command" ]; then compose --profile redis down; fi
     if [ "$prod" = no ]; then "$here/down"; fi

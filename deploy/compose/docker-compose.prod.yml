@@ -2,7 +2,7 @@
 #
 # `deploy/deploy.sh --prod` creates ./secrets and the first tokens. After that:
 #
-#   docker compose -f docker-compose.prod.yml up -d
+#   docker compose -p tollgate-prod -f docker-compose.prod.yml up -d
 
 x-mounts:
   - &keys prod-keys:/keys:ro

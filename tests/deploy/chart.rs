@@ -56,6 +56,7 @@ fn wrong_values_are_refused_by_name() {
         (json!({"replicaCount": 5}), "replicaCount"),
         (json!({"persistence": {"size": "10"}}), "size"),
         (json!({"replicas": 2}), "cluster.founders"),
+        (json!({"cluster": {"founders": 1}}), "second cluster"),
     ] {
         let Some(rendered) = helm(&["template"], &values) else { return };
         assert!(rendered.as_ref().is_err_and(|output| output.contains(name)), "{values}: {rendered:?}");
@@ -66,7 +67,7 @@ fn wrong_values_are_refused_by_name() {
 fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
     let pod = |values| Manifests::render(&values).map(|manifests| manifests.pod_template().clone());
     let Some(before) = pod(json!({})) else { return };
-    assert_eq!(pod(json!({"replicas": 5})).as_ref(), Some(&before));
+    assert_eq!(pod(json!({"replicas": 5, "cluster": {"founded": true}})).as_ref(), Some(&before));
     assert_ne!(pod(json!({"config": {"max_buckets": 5}})), Some(before));
 }
 
@@ -91,6 +92,14 @@ fn every_selector_finds_its_objects_and_the_rules_are_the_tested_ones() {
     assert_eq!(scraped.len(), 1);
     assert!(list(&scraped[0]["spec"], "ports").iter().any(|port| port["name"] == monitor["endpoints"][0]["port"]));
     assert_eq!(*spec("PrometheusRule"), yaml("prometheus/rules.yaml"));
+}
+
+#[test]
+fn the_rules_link_to_the_configured_runbook() {
+    let values =
+        json!({"prometheusRule": {"enabled": true}, "config": {"alerts": {"runbook_url": "https://wiki/ops"}}});
+    let Some(manifests) = Manifests::render(&values) else { return };
+    assert!(manifests.of_kind("PrometheusRule").to_string().contains("https://wiki/ops#node_down"));
 }
 
 #[test]

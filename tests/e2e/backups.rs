@@ -86,8 +86,12 @@ async fn a_restore_into_the_running_cluster_refills_no_bucket_and_undoes_no_chan
     assert_eq!((node.admitted("a").await, node.admitted("b").await), (0, 3));
 
     // Replaced, the limit has its old figures, and what was spent stays spent.
-    assert_eq!(node.post("/v1/restore?replace=true", backup).await.body["restored"], json!(["limit daily"]));
+    assert_eq!(node.post("/v1/restore?replace=true", backup.clone()).await.body["restored"], json!(["limit daily"]));
     assert_eq!((node.admitted("a").await, node.admitted("c").await), (0, 5));
+
+    assert_eq!(node.call(Method::DELETE, "/v1/limits/daily", Value::Null).await.status, 204);
+    assert_eq!(node.post("/v1/restore", backup).await.status, 200);
+    assert_eq!(node.admitted("a").await, 5, "the buckets were deleted with their limit");
 }
 
 #[tokio::test]

@@ -38,6 +38,9 @@ tls:
 service:
   type: ClusterIP
   port: 8080
+  # Without a quorum no pod is ready, and clients fall back by themselves. `true` lets them reach the pods, which
+  # answer by `on_unavailable`; it also sends them to pods that are starting or stopping.
+  publishNotReadyAddresses: false
   annotations: {}
 
 persistence:

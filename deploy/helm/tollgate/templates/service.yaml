@@ -11,6 +11,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  publishNotReadyAddresses: {{ .Values.service.publishNotReadyAddresses }}
   selector:
     {{- include "tollgate.selectorLabels" . | nindent 4 }}
   ports:

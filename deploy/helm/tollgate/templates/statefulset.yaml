@@ -2,6 +2,9 @@
 {{- if and (lt (int .Values.replicas) (int .Values.cluster.founders)) (not .Values.cluster.founded) }}
 {{- fail "replicas is below cluster.founders: lower cluster.founders for a new cluster, or set cluster.founded for a pruned one" }}
 {{- end }}
+{{- if and (eq (int .Values.cluster.founders) 1) (or (gt (int .Values.replicas) 1) .Values.cluster.founded) }}
+{{- fail "with cluster.founders=1, replicas must be 1 and cluster.founded false: a lone founder that lost its volume would form a second cluster" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,8 +18,6 @@ spec:
   # No pod is ready without a quorum, so they must start together. Updates still go one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
-  # Time for a restarted node to catch up before the next one stops.
-  minReadySeconds: 10
   selector:
     matchLabels:
       {{- include "tollgate.selectorLabels" . | nindent 6 }}
@@ -28,7 +29,8 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ include "tollgate.config" . | sha256sum | quote }}
+        # Without `founded`: it may be set while a pod is down, and a rollout would then cost the quorum.
+        checksum/config: {{ include "tollgate.config" . | replace "founded: true" "founded: false" | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -72,6 +74,8 @@ spec:
             {{- else }}
             httpGet: {path: /ready, port: api, scheme: {{ include "tollgate.scheme" . | upper }}}
             {{- end }}
+            # Time to catch up before the next pod stops. A Parallel rollout may ignore minReadySeconds.
+            initialDelaySeconds: 10
             periodSeconds: 3
             timeoutSeconds: 3
           lifecycle:
