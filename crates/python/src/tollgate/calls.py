@@ -37,6 +37,7 @@ from tollgate.models import (
     LabelPatterns,
     LimitDocument,
     LimitList,
+    LimitSource,
     LlmCacheWishes,
     LlmCallKind,
     LlmCleanupAnswer,
@@ -342,6 +343,7 @@ def put_limit(
     shadow: Optional[bool] = None,
     shared_strict: Optional[bool] = None,
     slices: Optional[SlicesDocument] = None,
+    source: Optional[LimitSource] = None,
     ttl: Optional[Period] = None,
     unit: Optional[str] = None,
 ) -> Call[LimitDocument]:
@@ -353,7 +355,8 @@ def put_limit(
             above what is written here.
         algorithm: Algorithm of the limit.
         burst_limit: Most units that can be taken at once.
-        by: Counts apart for every combination of these labels' values; empty: one bucket for all.
+        by: Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64`
+            counts by the first 64 bits of the label `ip`.
         calendar: Calendar that a window follows in its days, weeks and months; absent: windows are
             counted from the epoch.
         consistency: Guarantee across the death of a node.
@@ -373,6 +376,7 @@ def put_limit(
             says whether the request is denied; otherwise the cluster decides.
         slices: Lets clients that ask often decide by themselves, out of units that were granted ahead.
             Absent: every request is decided by a node.
+        source: Origin of the limit as it is now, in `GET /v1/limits`. Ignored in requests.
         ttl: Lifetime of a reservation; for `concurrency`, that of a permit.
         unit: Unit that it counts, `requests` unless another is named. It takes a request's cost in this
             unit, and is not met by a request without one.
@@ -399,6 +403,7 @@ def put_limit(
                 "shadow": shadow,
                 "shared_strict": shared_strict,
                 "slices": slices,
+                "source": source,
                 "ttl": ttl,
                 "unit": unit,
             }

@@ -52,6 +52,9 @@ JobOnLimit = Literal["wait", "fail"]
 #: One pattern or several, of which one must match; `*` stands for any text.
 LabelPatterns = Union[str, list[str]]
 
+#: Origin of a limit.
+LimitSource = Literal["file", "api", "provider"]
+
 #: Kind of a call.
 LlmCallKind = Literal["chat", "completion", "response", "embedding"]
 
@@ -876,7 +879,8 @@ class LimitDocument:
     algorithm: Optional[Algorithm] = None
     #: Most units that can be taken at once.
     burst_limit: Optional[int] = None
-    #: Counts apart for every combination of these labels' values; empty: one bucket for all.
+    #: Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64` counts by the
+    #: first 64 bits of the label `ip`.
     by: Optional[list[str]] = None
     #: Calendar that a window follows in its days, weeks and months; absent: windows are counted from the epoch.
     calendar: Optional[Calendar] = None
@@ -909,6 +913,8 @@ class LimitDocument:
     #: Lets clients that ask often decide by themselves, out of units that were granted ahead. Absent: every request
     #: is decided by a node.
     slices: Optional[SlicesDocument] = None
+    #: Origin of the limit as it is now, in `GET /v1/limits`. Ignored in requests.
+    source: Optional[LimitSource] = None
     #: Lifetime of a reservation; for `concurrency`, that of a permit.
     ttl: Optional[Period] = None
     #: Unit that it counts, `requests` unless another is named. It takes a request's cost in this unit, and is not met
