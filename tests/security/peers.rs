@@ -33,10 +33,9 @@ async fn nobody_takes_part_without_the_key() {
 
 /// Bytes of a request for a vote in a group, with this term, as a candidate sends it.
 fn request_for_vote(kind: u32, group: u32, term: u64, candidate: u64) -> Vec<u8> {
-    const FORMAT: u8 = 10;
     const RAFT: u32 = 0;
     const TO_GROUP: u32 = 0;
-    let mut bytes = vec![FORMAT];
+    let mut bytes = vec![tollgate_raft::codec::VERSION];
     for number in [RAFT, TO_GROUP, group, kind] {
         bytes.extend(number.to_le_bytes());
     }
