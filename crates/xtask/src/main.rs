@@ -174,8 +174,11 @@ fn test(all: bool) -> Result<()> {
     let apart = SIMULATIONS.iter().flat_map(|package| ["--exclude", package]);
     run(cargo(["test", "--workspace", "--tests", "--locked", "--no-fail-fast"]).args(apart))?;
     python_package::test(&prepare::target().join("debug/tollgate"))?;
-    let simulations = SIMULATIONS.iter().flat_map(|package| ["--package", package]);
-    run(cargo(["test", "--profile", "simulation", "--locked"]).args(simulations))?;
+
+    // One at a time, so that `cargo xtask sim` finds the simulation built with the same features.
+    for package in SIMULATIONS {
+        run(cargo(["test", "--profile", "simulation", "--locked", "--package", package]))?;
+    }
     if all { test_with_large_programs() } else { Ok(()) }
 }
 
