@@ -409,6 +409,22 @@ impl Leader {
         self.resets.note(bucket, Reset { at: now, until: granted.counts_until(now) });
     }
 
+    /// [`Leader::reset`], unless this leader or an earlier one has done it for the same `request`; then returns `false`.
+    ///
+    /// A request is repeated when its answer is late, and a second reset would give back what was spent since the first. So it is recorded like a
+    /// settlement, in the same entry as the reset.
+    pub fn reset_once(&mut self, state: &State, bucket: BucketId, request: u128, now: ShardTime) -> bool {
+        let id = SettlementId::new(request, bucket.key);
+        if state.is_settled(id) || self.settling.contains_key(&id) {
+            return false;
+        }
+        self.reset(state, bucket, now);
+        let record = SettlementRecord::of_reset(request, now);
+        self.settling.insert(id, record);
+        self.wanted.settle(id, record);
+        true
+    }
+
     /// The command that has the shard count by `shapes`; their `version` must be later than the state's. Where too many buckets would
     /// have to go with it, a command that goes before it: then this is to be called again when that is committed.
     ///

@@ -155,6 +155,13 @@ const REMEMBERED_NS: i64 = 600_000_000_000;
 /// may ask for.
 const REMEMBERED_WITHOUT_END_NS: i64 = 86_400_000_000_000;
 
+impl SettlementRecord {
+    /// The record of a request that has reset a bucket.
+    pub(crate) fn of_reset(request: u128, now: ShardTime) -> Self {
+        Self { request, until: now.plus(REMEMBERED_NS), ..Self::default() }
+    }
+}
+
 impl Settlement {
     /// True if it comes after the reservation's end.
     pub(crate) fn is_late(&self, now: ShardTime) -> bool {

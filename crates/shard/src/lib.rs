@@ -9,7 +9,6 @@
 
 #![deny(clippy::float_arithmetic, missing_docs)]
 
-mod applied_resets;
 mod awaited_grants;
 mod clock_recovery;
 mod deferred;
@@ -37,7 +36,6 @@ pub use solo::{SoloAcquire, SoloShard};
 pub use step::{Effect, Input, Milestone, RecoveredTime, ShardOptions};
 pub use waiter::Waiter;
 
-use applied_resets::AppliedResets;
 use clock_recovery::ClockRecovery;
 use deferred::{Deferred, DeferredReplies};
 use holds::Holds;
@@ -78,7 +76,6 @@ pub struct Shard<W> {
     /// Units that were taken and are not confirmed yet.
     holds: Holds,
     remotely_cached: RemotelyCachedDenials,
-    applied_resets: AppliedResets,
     deferred: DeferredReplies<W>,
     /// Monotonic time of the proposal in flight, in nanoseconds; one at a time.
     proposed_mono_ns: Option<i64>,
@@ -123,7 +120,6 @@ impl<W: Waiter> Shard<W> {
             waiting: WaitingRequests::default(),
             holds: Holds::default(),
             remotely_cached: RemotelyCachedDenials::default(),
-            applied_resets: AppliedResets::default(),
             deferred: DeferredReplies::default(),
             proposed_mono_ns: None,
             have_settlements_waited: false,
@@ -564,8 +560,7 @@ impl<W: Waiter> Shard<W> {
             // What a deposed leader may still spend would be given once more.
             return self.reply(waiter, Err::<(), _>(Unavailable));
         }
-        if self.applied_resets.is_new(request, leading.now) {
-            leading.leader.reset(leading.context.state, bucket, leading.now);
+        if leading.leader.reset_once(leading.context.state, bucket, request, leading.now) {
             self.came_back(bucket, leading.now);
         } else if !leading.leader.is_resetting(bucket) {
             return self.reply(waiter, Ok::<(), Unavailable>(()));

@@ -166,7 +166,7 @@ impl Script {
         let receipt = self.receipt(name)?;
         let request = arguments.take_key("request").unwrap_or("1").parse()?;
         let settlement = Settlement {
-            id: SettlementId::new(1, receipt.bucket.key),
+            id: SettlementId::new(101, receipt.bucket.key),
             receipt,
             actual: arguments.take_key("actual").ok_or("how much?")?.parse()?,
             expires: None,
@@ -265,7 +265,7 @@ impl Script {
                 let mut receipt = Receipt::of_nothing(bucket.key);
                 receipt.bucket = bucket;
                 let actual = arguments.take_key("units").ok_or("how many units?")?.parse()?;
-                let (id, max_debt) = (SettlementId::new(2, bucket.key), u64::MAX);
+                let (id, max_debt) = (SettlementId::new(102, bucket.key), u64::MAX);
                 let charge = Settlement {
                     id,
                     receipt,
