@@ -24,6 +24,10 @@ const SLICED: &str = "sliced";
 const CLIENTS: usize = 4;
 const PATIENCE: Ms = 1_000;
 
+/// The first request, at a full bucket, asks for a slice of so many. All wait until it nearly ends, and then ask at once: the most that can pass.
+const FIRST_SLICE: u64 = 8;
+const FIRST_PAUSE: Ms = 150;
+
 /// The limit of these clients in the run of a seed; `None` in most.
 pub(crate) fn sliced_limit(seed: u64) -> Option<Limit> {
     let mut random = Random::new(seed, "slices");
@@ -79,7 +83,8 @@ impl SlicedClients {
         let client = |number| {
             let mut random = Random::new(seed, &format!("sliced client {number}"));
             let drift = random.within(0..=2 * MAX_DRIFT as u64) as i64 - MAX_DRIFT;
-            Client { random, slices: Slices::default(), waits_since: None, due: CLIENTS_BEGIN, drift }
+            let due = CLIENTS_BEGIN + if number == 0 { 0 } else { FIRST_PAUSE };
+            Client { random, slices: Slices::default(), waits_since: None, due, drift }
         };
         let clients = (0..CLIENTS).filter(|_| limit.is_some()).map(client).collect();
         Self { limit, clients, answers: Arc::default(), passed: Vec::new() }
@@ -103,12 +108,14 @@ impl SlicedClients {
     fn have_ask(&mut self, number: usize, client: &mut Client, world: &World, nodes: &[NodeId]) {
         let (now, clock) = (world.now, client.clock(world.now));
         let node = *client.random.one_of(nodes);
-        client.due = now + client.random.within(0..=5);
+        let is_first = now == CLIENTS_BEGIN;
+        client.due = now + if is_first { FIRST_PAUSE } else { client.random.within(0..=5) };
         match client.slices.decide(clock) {
             Decision::Allowed(..) => {
                 self.passed.push(Granted { sent: now, received: now, units: 1, returned: None });
             }
             Decision::Ask(requests) => {
+                let requests = if is_first { FIRST_SLICE } else { requests };
                 let answers = Arc::clone(&self.answers);
                 let is_asked = world.machines[&node].spawn(move |node| async move {
                     let (is_allowed, grant) = ask(&node, requests).await;
