@@ -110,7 +110,7 @@ async fn a_reservation_of_the_lost_cluster_refunds_nothing_in_the_restored_one()
 #[tokio::test]
 async fn a_backup_that_cannot_be_restored_whole_changes_nothing() {
     let provider = Provider::start(&[]);
-    let backup = run(&furnished(&provider).await.url, "backup", 0);
+    let backup = run(&furnished(&provider).await.url, "backup -", 0);
     let (same_key, other_key) = (node_with_master_key("a"), node_with_master_key("b"));
     let elsewhere = backup.replace(&provider.url, "http://thief.example");
     for (node, text, expected) in [

@@ -52,7 +52,7 @@ pub enum Failure {
     },
     /// `cluster prune` has timed out.
     #[error(
-        "nodes {nodes:?} are still leaving: a shard moves only while most of its replicas run; start those that are down, and run this again"
+        "nodes {nodes:?} are still leaving: a shard moves only while most of its replicas run and one that stays may lead; start those that are down, undrain or restart those that are drained, and run this again"
     )]
     StillLeaving {
         /// Their numbers.

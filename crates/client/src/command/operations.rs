@@ -24,7 +24,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
     match command {
         _ if !reply.status.is_success() => {}
         Command::Drain { linger_ms } => sleep(Duration::from_millis(*linger_ms)).await,
-        Command::Backup { file: Some(file) } => {
+        Command::Backup { file: Some(file) } if file != "-" => {
             // A proxy's login page must not replace the last good backup.
             reply.answer::<Backup>()?;
             let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };

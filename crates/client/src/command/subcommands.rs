@@ -97,7 +97,7 @@ pub enum Command {
     /// Save the limits, providers, routes and tokens of the cluster
     #[command(after_help = examples::BACKUP_EXAMPLES)]
     Backup {
-        /// File to write [default: standard output]
+        /// File to write [default: -, standard output]
         file: Option<PathBuf>,
     },
     /// Add what a backup holds and the cluster lacks; tokens get new secrets

@@ -23,7 +23,9 @@ pub(super) fn ready(reply: &Reply) -> Result<Rendered, Error> {
 
 pub(super) fn backup(file: Option<&Path>, reply: &Reply) -> Result<Rendered, Error> {
     let Backup { limits, providers, routes, tokens, .. } = reply.answer()?;
-    let Some(file) = file else { return done(reply, &String::from_utf8_lossy(&reply.body)) };
+    let Some(file) = file.filter(|file| *file != "-") else {
+        return done(reply, &String::from_utf8_lossy(&reply.body));
+    };
     let [limits, providers, routes, tokens] = [limits.len(), providers.len(), routes.len(), tokens.len()];
     let counts = format!("limits: {limits}, providers: {providers}, routes: {routes}, tokens: {tokens}");
     done(reply, &format!("wrote {} ({counts}); buckets and jobs are not in a backup", file.display()))
