@@ -24,6 +24,7 @@ async fn a_leader_that_is_killed_loses_and_doubles_nothing_in_redis() {
     let mut cluster = Cluster::of(&places).await;
     cluster.put_limit(1, "search", json!({"match": {"endpoint": "search"}, "rate": 5_000, "per": "1h"})).await;
     let requests = || redis.number("ZCARD app:search:requests");
+    let begun = tokio::time::Instant::now();
     let mut all = admitted(&cluster, &[1, 2, 3], 99).await;
     until("Redis has all", HEALED, async || requests() == all).await;
 
@@ -38,5 +39,6 @@ async fn a_leader_that_is_killed_loses_and_doubles_nothing_in_redis() {
     assert!(all > 300, "{all} were admitted");
     until("Redis has all", HEALED, async || requests() == all).await;
     let remaining = cluster.get(1, "/v1/buckets/search").await.body["remaining"].as_u64().expect("a number");
-    assert!(remaining <= 5_000 - all, "{remaining} are left after {all}");
+    let refilled = (begun.elapsed() * 5_000 / 3_600).as_secs();
+    assert!(remaining <= 5_000 - all + refilled, "{remaining} are left after {all}");
 }
