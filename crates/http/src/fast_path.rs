@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_access::Scope;
 use tollgate_gateway::{Caller, Gateway, Grant};
 
@@ -36,6 +36,9 @@ const READ_BYTES: usize = 4 << 10;
 
 /// The largest buffer that a connection keeps between two requests, in bytes.
 const KEPT_BYTES: usize = 64 << 10;
+
+/// Time for a client to close its connection after the last response.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// Time for a body to arrive. Of a client that is slower, hyper reads the rest.
 const BODY_DEADLINE: Duration = Duration::from_secs(1);
@@ -193,10 +196,12 @@ pub(super) async fn serve(
                 head.clear();
                 write_head(&mut head, &answer, date.now(), is_last);
                 connection.write_all_buf(&mut Buf::chain(&*head, &*answer.body)).await?;
-                stream.end_answer();
                 if is_last {
+                    // Closing with unread requests resets the connection, which drops what is not sent yet (RFC 9112, 9.6).
+                    drop(timeout(LINGER, tokio::io::copy(&mut connection, &mut tokio::io::sink())).await);
                     return Ok(None);
                 }
+                stream.end_answer();
 
                 received.advance(body.end);
                 body_until = None;
