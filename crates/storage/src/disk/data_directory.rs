@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::OpenError;
+use super::{OpenError, durable};
 
 /// A data directory, locked for as long as this value lives.
 #[derive(Debug)]
@@ -31,6 +31,7 @@ impl DataDirectory {
         let known = check_format(path)?;
         let lock = lock(path)?;
         if !known {
+            durable::sync_ancestors(path).map_err(|error| OpenError::from_io(path, error))?;
             write_format(path).map_err(|error| OpenError::from_io(&path.join(FORMAT_FILE), error))?;
         }
         Ok(Self { path: path.to_owned(), lock })

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,7 +15,7 @@ use super::data_directory::DataDirectory;
 use super::log_encoding::{self, StoredEntry, StoredGroup};
 use super::log_record::{RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY};
 use super::sync_mark::SyncMark;
-use super::{DiskOptions, Notice, OpenError, log_scan};
+use super::{DiskOptions, Notice, OpenError, durable, log_scan};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch};
 
@@ -53,7 +53,8 @@ impl LogEngine {
         let verified = log_scan::verify(directory, synced)?;
         let opened = guarded(|| Engine::open(config)).unwrap_or_else(|panic| Err(other_error(panic)));
         let engine = opened.map_err(|error| open_error(directory, error))?;
-        sync_directory(directory)?;
+        // raft-engine syncs the names of all files but the first, and of no directory.
+        durable::sync_directory(directory).map_err(|error| OpenError::from_io(directory, error))?;
         let recovered = recover(&engine, directory, verified.notices)?;
 
         // The scan cannot tell if it finds no record at all: then the last number may be among the rewritten entries.
@@ -148,14 +149,6 @@ fn recover(engine: &Engine, directory: &Path, notices: Vec<Notice>) -> Result<Re
     }
 
     Ok(recovered)
-}
-
-/// Makes the names of new files durable: raft-engine does so for all files but the first, and for no directory.
-fn sync_directory(directory: &Path) -> Result<(), OpenError> {
-    for path in [Some(directory), directory.parent()].into_iter().flatten() {
-        File::open(path).and_then(|file| file.sync_all()).map_err(|error| OpenError::from_io(path, error))?;
-    }
-    Ok(())
 }
 
 fn open_error(directory: &Path, error: raft_engine::Error) -> OpenError {

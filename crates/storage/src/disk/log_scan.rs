@@ -14,10 +14,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, fadvise};
-
 use super::log_record::{self, FILE_HEADER_BYTES, FileHeader};
-use super::{Notice, OpenError};
+use super::{Notice, OpenError, durable};
 
 /// One of raft-engine's two series of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,14 +242,8 @@ fn classify(rest: &[u8], file_number: u64, last_record: Option<u64>, reason: &'s
 }
 
 impl LogFile {
-    /// Makes later reads show what the disk has. The last process may have died before its sync, or the sync may have failed: then Linux keeps the
-    /// unwritten pages and marks them clean (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
     fn flush_cache(&self) -> Result<(), OpenError> {
-        let flushed = File::open(&self.path).and_then(|file| {
-            file.sync_all()?;
-            Ok(fadvise(&file, 0, None, Advice::DontNeed)?)
-        });
-        flushed.map_err(|error| OpenError::from_io(&self.path, error))
+        durable::flush_cache(&self.path).map_err(|error| OpenError::from_io(&self.path, error))
     }
 
     fn read(&self) -> Result<Vec<u8>, OpenError> {

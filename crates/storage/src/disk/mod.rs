@@ -13,6 +13,7 @@ mod backlog;
 mod data_directory;
 mod directory_watch;
 mod disk_storage;
+mod durable;
 mod log_encoding;
 mod log_engine;
 mod log_reader;

@@ -1,6 +1,6 @@
 //! Records of a group in a file of redb, and the thread that changes them.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::ops::{Bound, ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use redb::{
 use tollgate_records::{Read, Store, StoreError, Visit};
 
 use super::data_directory::DataDirectory;
+use super::durable;
 use super::log_engine::guarded;
 use super::patient_file::{PatientFile, SharedStopSignal};
 use super::shared::{Part, Shared};
@@ -136,6 +137,10 @@ impl Files {
         self.path.with_extension("incoming")
     }
 
+    fn sync_names(&self) -> Result<(), StoreError> {
+        durable::sync_directory(self.path.parent().unwrap_or(&self.path)).map_err(failed)
+    }
+
     fn open(&self, path: &Path, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
         let (shared, stop_signal) = (Arc::clone(&self.shared), Arc::clone(stop_signal));
         let file = PatientFile::open(path, shared, stop_signal, self.retry_interval).map_err(failed)?;
@@ -162,7 +167,7 @@ struct RecordKeeper {
 impl RecordKeeper {
     fn open(files: Files, stop_signal: SharedStopSignal, visible: OpenDatabase) -> Result<Self, StoreError> {
         let database = guarded(|| files.open(&files.path, &stop_signal)).unwrap_or_else(|panic| Err(failed(panic)))?;
-        File::open(files.path.parent().unwrap_or(&files.path)).and_then(|folder| folder.sync_all()).map_err(failed)?;
+        files.sync_names()?;
         let database = Arc::new(database);
         *visible.lock() = Some(Arc::clone(&database));
         Ok(Self { files, stop_signal, database, visible, incoming: None })
@@ -236,8 +241,7 @@ impl RecordKeeper {
 
         // Views that are open keep the file that goes.
         fs::rename(self.files.incoming(), &self.files.path).map_err(failed)?;
-        let folder = self.files.path.parent().unwrap_or(&self.files.path);
-        File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+        self.files.sync_names()?;
         self.database = Arc::new(self.files.open(&self.files.path, &self.stop_signal)?);
         *self.visible.lock() = Some(Arc::clone(&self.database));
         Ok(())

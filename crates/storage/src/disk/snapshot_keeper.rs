@@ -12,7 +12,7 @@ use super::data_directory::DataDirectory;
 use super::shared::{Part, Shared};
 use super::snapshot_store::{SnapshotStore, StoreError};
 use super::worker::StopSignal;
-use super::{DiskOptions, Notice, OpenError};
+use super::{DiskOptions, Notice, OpenError, durable};
 use crate::{GroupId, Promise, Snapshot, StorageError, StorageHealth};
 
 /// Requests that may wait: one to load and one to save for each of the 257 groups with snapshots that a node may have, twice. Of more than a few nobody
@@ -65,7 +65,10 @@ pub(super) fn open(directory: &DataDirectory, options: &DiskOptions) -> Result<O
 fn try_open(path: &Path, options: &DiskOptions) -> Result<(SnapshotStore, BTreeMap<GroupId, u64>), StoreError> {
     let mut store = SnapshotStore::open(path, options.snapshot_cache_bytes)?;
     let generations = store.generations()?;
-    File::open(path)?.sync_all()?;
+
+    // sled never syncs its configuration, and takes a torn one for damage of the whole.
+    File::open(path.join("conf"))?.sync_all()?;
+    durable::sync_directory(path)?;
     Ok((store, generations))
 }
 
