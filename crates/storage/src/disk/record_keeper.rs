@@ -141,6 +141,21 @@ impl Files {
         durable::sync_directory(self.path.parent().unwrap_or(&self.path)).map_err(failed)
     }
 
+    /// Opens the group's records, or makes an empty set of them.
+    fn open_current(&self, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
+        if self.path.try_exists().map_err(failed)? {
+            durable::flush_cache(&self.path).map_err(failed)?;
+            return self.open(&self.path, stop_signal);
+        }
+
+        // redb refuses a file whose creation was interrupted, so the file gets its name when it is whole.
+        let draft = self.path.with_extension("new");
+        remove_if_present(&draft)?;
+        let database = self.open(&draft, stop_signal)?;
+        fs::rename(&draft, &self.path).map_err(failed)?;
+        Ok(database)
+    }
+
     fn open(&self, path: &Path, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
         let (shared, stop_signal) = (Arc::clone(&self.shared), Arc::clone(stop_signal));
         let file = PatientFile::open(path, shared, stop_signal, self.retry_interval).map_err(failed)?;
@@ -166,7 +181,7 @@ struct RecordKeeper {
 
 impl RecordKeeper {
     fn open(files: Files, stop_signal: SharedStopSignal, visible: OpenDatabase) -> Result<Self, StoreError> {
-        let database = guarded(|| files.open(&files.path, &stop_signal)).unwrap_or_else(|panic| Err(failed(panic)))?;
+        let database = guarded(|| files.open_current(&stop_signal)).unwrap_or_else(|panic| Err(failed(panic)))?;
         files.sync_names()?;
         let database = Arc::new(database);
         *visible.lock() = Some(Arc::clone(&database));
@@ -212,10 +227,7 @@ impl RecordKeeper {
         let path = self.files.incoming();
         if incoming.is_first {
             self.incoming = None;
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
-                _ => {}
-            }
+            remove_if_present(&path)?;
         }
         let database = match self.incoming.take() {
             Some(database) => database,
@@ -245,6 +257,13 @@ impl RecordKeeper {
         self.database = Arc::new(self.files.open(&self.files.path, &self.stop_signal)?);
         *self.visible.lock() = Some(Arc::clone(&self.database));
         Ok(())
+    }
+}
+
+fn remove_if_present(path: &Path) -> Result<(), StoreError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error)),
+        _ => Ok(()),
     }
 }
 
