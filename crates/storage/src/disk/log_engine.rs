@@ -88,13 +88,13 @@ impl LogEngine {
     }
 
     /// The entries of `range`, all of which must exist.
-    pub(super) fn read(&self, group: GroupId, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, String> {
+    pub(super) fn read(&self, group: GroupId, range: Range<u64>) -> raft_engine::Result<Vec<(u64, Vec<u8>)>> {
         let region = log_encoding::region(group);
         let mut messages = Vec::new();
         let read = guarded(|| {
             self.engine.fetch_entries_to::<StoredEntry>(region, range.start, range.end, None, &mut messages)
-        })?;
-        read.map_err(|error| error.to_string())?;
+        });
+        read.map_err(other_error)??;
         Ok(messages.into_iter().map(StoredEntry::decode).collect())
     }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::mpsc::Receiver;
 
 use super::log_engine::LogEngine;
-use super::shared::Shared;
+use super::shared::{Part, Shared};
 use crate::{GroupId, Promise, StorageError};
 
 /// Reads that may wait: one for each of the 321 groups that a node may have, and one for each of at most six replicas that follow it, twice.
@@ -34,10 +34,13 @@ fn read(engine: &LogEngine, shared: &Shared, group: GroupId, range: &Range<u64>)
     // The writer may have purged, truncated or moved entries between our look at the bounds and at the files. It does
     // so once in thousands of writes, so a second failure is no coincidence.
     let entries = first_try.or_else(|_| try_read(engine, shared, group, range));
-    entries.map_err(|reason| StorageError::Damaged { group, reason })
+    if let Err(raft_engine::Error::Io(error)) = &entries {
+        shared.fail(Part::Log, &format!("cannot read the log of group {group}: {error}"));
+    }
+    entries.map_err(|error| StorageError::Damaged { group, reason: error.to_string() })
 }
 
-fn try_read(engine: &LogEngine, shared: &Shared, group: GroupId, range: &Range<u64>) -> Result<Entries, String> {
+fn try_read(engine: &LogEngine, shared: &Shared, group: GroupId, range: &Range<u64>) -> raft_engine::Result<Entries> {
     let present = shared.view().bounds(group).clamp(range);
     if present.is_empty() {
         return Ok(Vec::new());

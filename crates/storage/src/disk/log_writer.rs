@@ -191,6 +191,11 @@ impl Writing {
             self.linger(batches);
             Ok(())
         };
+
+        // A caller that gets the error must find it in the health, too.
+        if let Err(NotWritten::Failed(reason)) = &outcome {
+            self.writer.shared.fail(Part::Log, reason);
+        }
         let answer = outcome.as_ref().map_err(NotWritten::to_error).copied();
         promises.into_iter().chain(syncs).for_each(|promise| promise.resolve(answer.clone()));
         outcome?;
@@ -228,8 +233,10 @@ impl Writing {
     }
 
     fn write_record(&mut self, record: &[LogBatch]) -> Result<(), NotWritten> {
-        if let StorageError::Failed { reason } = self.writer.shared.refusal(Part::Directory) {
-            return Err(NotWritten::Failed(reason));
+        for part in [Part::Directory, Part::Log] {
+            if let StorageError::Failed { reason } = self.writer.shared.refusal(part) {
+                return Err(NotWritten::Failed(reason));
+            }
         }
         let number = self.writer.next_record;
         let bytes = self.until_it_fits(|this| this.writer.engine.write(number, record, &this.written))?;

@@ -45,11 +45,17 @@ impl PatientFile {
         Ok(Self { file, shared, stop_signal, retry_interval })
     }
 
+    /// Reports the error here, because that of a view or of an open does not pass through the keeper.
+    fn report(&self, error: io::Error) -> BackendError {
+        self.shared.fail_on_disk_error(Part::Records, &error);
+        BackendError::Io(error)
+    }
+
     fn until_it_fits(&self, action: impl Fn() -> io::Result<()>) -> Result<(), BackendError> {
         loop {
             let error = match action() {
                 Err(error) if is_full(&error) => error,
-                result => return result.map_err(BackendError::Io),
+                result => return result.map_err(|error| self.report(error)),
             };
             self.shared.set_health(Part::Records, StorageHealth::Full { reason: error.to_string() });
             if self.stop_signal.lock().wait(self.retry_interval).is_err() {
@@ -65,7 +71,7 @@ impl StorageBackend for PatientFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        Ok(self.file.read_exact_at(out, offset)?)
+        self.file.read_exact_at(out, offset).map_err(|error| self.report(error))
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {

@@ -137,14 +137,19 @@ impl Files {
         self.path.with_extension("incoming")
     }
 
+    fn report(&self, error: &io::Error) -> StoreError {
+        self.shared.fail_on_disk_error(Part::Records, error);
+        failed(error)
+    }
+
     fn sync_names(&self) -> Result<(), StoreError> {
-        durable::sync_directory(self.path.parent().unwrap_or(&self.path)).map_err(failed)
+        durable::sync_directory(self.path.parent().unwrap_or(&self.path)).map_err(|error| self.report(&error))
     }
 
     /// Opens the group's records, or makes an empty set of them.
     fn open_current(&self, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
         if self.path.try_exists().map_err(failed)? {
-            durable::flush_cache(&self.path).map_err(failed)?;
+            durable::flush_cache(&self.path).map_err(|error| self.report(&error))?;
             return self.open(&self.path, stop_signal);
         }
 

@@ -1,9 +1,11 @@
 //! Shared state of a storage's threads and its callers.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::mem::discriminant;
 
 use parking_lot::{Mutex, MutexGuard};
+use rustix::io::Errno;
 
 use crate::log_view::LogView;
 use crate::{GroupId, StorageError, StorageHealth};
@@ -61,8 +63,8 @@ impl Shared {
     pub(super) fn set_health(&self, part: Part, new: StorageHealth) {
         let mut health = self.health.lock();
         let current = health.part(part);
-        // Of the records of many groups some may go on, which mends none that have failed.
-        if part == Part::Records && matches!(current, StorageHealth::Failed { .. }) {
+        // Several threads report on these parts, and the success of one does not mend the failure of another.
+        if matches!(part, Part::Log | Part::Records) && matches!(current, StorageHealth::Failed { .. }) {
             return;
         }
         let was = std::mem::replace(current, new);
@@ -73,6 +75,18 @@ impl Shared {
             StorageHealth::Healthy => tracing::info!(?part, "the storage goes on"),
             StorageHealth::Full { reason } => tracing::warn!(?part, reason, "the disk is full; writes wait"),
             StorageHealth::Failed { reason } => tracing::error!(?part, reason, "the storage has failed"),
+        }
+    }
+
+    /// Marks `part` as failed for this reason.
+    pub(super) fn fail(&self, part: Part, reason: &impl ToString) {
+        self.set_health(part, StorageHealth::Failed { reason: reason.to_string() });
+    }
+
+    /// Marks `part` as failed if the error is the disk's. Others, such as too many open files, may pass.
+    pub(super) fn fail_on_disk_error(&self, part: Part, error: &io::Error) {
+        if Errno::from_io_error(error) == Some(Errno::IO) {
+            self.fail(part, error);
         }
     }
 
