@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use super::backlog::{self, Backlog};
 use super::data_directory::DataDirectory;
 use super::directory_watch;
-use super::log_engine::{LogEngine, RecoveredLog};
+use super::log_engine::{LogEngine, RecoveredLog, guarded};
 use super::log_reader::{self, ReadRequest};
 use super::log_writer::{self, LogRequest, LogWriter};
 use super::record_keeper::DiskRecords;
@@ -61,6 +61,12 @@ impl DiskStorage {
     /// # Errors
     /// See [`OpenError`]; acknowledged data that is damaged is refused, never skipped.
     pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
+        // An open that fails drops its engines, which then panic if they cannot sync.
+        let opened = guarded(|| Self::open_engines(path, options));
+        opened.unwrap_or_else(|panic| Err(OpenError::from_io(path, io::Error::other(panic))))
+    }
+
+    fn open_engines(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
         let directory = DataDirectory::open(path)?;
         let (engine, recovered) = LogEngine::open(&directory, options)?;
         let opened = snapshot_keeper::open(&directory, options)?;

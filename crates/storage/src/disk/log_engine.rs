@@ -8,11 +8,13 @@ use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::Arc;
 
 use raft_engine::{Config, Engine, ReadableSize, RecoveryMode};
 
 use super::data_directory::DataDirectory;
 use super::log_encoding::{self, StoredEntry, StoredGroup};
+use super::log_files::LogFiles;
 use super::log_record::{RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY};
 use super::sync_mark::SyncMark;
 use super::{DiskOptions, Notice, OpenError, durable, log_scan};
@@ -22,7 +24,7 @@ use crate::{GroupId, LogBatch};
 /// The log files of all groups. One thread writes; any may read, but each reading thread must belong to one engine only:
 /// raft-engine caches the block that a thread read last, and does not tell its engines apart.
 pub(super) struct LogEngine {
-    engine: Engine,
+    engine: Engine<LogFiles>,
     mark: SyncMark,
 }
 
@@ -51,7 +53,8 @@ impl LogEngine {
         let config = config(directory, options)?;
         let (mark, synced) = SyncMark::open(mark).map_err(|error| OpenError::from_io(mark, error))?;
         let verified = log_scan::verify(directory, synced)?;
-        let opened = guarded(|| Engine::open(config)).unwrap_or_else(|panic| Err(other_error(panic)));
+        let opened = guarded(|| Engine::open_with_file_system(config, Arc::new(LogFiles)));
+        let opened = opened.unwrap_or_else(|panic| Err(other_error(panic)));
         let engine = opened.map_err(|error| open_error(directory, error))?;
         // raft-engine syncs the names of all files but the first, and of no directory.
         durable::sync_directory(directory).map_err(|error| OpenError::from_io(directory, error))?;
@@ -98,7 +101,7 @@ impl LogEngine {
         Ok(messages.into_iter().map(StoredEntry::decode).collect())
     }
 
-    fn attempt<T>(&self, action: impl FnOnce(&Engine) -> raft_engine::Result<T>) -> Result<T, WriteError> {
+    fn attempt<T>(&self, action: impl FnOnce(&Engine<LogFiles>) -> raft_engine::Result<T>) -> Result<T, WriteError> {
         match guarded(|| action(&self.engine)) {
             Ok(result) => result.map_err(|error| write_error(&error)),
             Err(panic) => Err(WriteError::Failed(panic)),
@@ -130,7 +133,7 @@ fn config(directory: &Path, options: &DiskOptions) -> Result<Config, OpenError> 
     })
 }
 
-fn recover(engine: &Engine, directory: &Path, notices: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
+fn recover(engine: &Engine<LogFiles>, directory: &Path, notices: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
     let damaged =
         |reason: &str| OpenError::DamagedLog { file: directory.to_owned(), offset: 0, reason: reason.to_owned() };
     let mut recovered = RecoveredLog { notices, ..RecoveredLog::default() };

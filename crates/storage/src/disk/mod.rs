@@ -16,6 +16,7 @@ mod disk_storage;
 mod durable;
 mod log_encoding;
 mod log_engine;
+mod log_files;
 mod log_reader;
 mod log_record;
 mod log_scan;
