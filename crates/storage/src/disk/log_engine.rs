@@ -3,12 +3,14 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use raft_engine::{Config, Engine, ReadableSize, RecoveryMode};
 
@@ -53,6 +55,7 @@ impl LogEngine {
         let config = config(directory, options)?;
         let (mark, synced) = SyncMark::open(mark).map_err(|error| OpenError::from_io(mark, error))?;
         let verified = log_scan::verify(directory, synced)?;
+        wait_for_lock(directory);
         let opened = guarded(|| Engine::open_with_file_system(config, Arc::new(LogFiles)));
         let opened = opened.unwrap_or_else(|panic| Err(other_error(panic)));
         let engine = opened.map_err(|error| open_error(directory, error))?;
@@ -131,6 +134,21 @@ fn config(directory: &Path, options: &DiskOptions) -> Result<Config, OpenError> 
         prefill_for_recycle: true,
         ..Config::default()
     })
+}
+
+/// Waits up to two seconds for raft-engine's lock. It releases the lock only by closing the file, which a child that
+/// was just forked may still share. Errors are left for raft-engine to report.
+fn wait_for_lock(directory: &Path) {
+    const TRIES: u32 = 100;
+    const PAUSE: Duration = Duration::from_millis(20);
+    let Ok(lock) = File::open(directory.join("LOCK")) else { return };
+    for _ in 0..TRIES {
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => thread::park_timeout(PAUSE),
+            Ok(()) | Err(TryLockError::Error(_)) => break,
+        }
+    }
+    drop(lock.unlock());
 }
 
 fn recover(engine: &Engine<LogFiles>, directory: &Path, notices: Vec<Notice>) -> Result<RecoveredLog, OpenError> {
