@@ -105,7 +105,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
                     promise.resolve(self.save(group, &snapshot, stop_signal));
                 }
                 Ok(SnapshotRequest::Load { group, promise }) => promise.resolve(self.load(group)),
-                Err(RecvTimeoutError::Timeout) => self.store.close(),
+                Err(RecvTimeoutError::Timeout) => self.close(),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
@@ -136,6 +136,12 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
             StoreError::Damaged(reason) => StorageError::Damaged { group, reason },
             StoreError::Full | StoreError::Io(_) => self.fail(group, &error),
         })
+    }
+
+    fn close(&mut self) {
+        if let Err(reason) = self.store.close() {
+            self.shared.fail(Part::Snapshots, &reason);
+        }
     }
 
     fn fail(&self, group: GroupId, error: &StoreError) -> StorageError {

@@ -12,13 +12,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use thiserror::Error;
 
+use super::durable;
 use super::log_engine::guarded;
 use crate::{GroupId, Snapshot};
 
@@ -28,6 +30,8 @@ const CHUNK: u8 = 1;
 const CHUNK_BYTES: usize = 4096;
 /// Chunks written at once, so that a large snapshot is not held in memory twice.
 const CHUNKS_PER_BATCH: usize = 64;
+/// Bytes read at once when the files are checked: one segment of sled.
+const READ_BYTES: usize = 512 << 10;
 
 /// The snapshots of all groups. Used by one thread.
 #[derive(Debug)]
@@ -36,6 +40,8 @@ pub(super) struct SnapshotStore {
     cache_bytes: u64,
     /// `None` when it is not used, and after an error: sled refuses all work after one, until it is opened again.
     database: Option<sled::Db>,
+    /// The I/O error after which sled is not opened again: it would build on cached pages that the disk never got.
+    failure: Option<String>,
 }
 
 /// Why the snapshots were not read or written.
@@ -55,8 +61,9 @@ pub(super) enum StoreError {
 impl SnapshotStore {
     /// Opens the store at `path`, or makes an empty one.
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
+        read_from_disk(path)?;
         let database = Some(open_database(path, cache_bytes)?);
-        Ok(Self { path: path.to_owned(), cache_bytes, database })
+        Ok(Self { path: path.to_owned(), cache_bytes, database, failure: None })
     }
 
     /// True if the files are open.
@@ -64,9 +71,10 @@ impl SnapshotStore {
         self.database.is_some()
     }
 
-    /// Closes the files; the next use opens them again.
-    pub(super) fn close(&mut self) {
-        self.database = None;
+    /// Closes the files; the next use opens them again. sled syncs them, and panics if that fails.
+    pub(super) fn close(&mut self) -> Result<(), String> {
+        let database = self.database.take();
+        guarded(|| drop(database)).inspect_err(|panic| self.failure = Some(panic.clone()))
     }
 
     /// The generation of each group's snapshot.
@@ -116,14 +124,53 @@ impl SnapshotStore {
 
     /// Runs `action` on the open database, opening it again if need be. A panic of sled's is damage.
     fn with_database<T>(&mut self, action: impl FnOnce(&sled::Db) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let database = match self.database.take() {
-            Some(database) => database,
-            None => open_database(&self.path, self.cache_bytes)?,
-        };
-        let done = guarded(|| action(&database)).unwrap_or_else(|panic| Err(StoreError::Damaged(panic)))?;
-        self.database = Some(database);
-        Ok(done)
+        if let Some(failure) = &self.failure {
+            return Err(io::Error::other(failure.clone()).into());
+        }
+
+        let opened = self.database.take().map_or_else(|| open_database(&self.path, self.cache_bytes), Ok);
+        let outcome = opened.and_then(|database| {
+            let database = self.database.insert(database);
+            guarded(|| action(database)).unwrap_or_else(|panic| Err(StoreError::Damaged(panic)))
+        });
+
+        if let Err(error) = &outcome {
+            self.failure = error.is_lasting().then(|| error.to_string());
+            self.close().map_err(io::Error::other)?;
+        }
+        outcome
     }
+}
+
+impl Drop for SnapshotStore {
+    fn drop(&mut self) {
+        if let Err(reason) = self.close() {
+            tracing::warn!(reason, "cannot sync the snapshots on close");
+        }
+    }
+}
+
+impl StoreError {
+    /// True if the disk may have dropped writes. A lack of space or of file descriptors passes.
+    fn is_lasting(&self) -> bool {
+        matches!(self, Self::Io(error) if !matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE)))
+    }
+}
+
+/// Replaces the cached pages of all files by what the disk has. This also finds read errors before sled does: it takes
+/// one for the end of its log, and erases the rest.
+fn read_from_disk(directory: &Path) -> io::Result<()> {
+    let read = |path: &Path| {
+        if path.is_dir() {
+            return read_from_disk(path);
+        }
+        durable::flush_cache(path)?;
+        let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
+        io::copy(&mut file, &mut io::sink()).map(drop)
+    };
+
+    let all = fs::read_dir(directory).and_then(|mut entries| entries.try_for_each(|entry| read(&entry?.path())));
+    all.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// sled's own threads may hold its files for a moment after the database was closed, even in this process. No other
