@@ -18,6 +18,8 @@ const FILE_VERSION: u64 = 2;
 pub(super) const FILE_HEADER_BYTES: usize = FILE_MAGIC.len() + 16;
 
 const RECORD_HEADER_BYTES: usize = 16;
+/// The smallest unit that a disk writes whole.
+const SECTOR_BYTES: usize = 512;
 
 /// Header of a log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,37 +83,55 @@ pub(super) fn read(bytes: &[u8], file_number: u64) -> Result<WholeRecord, &'stat
     Ok(WholeRecord { length: layout.length, number: record_number(parts.footer.content) })
 }
 
-/// True if the record at the start of `bytes` was whole until one byte of it changed, and had the `expected` number.
-/// Without an expected number any will do.
-pub(super) fn was_whole(bytes: &[u8], file_number: u64, expected: Option<u64>) -> bool {
-    was_whole_behind_header(bytes, file_number, expected) || was_whole_but_for_header(bytes, file_number, expected)
+/// True if the record at the start of `bytes`, which is at `offset` of its file, was whole until one byte of it changed,
+/// and had the `expected` number. Without an expected number any will do.
+pub(super) fn was_whole(bytes: &[u8], offset: usize, file_number: u64, expected: Option<u64>) -> bool {
+    let changed =
+        change_behind_header(bytes, file_number, expected).or_else(|| change_in_header(bytes, file_number, expected));
+    changed.is_some_and(|changed| !changed.may_be_lost_sector(bytes, offset))
 }
 
-fn was_whole_behind_header(bytes: &[u8], file_number: u64, expected: Option<u64>) -> bool {
-    let layout = Layout::read(bytes, bytes.len());
-    let Some(parts) = layout.and_then(|layout| Parts::split(bytes, layout, file_number)) else {
-        return false;
-    };
-    if parts.footer.is_whole() {
-        let repaired = parts.entries.and_then(Block::before_one_change);
-        return repaired.is_some() && is_expected(parts.footer.content, expected);
+/// The one byte that keeps a record from being whole.
+struct ChangedByte {
+    /// Counted from the start of the record.
+    position: usize,
+    record_length: usize,
+}
+
+impl ChangedByte {
+    /// True if a sector that was never written explains it. The old content of a sector may well differ in one byte
+    /// only, if it is blank or the record has no more than its header or its last checksum there.
+    fn may_be_lost_sector(&self, record: &[u8], offset: usize) -> bool {
+        let sector = (offset + self.position) / SECTOR_BYTES * SECTOR_BYTES;
+        let (start, end) = (sector.saturating_sub(offset), self.record_length.min(sector + SECTOR_BYTES - offset));
+        let is_edge = end <= RECORD_HEADER_BYTES || self.record_length - start <= size_of::<u32>();
+        is_edge || record[start..end].iter().all(|byte| *byte == 0)
     }
-    let repaired = parts.footer.before_one_change();
-    parts.entries_are_whole() && repaired.is_some_and(|footer| is_expected(&footer, expected))
 }
 
-fn was_whole_but_for_header(bytes: &[u8], file_number: u64, expected: Option<u64>) -> bool {
-    let Some(header) = bytes.first_chunk::<RECORD_HEADER_BYTES>() else {
-        return false;
-    };
+fn change_behind_header(bytes: &[u8], file_number: u64, expected: Option<u64>) -> Option<ChangedByte> {
+    let layout = Layout::read(bytes, bytes.len())?;
+    let parts = Parts::split(bytes, layout, file_number)?;
+    let changed = |position| ChangedByte { position, record_length: layout.length };
+    if parts.footer.is_whole() {
+        let (position, _) = parts.entries?.before_one_change()?;
+        return is_expected(parts.footer.content, expected).then(|| changed(RECORD_HEADER_BYTES + position));
+    }
+    let (position, footer) = parts.footer.before_one_change()?;
+    (parts.entries_are_whole() && is_expected(&footer, expected)).then(|| changed(layout.footer_start + position))
+}
+
+fn change_in_header(bytes: &[u8], file_number: u64, expected: Option<u64>) -> Option<ChangedByte> {
+    let header = bytes.first_chunk::<RECORD_HEADER_BYTES>()?;
     let changes = (0..RECORD_HEADER_BYTES).flat_map(|position| (1..=u8::MAX).map(move |change| (position, change)));
-    changes.into_iter().any(|(position, change)| {
+    changes.into_iter().find_map(|(position, change)| {
         let mut repaired = *header;
         repaired[position] ^= change;
-        let layout = Layout::read(&repaired, bytes.len());
-        layout.and_then(|layout| Parts::split(bytes, layout, file_number)).is_some_and(|parts| {
-            parts.footer.is_whole() && parts.entries_are_whole() && is_expected(parts.footer.content, expected)
-        })
+        let layout = Layout::read(&repaired, bytes.len())?;
+        let parts = Parts::split(bytes, layout, file_number)?;
+        let is_whole = parts.footer.is_whole() && parts.entries_are_whole();
+        let changed = ChangedByte { position, record_length: layout.length };
+        (is_whole && is_expected(parts.footer.content, expected)).then_some(changed)
     })
 }
 
@@ -184,15 +204,16 @@ impl<'a> Block<'a> {
         crc32fast::hash(self.content) == self.stored_crc
     }
 
-    /// The content as it was, if one byte of it, or of its checksum, changed.
-    fn before_one_change(self) -> Option<Vec<u8>> {
+    /// The position of the change and the content as it was, if one byte of it, or of its checksum, changed.
+    fn before_one_change(self) -> Option<(usize, Vec<u8>)> {
         let mut content = self.content.to_vec();
         let difference = crc32fast::hash(self.content) ^ self.stored_crc;
         let checksum_changed = difference.to_le_bytes().iter().filter(|byte| **byte != 0).count() == 1;
-        if !checksum_changed {
-            let change = one_byte::find_changed_byte(self.content, self.stored_crc)?;
-            content[change.position] ^= change.difference;
+        if checksum_changed {
+            return Some((content.len() + difference.trailing_zeros() as usize / 8, content));
         }
-        Some(content)
+        let change = one_byte::find_changed_byte(self.content, self.stored_crc)?;
+        content[change.position] ^= change.difference;
+        Some((change.position, content))
     }
 }

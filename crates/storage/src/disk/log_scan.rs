@@ -3,8 +3,8 @@
 //! Every record is synced before the next is written (see `log_writer`), so only the last record can be unfinished, and
 //! a broken record that is followed by a whole one was acknowledged: then the log is damaged and the node must not start
 //! as if nothing were missing. The last record of all has no follower to testify for it. It is taken for unfinished unless
-//! it is known to have been synced (see `sync_mark`), or was whole up to one changed byte, which unfinished writes practically
-//! never are.
+//! it is known to have been synced (see `sync_mark`), or was whole up to one changed byte that no unwritten sector
+//! explains.
 //!
 //! The rewrite queue (raft-engine's copies of old entries) may have several unsynced records at its end after a power
 //! loss. If the disk kept a later one and lost an earlier, the log is refused although no data is lost: better than the
@@ -202,7 +202,7 @@ fn scan(content: &[u8], file: &LogFile, queue: Queue, last: Option<u64>) -> Resu
         let record = match log_record::read(&content[offset..], file.number) {
             Ok(record) => record,
             Err(reason) => {
-                let rest = classify(&content[offset..], file.number, last_record, reason);
+                let rest = classify(&content[offset..], offset, file.number, last_record, reason);
                 return Ok(ScannedFile { whole_bytes: offset, last_record, rest });
             }
         };
@@ -228,14 +228,14 @@ fn continue_numbers(last: Option<u64>, number: Option<u64>, file: &LogFile, offs
     }
 }
 
-/// Kind of `rest`, which does not start with a whole record.
-fn classify(rest: &[u8], file_number: u64, last_record: Option<u64>, reason: &'static str) -> Rest {
+/// Kind of `rest`, which is at `offset` of its file and does not start with a whole record.
+fn classify(rest: &[u8], offset: usize, file_number: u64, last_record: Option<u64>, reason: &'static str) -> Rest {
     if rest.iter().all(|byte| *byte == 0) {
         return Rest::Blank;
     }
     let expected = last_record.and_then(|last| last.checked_add(1));
     let has_follower = (1..rest.len()).any(|offset| log_record::read(&rest[offset..], file_number).is_ok());
-    if has_follower || log_record::was_whole(rest, file_number, expected) {
+    if has_follower || log_record::was_whole(rest, offset, file_number, expected) {
         return Rest::Damaged(reason);
     }
     Rest::Unfinished

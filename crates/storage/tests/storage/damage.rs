@@ -186,3 +186,57 @@ fn a_torn_mark_refuses_no_whole_log() {
         assert_eq!(all_entries(&open_quietly(data.path()), GROUP), Ok(expected(LAST)));
     }
 }
+
+#[test]
+fn a_flipped_byte_at_any_offset_of_the_last_acknowledged_records_is_refused() {
+    let data = data_directory();
+    let (file, log) = (&log_files(data.path())[0], log_file(data.path()));
+    let last_two = log_file(data_up_to(LAST - 2).path()).len()..log.len();
+    for (offset, mask) in last_two.flat_map(|offset| [0x01, 0x80, 0xFF].map(|mask| (offset, mask))) {
+        let mut damaged = log.clone();
+        damaged[offset] ^= mask;
+        fs::write(file, &damaged).expect("the log can be written");
+        let opened = DiskStorage::open(data.path(), &options());
+        assert!(matches!(opened, Err(OpenError::DamagedLog { .. })), "{mask:#x} at {offset}: {opened:?}");
+        assert_eq!(log_file(data.path()), damaged);
+    }
+}
+
+#[test]
+fn an_unacknowledged_record_that_is_cut_at_any_offset_is_dropped() {
+    let data = data_with_unacknowledged_end();
+    let (file, log) = (&log_files(data.path())[0], log_file(data.path()));
+    for length in log_file(data_up_to(LAST - 1).path()).len()..log.len() {
+        fs::write(file, &log[..length]).expect("the log can be written");
+        assert_eq!(all_entries(&open(data.path()).0, GROUP), Ok(expected(LAST - 1)), "cut at {length}");
+    }
+}
+
+#[test]
+fn a_lost_sector_that_changes_one_byte_of_an_unacknowledged_record_is_no_damage() {
+    const SECTOR_BYTES: usize = 512;
+    // The size of the first record moves the second, which the mark does not count.
+    let two_records = |padding: usize| {
+        let data = temporary_directory();
+        let storage = open_quietly(data.path());
+        append_synced(&storage, GROUP, 1, vec![1; 200 + padding]);
+        drop(storage);
+        let (start, mark) = (log_file(data.path()).len(), fs::read(data.path().join("synced")));
+        append_synced(&open_quietly(data.path()), GROUP, 2, entry(2));
+        fs::write(data.path().join("synced"), mark.expect("there is a mark")).expect("it can be written");
+        (start..log_file(data.path()).len(), data)
+    };
+
+    // The lost sector holds the record's first eight bytes, of which seven are zeros, or its last byte.
+    let (record, boundary) = (two_records(0).0, 2 * SECTOR_BYTES);
+    let cases =
+        [(boundary - 8 - record.start, boundary - 8..boundary), (boundary + 1 - record.end, boundary..boundary + 1)];
+    for (padding, lost) in cases {
+        let (record, data) = two_records(padding);
+        assert!(record.start == lost.start || record.end == lost.end, "{record:?}");
+        let mut log = log_file(data.path());
+        log[lost].fill(0);
+        let (_copy, opened) = open_with_log(data.path(), &log);
+        assert_eq!(opened.expect("a torn log opens").0.log_bounds(GROUP), Some(1..=1));
+    }
+}
