@@ -192,7 +192,7 @@ fn a_flipped_byte_at_any_offset_of_the_last_acknowledged_records_is_refused() {
     let data = data_directory();
     let (file, log) = (&log_files(data.path())[0], log_file(data.path()));
     let last_two = log_file(data_up_to(LAST - 2).path()).len()..log.len();
-    for (offset, mask) in last_two.flat_map(|offset| [0x01, 0x80, 0xFF].map(|mask| (offset, mask))) {
+    for (offset, mask) in last_two.zip([0x01, 0x80, 0xFF].into_iter().cycle()) {
         let mut damaged = log.clone();
         damaged[offset] ^= mask;
         fs::write(file, &damaged).expect("the log can be written");

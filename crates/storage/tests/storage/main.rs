@@ -5,6 +5,7 @@ mod crash;
 mod damage;
 mod data_directory;
 mod failed_disk;
+mod faults;
 mod full_disk;
 mod records;
 mod small_disk;

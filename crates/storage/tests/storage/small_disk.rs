@@ -4,6 +4,8 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -29,7 +31,12 @@ impl SmallDisk {
     }
 
     pub(crate) fn make_read_only(&self) {
-        assert!(run("mount", &["-o", "remount,ro"], self.path()), "a mounted disk can be made read-only");
+        // A process that another test starts inherits open log files, and keeps the disk busy for a moment.
+        let is_read_only = (0..500).any(|_| {
+            thread::park_timeout(Duration::from_millis(20));
+            run("mount", &["-o", "remount,ro"], self.path())
+        });
+        assert!(is_read_only, "a mounted disk can be made read-only");
     }
 
     /// Takes all the space that is left.
