@@ -252,3 +252,24 @@ fn ambiguous_heads_are_refused() {
         assert_eq!(Connection::open(&node).ask(&request), status, "{rest}");
     }
 }
+
+#[test]
+fn a_malformed_head_is_answered_with_a_problem_after_the_request_before_it() {
+    let node = Node::start();
+    for (head, status) in [
+        ("POST /v1/acquire HTTP/1.1\nhost: localhost\ncontent-length: 0".to_owned(), "400"),
+        ("GET /health HTTP/1.1|no header".to_owned(), "400"),
+        ("POST /v1/acquire HTTP/1.1|host: localhost|content-length: -1".to_owned(), "400"),
+        (format!("GET /{} HTTP/1.1|host: localhost", "a".repeat(70_000)), "414"),
+        (format!("GET /{} HTTP/1.1|host: localhost", "a".repeat(90_000)), "414"),
+        (format!("GET / HTTP/1.1{}", "|a: b".repeat(101)), "431"),
+        (format!("GET / HTTP/1.1|a: {}", "b".repeat(90_000)), "431"),
+    ] {
+        let mut connection = Connection::open(&node);
+        let before = format!("POST /v1/acquire HTTP/1.1|host: localhost|content-length: 16||{ACQUIRE}");
+        assert_eq!(connection.ask(&format!("{before}{head}||").replace('|', "\r\n")), 200);
+        let (line, headers, body) = connection.response();
+        assert!(line.contains(status) && body.contains(status), "{head:.60}: {line} {body}");
+        assert!(headers.contains("content-type: application/problem+json"), "{head:.60}: {headers:?}");
+    }
+}

@@ -9,7 +9,7 @@ use std::mem::MaybeUninit;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use httparse::{Header, Request, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ use crate::access::{credential_among, refusal};
 use crate::acquire::{answer_acquire, answer_acquire_many};
 use crate::attended::{attend, given_up};
 use crate::body::MAX_BYTES;
+use crate::checked_heads::has_bare_line_feed;
 use crate::pages::Pages;
 use crate::pipeline::answer_frame;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
@@ -96,9 +97,9 @@ impl Received {
         let mut headers = [MaybeUninit::uninit(); MAX_HEADERS];
         let mut request = Request::new(&mut []);
         let head_bytes = match request.parse_with_uninit_headers(bytes, &mut headers) {
-            Ok(Status::Complete(head_bytes)) => head_bytes,
+            Ok(Status::Complete(head_bytes)) if !has_bare_line_feed(&bytes[..head_bytes]) => head_bytes,
             Ok(Status::Partial) if bytes.len() < MAX_HEAD_BYTES => return Self::Partial,
-            Ok(Status::Partial) | Err(_) => return Self::Other,
+            Ok(_) | Err(_) => return Self::Other,
         };
 
         let call = match (request.method, request.path, request.version) {
@@ -164,7 +165,7 @@ pub(super) async fn serve(
     (pages, proxies): (&Pages, &TrustedProxies),
     stream: &SharedStream,
     stopping: &watch::Receiver<bool>,
-) -> io::Result<Option<Bytes>> {
+) -> io::Result<Option<BytesMut>> {
     let mut connection = stream.clone();
     let (mut received, mut head) = (BytesMut::new(), Vec::new());
     let (mut date, mut body_until, mut held) = (Date::default(), None, None);
@@ -177,7 +178,7 @@ pub(super) async fn serve(
                 let address = proxies.client(stream.client_address(), text(forwarded));
                 let caller = Caller::Client { credential: text(credential), address };
                 drop(held.take());
-                let Ok(_bytes) = gateway.in_flight().hold(body.len()) else { return Ok(Some(received.freeze())) };
+                let Ok(_bytes) = gateway.in_flight().hold(body.len()) else { return Ok(Some(received)) };
                 let answer = async {
                     let grant = match gateway.authorize(caller, Scope::Acquire) {
                         Ok(grant) => grant,
@@ -216,12 +217,12 @@ pub(super) async fn serve(
                 drop(held.take());
                 held = gateway.in_flight().hold(received.len()).ok().map(|bytes| (bytes, stream.in_use()));
                 if held.is_none() || !gateway.may_open(credential, Scope::Acquire) {
-                    return Ok(Some(received.freeze()));
+                    return Ok(Some(received));
                 }
                 Some(body.end - received.len())
             }
             Received::Partial => None,
-            Received::Other => return Ok(Some(received.freeze())),
+            Received::Other => return Ok(Some(received)),
         };
 
         received.reserve(missing_bytes.unwrap_or(READ_BYTES).min(received.len().max(KEPT_BYTES)));
@@ -233,7 +234,7 @@ pub(super) async fn serve(
 
         match read {
             Ok(Ok(0)) if received.is_empty() => return Ok(None),
-            Ok(Ok(0)) | Err(_) => return Ok(Some(received.freeze())),
+            Ok(Ok(0)) | Err(_) => return Ok(Some(received)),
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(error),
         }
@@ -319,7 +320,8 @@ mod tests {
             "POST /v1/acquire?a HTTP/1.1|host: localhost|content-length: 2",
             "POST /v1/reserve HTTP/1.1|host: localhost|content-length: 2",
             "POST /v1/acquire HTTP/1.0|host: localhost|content-length: 2",
-            "POST /v1/acquire HTTP/1.1",
+            "POST /v1/acquire HTTP/1.1|host: localhost",
+            "POST /v1/acquire HTTP/1.1|host: localhost\ncontent-length: 2",
             "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|content-length: 2",
             "POST /v1/acquire HTTP/1.1|host: localhost|content-length: +2",
             "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2, 2",

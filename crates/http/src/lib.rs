@@ -10,6 +10,7 @@ mod audit;
 mod backup;
 mod batches;
 mod buckets;
+mod checked_heads;
 mod cluster;
 mod connection_table;
 mod fast_path;

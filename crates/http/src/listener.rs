@@ -5,23 +5,23 @@
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its listener")]
 
 use std::error::Error;
-use std::io::{self, Cursor};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use bytes::Bytes;
+use bytes::BytesMut;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, Chain, Join};
+use tokio::io::Join;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tollgate_config::Connections;
 
 use crate::attended::Attended;
+use crate::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::connection_table::{Admission, ConnectionTable};
-use crate::protocol::BUFFER_BYTES;
 use crate::shared_stream::SharedStream;
 use crate::{Api, Tls, fast_path};
 
@@ -165,7 +165,7 @@ impl Connection {
     }
 
     async fn answer(mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let mut received = Bytes::new();
+        let mut received = BytesMut::new();
         if let Some(gateway) = &self.api.gateway
             && self.admission == Admission::Regular
         {
@@ -210,15 +210,15 @@ fn shared(stream: TcpStream) -> SharedStream {
 }
 
 /// A connection's stream as hyper takes it: what was read already comes first.
-type Io = TokioIo<Join<Chain<Cursor<Bytes>, SharedStream>, SharedStream>>;
+type Io = TokioIo<Join<CheckedHeads<SharedStream>, SharedStream>>;
 
 fn hyper_connection(
-    received: Bytes,
+    received: BytesMut,
     stream: SharedStream,
     router: &Router,
     admission: Admission,
 ) -> http1::Connection<Io, Attended> {
-    let io = tokio::io::join(Cursor::new(received).chain(stream.clone()), stream.clone());
+    let io = tokio::io::join(CheckedHeads::new(received, stream.clone()), stream.clone());
     http1::Builder::new()
         .max_buf_size(BUFFER_BYTES)
         // Else hyper drops a request as soon as its client closes its side, if nothing is to be read before that; `Attended` sees it in

@@ -11,11 +11,9 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
 
+use crate::checked_heads::defect;
 use crate::connection_table::Admission;
 use crate::respond::{ProblemResponse, problem};
-
-/// Most bytes that hyper buffers for a connection, and so of a request's head. Its default, 400 KiB, adds up to gigabytes.
-pub(crate) const BUFFER_BYTES: usize = 80 << 10;
 
 /// Paths that are answered however many connections there are.
 const PROBES: [&str; 3] = ["/health", "/ready", "/metrics"];
@@ -33,7 +31,7 @@ async fn check(request: Request, next: Next) -> Response {
             "too many connections: see connections.max and connections.max_per_address",
         ))
     } else {
-        malformed(&request)
+        defect(request.headers()).or_else(|| malformed(&request))
     };
     let is_last = (is_reserve || refusal.is_some()) && request.version() < Version::HTTP_2;
     let mut response = match refusal {

@@ -26,8 +26,8 @@ use tokio_rustls::rustls::{Error, RootCertStore, ServerConfig};
 
 use crate::Api;
 use crate::access::Origin;
+use crate::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::connection_table::Admission;
-use crate::protocol::BUFFER_BYTES;
 use crate::shared_stream::SharedStream;
 
 /// Deadline of a handshake, and then of the first request.
@@ -78,10 +78,17 @@ impl Tls {
             _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
         };
 
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let (reader, writer) = tokio::io::split(stream);
+        let reader =
+            if is_http2 { CheckedHeads::unchecked(reader) } else { CheckedHeads::new(Default::default(), reader) };
+        let stream = tokio::io::join(reader, writer);
+
         let api = apis.borrow_and_update().clone();
         let router = api.router.layer(from_fn_with_state((socket.clone(), admission), attend));
         let router = router.layer(map_response(with_hsts));
-        let mut builder = auto::Builder::new(TokioExecutor::new());
+        let builder = auto::Builder::new(TokioExecutor::new());
+        let mut builder = if is_http2 { builder.http2_only() } else { builder.http1_only() };
         builder.http1().max_buf_size(BUFFER_BYTES);
         builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
         let service = TowerToHyperService::new(router.into_service::<Incoming>());

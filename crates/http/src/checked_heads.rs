@@ -1,0 +1,250 @@
+//! Checks each head of an HTTP/1 connection before hyper reads it.
+//!
+//! Hyper answers a malformed head by itself, without a body, and takes a bare LF for the end of a line, which a proxy in front may not (RFC 9112,
+//! 2.2). So such a head is replaced by a request that names its defect, and that is answered with a problem, in its turn.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use bytes::{Buf, BytesMut};
+use httparse::{Request, Status};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tollgate_api::Problem;
+
+use crate::respond::problem;
+
+/// Most bytes that hyper buffers for a connection, and so of a request's head. Its default, 400 KiB, adds up to gigabytes.
+pub(crate) const BUFFER_BYTES: usize = 80 << 10;
+
+/// Hyper's bounds.
+const MAX_HEADERS: usize = 100;
+const MAX_TARGET_OR_NAME_BYTES: usize = u16::MAX as usize - 1;
+
+/// Room for what a read may bring.
+const READ_BYTES: usize = 4 << 10;
+
+/// The header that names a defect. A client that sends it gains a refusal.
+const DEFECT_HEADER: &str = "tollgate-malformed";
+
+/// The way in which a head is malformed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Defect {
+    Syntax,
+    BareLineFeed,
+    Length,
+    LongTarget,
+    LargeHead,
+}
+
+const DEFECTS: [(Defect, StatusCode, &str); 5] = [
+    (Defect::Syntax, StatusCode::BAD_REQUEST, "the request line or a header is malformed"),
+    (Defect::BareLineFeed, StatusCode::BAD_REQUEST, "a line of the head ends with LF, and not with CRLF"),
+    (
+        Defect::Length,
+        StatusCode::BAD_REQUEST,
+        "a body needs either one Content-Length or, in HTTP/1.1, `Transfer-Encoding: chunked`",
+    ),
+    (Defect::LongTarget, StatusCode::URI_TOO_LONG, "the request target is longer than 65534 bytes"),
+    (
+        Defect::LargeHead,
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        "the head has more than 100 headers, or more than 80 KiB",
+    ),
+];
+
+/// The problem of a request that stands for a malformed one.
+pub(crate) fn defect(headers: &HeaderMap) -> Option<Problem> {
+    let number: u8 = headers.get(DEFECT_HEADER)?.to_str().ok()?.parse().ok()?;
+    DEFECTS.iter().find(|(defect, ..)| *defect as u8 == number).map(|(_, status, detail)| problem(*status, *detail))
+}
+
+/// The part of a request that comes next (RFC 9112, 6.3 and 7.1).
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    Head,
+    Chunk,
+    Trailers,
+}
+
+/// A number of bytes that hyper may read, and the part behind them.
+type Cleared = (u64, Part);
+
+/// All that is still to come: hyper will end the connection, or it is HTTP/2.
+const THE_REST: Cleared = (u64::MAX, Part::Head);
+
+/// The reading side of a connection.
+pub(crate) struct CheckedHeads<R> {
+    reader: R,
+    received: BytesMut,
+    cleared: Cleared,
+    /// Bytes of the next part that were found to be incomplete.
+    seen: usize,
+}
+
+impl<R> CheckedHeads<R> {
+    /// Continues a connection of which the beginning of a request was `received`.
+    pub(crate) fn new(received: BytesMut, reader: R) -> Self {
+        Self { reader, received, cleared: (0, Part::Head), seen: 0 }
+    }
+
+    /// A connection by HTTP/2, which has no such heads.
+    pub(crate) fn unchecked(reader: R) -> Self {
+        Self { reader, received: BytesMut::new(), cleared: THE_REST, seen: 0 }
+    }
+
+    /// Checks the next part; `None` if it has not all come.
+    fn check(&mut self) -> io::Result<Option<Cleared>> {
+        // Each part ends with a line. A long one that trickles in is not parsed again for each byte.
+        let is_too_long = self.received.len() >= BUFFER_BYTES;
+        let seen = std::mem::replace(&mut self.seen, self.received.len());
+        if seen > 0 && !is_too_long && !self.received[seen..].contains(&b'\n') {
+            return Ok(None);
+        }
+
+        let checked = match self.cleared.1 {
+            Part::Head => check_head(&self.received).unwrap_or_else(|defect| {
+                let head = format!("GET / HTTP/1.1\r\n{DEFECT_HEADER}: {}\r\nconnection: close\r\n\r\n", defect as u8);
+                self.received = head.as_str().into();
+                Some(THE_REST)
+            }),
+            Part::Chunk => match httparse::parse_chunk_size(&self.received) {
+                Ok(Status::Partial) => None,
+                Ok(Status::Complete((line, 0))) => Some((line as u64, Part::Trailers)),
+                Ok(Status::Complete((line, size))) => Some((size.saturating_add(line as u64 + 2), Part::Chunk)),
+                Err(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the size of a chunk is malformed")),
+            },
+            Part::Trailers => {
+                let end = self.received.windows(2).position(|pair| pair == b"\r\n");
+                end.map(|end| (end as u64 + 2, if end == 0 { Part::Head } else { Part::Trailers }))
+            }
+        };
+        if checked.is_none() && is_too_long {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a line of a chunked body is too long"));
+        }
+        Ok(checked)
+    }
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<R> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        loop {
+            if this.cleared.0 == 0
+                && let Some(cleared) = this.check()?
+            {
+                (this.cleared, this.seen) = (cleared, 0);
+            }
+            let wanted = this.cleared.0.min(buffer.remaining() as u64) as usize;
+            if this.cleared.0 > 0 && !this.received.is_empty() {
+                let bytes = wanted.min(this.received.len());
+                buffer.put_slice(&this.received[..bytes]);
+                this.received.advance(bytes);
+                this.cleared.0 -= bytes as u64;
+
+                // A large body leaves no large buffer behind.
+                if this.received.is_empty() {
+                    this.received = BytesMut::new();
+                }
+                return Poll::Ready(Ok(()));
+            }
+
+            this.received.reserve(wanted.max(READ_BYTES));
+            if ready!(pin!(this.reader.read_buf(&mut this.received)).poll(cx))? == 0 {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+}
+
+/// True if a line ends otherwise than with CRLF.
+pub(crate) fn has_bare_line_feed(head: &[u8]) -> bool {
+    memchr::memchr_iter(b'\n', head).any(|at| !head[..at].ends_with(b"\r"))
+}
+
+fn check_head(bytes: &[u8]) -> Result<Option<Cleared>, Defect> {
+    let mut headers = [MaybeUninit::uninit(); MAX_HEADERS];
+    let mut request = Request::new(&mut []);
+    let head_bytes = match request.parse_with_uninit_headers(&bytes[..bytes.len().min(BUFFER_BYTES)], &mut headers) {
+        Ok(Status::Complete(head_bytes)) => head_bytes,
+        Ok(Status::Partial) if bytes.len() < BUFFER_BYTES => return Ok(None),
+        Ok(Status::Partial) if request.version.is_none() => return Err(Defect::LongTarget),
+        Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(Defect::LargeHead),
+        Err(_) => return Err(Defect::Syntax),
+    };
+
+    let (method, target) = (request.method.unwrap_or_default(), request.path.unwrap_or_default());
+    let defects = [
+        (has_bare_line_feed(&bytes[..head_bytes]), Defect::BareLineFeed),
+        (target.len() > MAX_TARGET_OR_NAME_BYTES, Defect::LongTarget),
+        (request.headers.iter().any(|header| header.name.len() > MAX_TARGET_OR_NAME_BYTES), Defect::LargeHead),
+        (method.parse::<Method>().is_err() || target.parse::<Uri>().is_err(), Defect::Syntax),
+    ];
+    if let Some((_, defect)) = defects.into_iter().find(|(is_there, _)| *is_there) {
+        return Err(defect);
+    }
+    let (body_bytes, next) = body(&request).ok_or(Defect::Length)?;
+    Ok(Some((head_bytes as u64 + body_bytes, next)))
+}
+
+/// The bytes of a body as far as its head tells; `None` if they could be counted in more than one way.
+fn body(request: &Request<'_, '_>) -> Option<Cleared> {
+    let values = |name| {
+        request.headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)
+    };
+    let mut lengths = values("content-length");
+    match (lengths.next(), values("transfer-encoding").next_back()) {
+        (None, None) => Some((0, Part::Head)),
+        (Some(length), None) if length.iter().all(u8::is_ascii_digit) && lengths.all(|other| other == length) => {
+            Some((str::from_utf8(length).ok()?.parse::<i64>().ok()?.unsigned_abs(), Part::Head))
+        }
+        (None, Some(codings)) if request.version == Some(1) => {
+            let last = codings.rsplit(|byte| *byte == b',').next()?;
+            last.trim_ascii().eq_ignore_ascii_case(b"chunked").then_some((0, Part::Chunk))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Requests whose bodies hold what would be malformed in a head.
+    const SOUND: &str = "GET / HTTP/1.1\r\n\r\nPUT / HTTP/1.1\r\ncontent-length: 3\r\n\r\n\n\n\n\
+        PUT / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n2;a\r\n\n\n\r\n0\r\na: b\r\n\r\n";
+
+    #[tokio::test]
+    async fn nothing_is_read_behind_a_chunk_that_hyper_might_count_otherwise() {
+        for size in ["00000000000000001".to_owned(), format!("1{}", " ".repeat(3 * BUFFER_BYTES))] {
+            let sent = format!("PUT / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n{size}\r\na\r\n0\r\n\r\n");
+            assert!(CheckedHeads::new(BytesMut::new(), sent.as_bytes()).read_to_end(&mut Vec::new()).await.is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_malformed_head_is_replaced_behind_sound_requests_however_they_are_cut() {
+        for (head, defect) in [
+            ("GET / HTTP/1.1\nhost: a".to_owned(), Defect::BareLineFeed),
+            ("GET / HTTP/1.1\r\nhost : a".to_owned(), Defect::Syntax),
+            ("GET http://[ HTTP/1.1".to_owned(), Defect::Syntax),
+            ("PUT / HTTP/1.1\r\ncontent-length: +1".to_owned(), Defect::Length),
+            ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ncontent-length: 2".to_owned(), Defect::Length),
+            ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ntransfer-encoding: chunked".to_owned(), Defect::Length),
+            ("PUT / HTTP/1.1\r\ntransfer-encoding: chunked, gzip".to_owned(), Defect::Length),
+            ("PUT / HTTP/1.0\r\ntransfer-encoding: chunked".to_owned(), Defect::Length),
+            (format!("GET / HTTP/1.1{}", "\r\na: b".repeat(101)), Defect::LargeHead),
+        ] {
+            let sent = format!("{SOUND}{head}\r\n\r\n");
+            for cut in 0..sent.len() {
+                let (first, rest) = sent.as_bytes().split_at(cut);
+                let mut read = String::new();
+                CheckedHeads::new(first.into(), rest).read_to_string(&mut read).await.expect("memory can be read");
+                let expected = format!("{SOUND}GET / HTTP/1.1\r\n{DEFECT_HEADER}: {}\r\n", defect as u8);
+                assert!(read.starts_with(&expected), "{head:?} cut at {cut}: {read:?}");
+            }
+        }
+    }
+}
