@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::NodeId;
 use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
 
+/// Deadline of one part of a snapshot.
+pub(crate) const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
+
 /// Carries calls to the other nodes.
 pub trait Calls: Send + Sync + 'static {
     /// Sends a call to a node and returns what [`HostedGroups::answer`] returned there.

@@ -14,20 +14,26 @@ use crate::calls::{Call, RaftCall, RaftRefusal, RaftRequest, SnapshotPart};
 use crate::codec::encode;
 use crate::heartbeats::HeartbeatAnswer;
 use crate::plausible::{is_append_plausible, is_plausible};
-use crate::receiving;
+use crate::receiving::{self, Turns};
 use crate::replica::Replica;
 use crate::types::{AppendEntries, NodeId, SnapshotData, TypeConfig};
 
 /// The replicas hosted by this node, by the numbers of their groups.
 #[derive(Default)]
-pub struct HostedGroups(Mutex<BTreeMap<u32, Arc<Replica>>>);
+pub struct HostedGroups {
+    replicas: Mutex<BTreeMap<u32, Arc<Replica>>>,
+    turns: Turns,
+}
 
 impl HostedGroups {
     /// Processes a call of the node `from` and returns the encoded answer.
     pub fn answer(&self, from: NodeId, call: RaftCall) -> BoxFuture<'static, Vec<u8>> {
         match call.0 {
             Call::Group(group, request) => match self.replica(group) {
-                Some(replica) => async move { answer(&replica, from, request).await }.boxed(),
+                Some(replica) => {
+                    let turns = self.turns.clone();
+                    async move { answer(&replica, from, request, &turns).await }.boxed()
+                }
                 None => std::future::ready(encode(&Err::<(), _>(RaftRefusal::NotHosted))).boxed(),
             },
             // One message carries the heartbeats of all groups that share a leader; they are answered concurrently.
@@ -52,17 +58,17 @@ impl HostedGroups {
     /// Other nodes may call the replica from here on.
     pub(crate) fn add(&self, replica: Arc<Replica>) {
         let id = replica.id();
-        let other = self.0.lock().insert(id.0, replica);
+        let other = self.replicas.lock().insert(id.0, replica);
         debug_assert!(other.is_none(), "group {id} is hosted twice");
     }
 
     /// Other nodes are told that the group is not hosted here.
     pub fn remove(&self, group: u32) {
-        self.0.lock().remove(&group);
+        self.replicas.lock().remove(&group);
     }
 
     fn replica(&self, group: u32) -> Option<Arc<Replica>> {
-        self.0.lock().get(&group).cloned()
+        self.replicas.lock().get(&group).cloned()
     }
 }
 
@@ -80,7 +86,7 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     Ok(answer)
 }
 
-async fn answer(replica: &Replica, from: NodeId, request: RaftRequest) -> Vec<u8> {
+async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &Turns) -> Vec<u8> {
     if replica.takes_nothing() {
         return encode(&Err::<(), _>(RaftRefusal::DiskFull));
     }
@@ -93,7 +99,7 @@ async fn answer(replica: &Replica, from: NodeId, request: RaftRequest) -> Vec<u8
         RaftRequest::Vote(request) => encoded(raft.vote(request).await),
         RaftRequest::PreVote(request) => encoded(raft.pre_vote(request).await),
         RaftRequest::TransferLeader(request) => encoded(raft.handle_transfer_leader(request).await),
-        RaftRequest::Snapshot(part) => encode(&receive(replica, part).await),
+        RaftRequest::Snapshot(part) => encode(&receive(replica, part, turns).await),
     }
 }
 
@@ -116,11 +122,15 @@ fn stopped(error: impl std::fmt::Display) -> RaftRefusal {
 }
 
 /// Takes a part of a snapshot; with the last one, installs it.
-async fn receive(group: &Replica, part: SnapshotPart) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
+async fn receive(
+    group: &Replica,
+    part: SnapshotPart,
+    turns: &Turns,
+) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
     let vote = part.vote;
     let (incoming, state) = group.receiving();
     let mut incoming = incoming.lock().await;
-    let Some((meta, snapshot)) = receiving::take(&mut incoming, part, state).await? else {
+    let Some((meta, snapshot)) = receiving::take(&mut incoming, part, state, turns).await? else {
         return Ok(SnapshotResponse::new(vote));
     };
     let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };

@@ -16,8 +16,10 @@ use crate::heartbeats::Heartbeats;
 use crate::log_store::LogStore;
 use crate::machine::{Machine, StoredMachine};
 use crate::network::Network;
+use crate::planted::Planted;
 use crate::replica::{Founding, Replica, ReplicaParts};
 use crate::replicated::{Replicated, ReplicatedState};
+use crate::snapshot_parts::part_bytes;
 use crate::state_machine::{SnapshottedState, State, StateMachine};
 use crate::stored::Stored;
 use crate::types::NodeId;
@@ -77,7 +79,8 @@ impl Host {
         let _turn = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
         let arrivals = Arc::new(Arrivals::new(clock));
-        let snapshot = storage.load_snapshot(id).await.map_err(|error| unreadable(id, std::io::Error::other(error)))?;
+        let snapshot = Planted::UnreadableSnapshotIsNone.swallow(storage.load_snapshot(id).await);
+        let snapshot = snapshot.map_err(|error| unreadable(id, std::io::Error::other(error)))?;
         let snapshot = snapshot.as_ref().map(|snapshot| &*snapshot.data);
         let state = Replicated::<M>::open(snapshot, Arc::clone(&arrivals)).map_err(|error| unreadable(id, error))?;
         let state = Arc::new(state);
@@ -127,6 +130,7 @@ impl Host {
             calls: Arc::clone(calls),
             heartbeats: Arc::clone(heartbeats),
             check_quorum: Arc::new(CheckQuorum::default()),
+            snapshot_part_bytes: part_bytes(options.snapshot_log_bytes),
         };
 
         let (node, snapshot_log_bytes, storage) = (options.node, options.snapshot_log_bytes, Arc::clone(storage));

@@ -114,11 +114,13 @@ impl LogStore {
 
         // The last entry tells the term of the log's end, which an election compares.
         if let Some(bounds) = storage.log_bounds(group) {
-            let last = *bounds.end();
-            let entries = storage.entries(group, last..last + 1).await.map_err(io::Error::other)?;
-            let (_, bytes) = entries.first().ok_or_else(|| missing(last))?;
-            view.last = Some(decode::<Entry>(bytes)?.log_id());
-            view.durable = last;
+            let last = bounds.end() - u64::from(Planted::LastRecordDropped.is_made() && bounds.end() > bounds.start());
+            let entries = storage.entries(group, last..last + 1).await;
+            if entries.is_ok() || !Planted::UnreadableLogIsEmpty.is_made() {
+                let (_, bytes) = entries.map_err(io::Error::other)?.pop().ok_or_else(|| missing(last))?;
+                view.last = Some(decode::<Entry>(&bytes)?.log_id());
+                view.durable = last;
+            }
         }
 
         let shared = Arc::new(Shared {
@@ -334,6 +336,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 Err(error) => Err(error),
             };
 
+            let result = Planted::FailedSyncAcknowledged.swallow(result);
             if result.is_ok() {
                 log.note_durable(last);
                 let took_ns = i64::try_from(began.elapsed().as_nanos()).unwrap_or(i64::MAX);
@@ -355,7 +358,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let written = self.storage.write(batch);
         self.shared.view.lock().truncate_from(index, last_log_id);
         self.shared.arrivals.truncated_from(index);
-        written.await.map_err(io::Error::other)
+        written.await.map_err(io::Error::other)?;
+
+        // A snapshot may be saved next. Entries that came back after a loss of power would contradict it, at every start.
+        self.synced().await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {

@@ -17,16 +17,15 @@ use openraft::vote::RaftLeaderId;
 use serde::de::DeserializeOwned;
 use tollgate_storage::GroupId;
 
-use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal, RaftRequest, SnapshotPart};
+use crate::calls::{
+    Call, CallFailure, Calls, RaftCall, RaftRefusal, RaftRequest, SNAPSHOT_PART_DEADLINE, SnapshotPart,
+};
 use crate::check_quorum::CheckQuorum;
 use crate::codec::decode;
 use crate::heartbeats::Heartbeats;
 use crate::plausible::is_term;
 use crate::snapshot_parts::SnapshotParts;
 use crate::types::{NodeId, SnapshotData, TypeConfig, Vote};
-
-/// Deadline of one part of a snapshot.
-const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Waits before a node that could not be reached is tried again. Short, because a partition that heals should be noticed at once,
 /// and a try costs one frame.
@@ -46,6 +45,7 @@ pub(crate) struct Network {
     pub(crate) calls: Arc<dyn Calls>,
     pub(crate) heartbeats: Arc<Heartbeats>,
     pub(crate) check_quorum: Arc<CheckQuorum>,
+    pub(crate) snapshot_part_bytes: usize,
 }
 
 /// The connection to one other replica of the group.
@@ -204,7 +204,7 @@ impl Remote {
         let (meta, mut parts) = (snapshot.meta, SnapshotParts::new(snapshot.snapshot).map_err(unreadable)?);
         let mut offset = 0;
         loop {
-            let (data, is_last) = parts.next().map_err(unreadable)?;
+            let (data, is_last) = parts.next(self.network.snapshot_part_bytes).map_err(unreadable)?;
             let end = offset + data.len() as u64;
 
             // A higher vote ends the leadership that sends it.

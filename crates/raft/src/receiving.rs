@@ -1,12 +1,40 @@
 //! A snapshot that another node sends, assembled from its parts.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
 use tollgate_storage::IncomingRecords;
 
-use crate::calls::{RaftRefusal, SnapshotPart};
+use crate::calls::{RaftRefusal, SNAPSHOT_PART_DEADLINE, SnapshotPart};
 use crate::codec::decode;
 use crate::state_machine::State;
 use crate::types::{SnapshotData, SnapshotMeta, Vote};
+
+/// Snapshots that a node assembles in memory at once. The others wait for their turn, so one that has begun never has to give way.
+const AT_ONCE: usize = 4;
+
+/// Longest wait for a turn, after which the first part is refused and its leader asks again.
+const TURN_DEADLINE: Duration = Duration::from_secs(2);
+
+/// The turns of a node's groups to receive a snapshot into memory. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Turns(Arc<Semaphore>);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(AT_ONCE)))
+    }
+}
+
+impl Turns {
+    async fn wait(&self) -> Result<OwnedSemaphorePermit, RaftRefusal> {
+        let turn = timeout(TURN_DEADLINE, Arc::clone(&self.0).acquire_owned()).await;
+        turn.ok().and_then(Result::ok).ok_or(RaftRefusal::PartMissing)
+    }
+}
 
 /// The snapshot that comes in, part by part. Locked until it is installed, so that none that begins meanwhile takes its place.
 pub(crate) type Receiving = tokio::sync::Mutex<Option<Incoming>>;
@@ -19,6 +47,15 @@ pub(crate) struct Incoming {
     received: u64,
     /// The encoded state. That of a state in records is kept by the storage.
     state: Vec<u8>,
+    _turn: Option<OwnedSemaphorePermit>,
+    last_part: Instant,
+}
+
+/// Frees a snapshot of which no more parts come: its leader has given up by now.
+pub(crate) fn drop_abandoned(receiving: &Receiving) {
+    if let Ok(mut incoming) = receiving.try_lock() {
+        incoming.take_if(|incoming| incoming.last_part.elapsed() > SNAPSHOT_PART_DEADLINE);
+    }
 }
 
 /// Takes the next part; returns the whole when it was the last. A part that does not continue what is here is refused, and the
@@ -27,10 +64,21 @@ pub(crate) async fn take(
     incoming: &mut Option<Incoming>,
     part: SnapshotPart,
     state: &State,
+    turns: &Turns,
 ) -> Result<Option<(SnapshotMeta, SnapshotData)>, RaftRefusal> {
     let SnapshotPart { vote, meta, offset, data, is_last } = part;
     if offset == 0 {
-        *incoming = Some(Incoming { vote, meta: meta.clone(), received: 0, state: Vec::new() });
+        // First, so that the snapshot before gives up its turn.
+        *incoming = None;
+        let _turn = if is_last || matches!(state, State::InRecords(_)) { None } else { Some(turns.wait().await?) };
+        *incoming = Some(Incoming {
+            vote,
+            meta: meta.clone(),
+            received: 0,
+            state: Vec::new(),
+            _turn,
+            last_part: Instant::now(),
+        });
     }
     let continues = |present: &Incoming| present.vote == vote && present.meta == meta && present.received == offset;
     let Some(present) = incoming.as_mut().filter(|present| continues(present)) else {
@@ -38,6 +86,7 @@ pub(crate) async fn take(
     };
 
     present.received += data.len() as u64;
+    present.last_part = Instant::now();
     match state {
         State::InMemory(_) => present.state.extend(data),
         State::InRecords(stored) => {
@@ -59,4 +108,74 @@ pub(crate) async fn take(
 fn refused(error: impl std::fmt::Display) -> RaftRefusal {
     tracing::warn!(%error, "a part of a snapshot was not taken");
     RaftRefusal::PartMissing
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use serde::{Deserialize, Serialize};
+    use tokio::time::sleep;
+    use tollgate_storage::MemoryStorage;
+
+    use super::*;
+    use crate::arrivals::Arrivals;
+    use crate::machine::Machine;
+    use crate::replicated::Replicated;
+    use crate::state_machine::SnapshottedState;
+
+    #[derive(Clone, Debug, Default, Deserialize, Serialize)]
+    struct Nothing;
+
+    impl Machine for Nothing {
+        type Command = ();
+        type Applied = ();
+        type Reading = ();
+
+        fn apply(&mut self, (): &()) {}
+
+        fn encoded_bytes(&self) -> usize {
+            0
+        }
+    }
+
+    /// Sends one byte of a snapshot; `Ok(true)` if that makes it whole.
+    async fn send(to: &Receiving, turns: &Turns, offset: u64, is_last: bool) -> Result<bool, RaftRefusal> {
+        let state = Replicated::<Nothing>::open(None, Arc::new(Arrivals::new(Arc::new(|| ())))).expect("it is empty");
+        let storage = Arc::new(MemoryStorage::new());
+        let state = State::InMemory(SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() });
+        let part =
+            SnapshotPart { vote: Vote::new(1, 1), meta: SnapshotMeta::default(), offset, data: vec![0], is_last };
+        Ok(take(&mut *to.lock().await, part, &state, turns).await?.is_some())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_snapshots_that_begin_together_come_four_at_a_time_and_none_begins_twice() {
+        let (turns, begun) = (Turns::default(), Instant::now());
+        let transfer = async |_group| {
+            let receiving = Receiving::default();
+            while send(&receiving, &turns, 0, false).await.is_err() {}
+            for offset in 1..=10 {
+                sleep(Duration::from_secs(1)).await;
+                assert_eq!(send(&receiving, &turns, offset, offset == 10).await.ok(), Some(offset == 10));
+            }
+            begun.elapsed().as_secs()
+        };
+        let mut ends = join_all((0..16).map(transfer)).await;
+        ends.sort_unstable();
+        assert_eq!(ends, [[10; 4], [20; 4], [30; 4], [40; 4]].concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_whose_leader_has_gone_gives_up_its_turn() {
+        let (turns, groups, late) = (Turns::default(), <[Receiving; AT_ONCE]>::default(), Receiving::default());
+        for group in groups.iter().chain(&groups) {
+            assert!(send(group, &turns, 0, false).await.is_ok(), "who begins anew needs no second turn");
+        }
+        assert_eq!(send(&late, &turns, 0, true).await.ok(), Some(true), "a single part needs none");
+        for (pause, has_turn) in [(Duration::ZERO, false), (SNAPSHOT_PART_DEADLINE, true)] {
+            sleep(pause).await;
+            groups.iter().for_each(drop_abandoned);
+            assert_eq!(send(&late, &turns, 0, false).await.is_ok(), has_turn);
+        }
+    }
 }

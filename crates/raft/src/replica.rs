@@ -25,7 +25,7 @@ use crate::events::{Events, GroupEvent};
 use crate::log_store::LogStore;
 use crate::network::Network;
 use crate::planted::Planted;
-use crate::receiving::Receiving;
+use crate::receiving::{Receiving, drop_abandoned};
 use crate::replicated::GroupState;
 use crate::state_machine::{State, StateMachine};
 use crate::types::{LeaderId, NodeId, Payload, TypeConfig};
@@ -293,6 +293,7 @@ impl Replica {
 
     /// Takes a snapshot if the log has grown enough, so that its beginning can be purged; earlier if the storage asks for room.
     pub async fn compact(&self, asked: bool) {
+        drop_abandoned(&self.receiving);
         let state_bytes = self.state.encoded_bytes() as u64;
         let grown = self.log.bytes_since_purge();
         let enough = if asked { WORTH_A_SNAPSHOT_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
@@ -318,6 +319,7 @@ impl Replica {
 
                     // We stopped it.
                     Err(Fatal::Stopped) => return,
+                    Err(_) if Planted::FailedGroupUntold.is_made() => return,
                     Err(fatal) => {
                         tracing::error!(group, %fatal, "a Raft group has stopped");
                         events.on(group, GroupEvent::Failed);

@@ -9,8 +9,13 @@ use tollgate_storage::RecordView;
 use crate::codec::encode;
 use crate::types::SnapshotData;
 
-/// Bytes of one part of a snapshot: a small share of the largest frame, so that heartbeats do not wait behind it.
-const PART_BYTES: usize = 1 << 20;
+/// Most bytes of one part of a snapshot: a small share of the largest frame, so that heartbeats do not wait behind it.
+const MAX_PART_BYTES: u64 = 1 << 20;
+
+/// Bytes of one part. A host that takes snapshots of short logs, as in a simulation, sends small ones in several parts, too.
+pub(crate) fn part_bytes(snapshot_log_bytes: u64) -> usize {
+    snapshot_log_bytes.clamp(1, MAX_PART_BYTES) as usize
+}
 
 /// The parts of a snapshot, one after the other.
 pub(crate) enum SnapshotParts {
@@ -29,11 +34,11 @@ impl SnapshotParts {
         }
     }
 
-    /// The next part, and whether it is the last.
-    pub(crate) fn next(&mut self) -> io::Result<(Vec<u8>, bool)> {
+    /// The next part, of about `part_bytes`, and whether it is the last.
+    pub(crate) fn next(&mut self, part_bytes: usize) -> io::Result<(Vec<u8>, bool)> {
         match self {
             Self::Encoded(state) => {
-                let part = state.split_to(PART_BYTES.min(state.len()));
+                let part = state.split_to(part_bytes.min(state.len()));
                 Ok((part.to_vec(), state.is_empty()))
             }
             Self::Records(view, next) => {
@@ -41,7 +46,7 @@ impl SnapshotParts {
                 let (mut records, mut bytes) = (Vec::new(), 0);
                 let take = &mut |key: &[u8], value: &[u8]| {
                     // One record may be larger than a part.
-                    if bytes > 0 && bytes + key.len() + value.len() > PART_BYTES {
+                    if bytes > 0 && bytes + key.len() + value.len() > part_bytes {
                         *next = Some(key.to_vec());
                         return ControlFlow::Break(());
                     }
