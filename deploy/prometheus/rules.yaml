@@ -222,6 +222,16 @@ groups:
           action: >-
             Look at the node's log and the kernel's. Free or replace the disk, then start the node anew. Do not stop another one before.
 
+      - alert: TollgateNoRoom
+        expr: tollgate_no_room > 0
+        keep_firing_for: 1m
+        labels: {severity: critical, rule: no_room, signal: no_room}
+        annotations:
+          runbook_url: deploy/OPERATIONS.md#no_room
+          summary: '{{ $labels.instance }} has no room for new buckets'
+          description: New keys are answered as the `on_unavailable` of their limit says. Known keys are decided as before.
+          action: Look for a limit that counts by a label with unbounded values, before you raise `max_buckets` or `max_memory`.
+
       - alert: TollgateDiskFull
         expr: |
           100 * tollgate_disk_fill_ratio > 90

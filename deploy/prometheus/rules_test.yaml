@@ -281,6 +281,21 @@ tests:
               severity="critical", signal="disk_failed"}
             value: 1
 
+  - name: a node without room for buckets fires at once
+    interval: 5s
+    input_series:
+      - {series: 'up{job="tollgate"}', values: '1x4'}
+      - {series: 'tollgate_no_room{job="tollgate",instance="2"}', values: '0 1x3'}
+    promql_expr_test:
+      - {eval_time: 0s, expr: ALERTS, exp_samples: []}
+      - eval_time: 10s
+        expr: ALERTS
+        exp_samples:
+          - labels: >-
+              ALERTS{alertname="TollgateNoRoom", alertstate="firing", instance="2", job="tollgate", rule="no_room",
+              severity="critical", signal="no_room"}
+            value: 1
+
   - name: a disk that is more than 90 % full fires, and is over a minute after it is 85 % full
     interval: 5s
     input_series:

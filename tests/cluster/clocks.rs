@@ -105,3 +105,32 @@ async fn time_namespaces_refill_nobody_after_a_failover_or_a_restart() {
     cluster.exact().await;
     check_nothing_refilled(&cluster, "all are restarted").await;
 }
+
+#[tokio::test]
+async fn a_calendar_follows_clocks_that_were_wrong_at_the_first_start_and_refills_nothing() {
+    let Some(machine) = Machine::make() else { return };
+    let set_time = |minutes: i64| machine.step_wall(60 * minutes - Timestamp::now().as_second() % (24 * HOUR_S));
+    set_time(8 * 60 + 30);
+    let places: Vec<_> = patient_places(3).into_iter().map(|place| machine.place(place)).collect();
+    let mut cluster = Cluster::of(&places).await;
+    let daily = json!({"match": {"endpoint": "daily"}, "algorithm": "fixed_window", "rate": 1, "per": "1d", "calendar": "utc", "on_unavailable": "deny"});
+    cluster.put_limit(1, "daily", daily).await;
+    assert_eq!(cluster.acquire(1, "daily", "a").await.status, 200);
+
+    let expect_wait = async |cluster: &Cluster, minutes: u64| {
+        for node in cluster.numbers() {
+            let is_told = async || {
+                let answer = cluster.acquire(node, "daily", "a").await;
+                assert_ne!(answer.status, 200, "the day was refilled");
+                answer.body["retry_after_ms"].as_u64().is_some_and(|wait_ms| (wait_ms / 60_000).abs_diff(minutes) < 5)
+            };
+            crate::wait::until("the wait ends at midnight", crate::cluster::READY, is_told).await;
+        }
+    };
+    expect_wait(&cluster, 15 * 60 + 30).await;
+    set_time(14 * 60 + 30);
+    expect_wait(&cluster, 9 * 60 + 30).await;
+    cluster.numbers().for_each(|node| cluster.kill(node));
+    cluster.start_all().await;
+    expect_wait(&cluster, 9 * 60 + 30).await;
+}

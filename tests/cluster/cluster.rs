@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use reqwest::header::DATE;
 use reqwest::{Client, Method};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -240,6 +241,20 @@ impl Cluster {
     /// Waits until a node has ended by itself.
     pub(crate) async fn ended(&mut self, node: usize, deadline: Duration) -> Option<i32> {
         self.member(node).ended(deadline).await
+    }
+
+    /// Copies the data of a node that is in the cluster's folder, and that does not write meanwhile.
+    pub(crate) fn copy_data(&self, node: usize) -> PathBuf {
+        let [data, copy] = ["data", "copy"].map(|name| self.folder.path().join(format!("{name}-{node}")));
+        let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status();
+        assert!(copied.expect("cp runs").success());
+        copy
+    }
+
+    /// Exchanges the data of a node with its copy.
+    pub(crate) fn swap_data(&self, node: usize) {
+        let [data, copy] = ["data", "copy"].map(|name| self.folder.path().join(format!("{name}-{node}")));
+        renameat_with(CWD, data, CWD, copy, RenameFlags::EXCHANGE).expect("both are there");
     }
 
     pub(crate) fn log(&self, node: usize) -> String {

@@ -47,6 +47,7 @@ mod pauses;
 mod redis;
 mod reservations;
 mod resets;
+mod restores;
 mod rolling;
 mod service_manager;
 mod stateful_set;

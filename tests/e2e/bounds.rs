@@ -56,3 +56,52 @@ async fn a_bucket_whose_label_holds_the_replacement_character_can_be_read_and_re
     assert_eq!(node.call(Method::DELETE, "/v1/buckets/l?user=%EF%BF%BD", Value::Null).await.status, 204);
     assert_eq!(node.admitted("\u{fffd}").await, 2);
 }
+
+#[tokio::test]
+async fn at_max_memory_new_keys_are_answered_as_their_limit_says_and_the_operator_is_told() {
+    let mut node = Home::with_config("max_memory: 64KiB\nrate_limits: {}\ncluster: {deadline: 4s}").start();
+    let limit = |policy| json!({"by": ["user"], "algorithm": "fixed_window", "rate": 2, "per": "3650d", "on_unavailable": policy});
+    node.put_limit("l", limit("local")).await;
+    let mut users = 0;
+    while node.acquire(&users.to_string()).await.status == 200 {
+        users += 1;
+        assert!(users < 1_000, "the node is never full");
+    }
+    assert!(users >= 512, "{users} windows of 128 bytes do not fill it");
+
+    for (policy, status, degraded) in
+        [("local", 503, Value::Null), ("deny", 429, json!(true)), ("allow", 200, json!(true))]
+    {
+        node.put_limit("l", limit(policy)).await;
+        let answer = node.acquire("new").await;
+        assert_eq!((answer.status, &answer.body["degraded"]), (status, &degraded), "{policy}");
+    }
+    let requests = ["new", "1"].map(|user| json!({"endpoint": "e", "labels": {"user": user}}));
+    let results = node.post("/v1/acquire_many", json!({"requests": requests})).await.body["results"].take();
+    assert_eq!([&results[0]["degraded"], &results[1]["degraded"]], [true, false], "in one body as alone");
+    assert_eq!(node.admitted("0").await, 1, "a known key is decided as before");
+
+    let health = node.get("/health").await;
+    assert_eq!((health.status, &health.body["components"]["memory"]["status"]), (200, &json!("degraded")));
+    node.until_logged("max_buckets or max_memory is reached");
+    let fires = async || node.get("/v1/alerts").await.body["firing"].to_string().contains("no_room");
+    crate::wait::until("the alert fires", std::time::Duration::from_secs(30), fires).await;
+    assert_eq!(node.call(Method::DELETE, "/v1/limits/l", Value::Null).await.status, 204);
+    node.until_logged("there is room for new buckets again");
+}
+
+#[tokio::test]
+async fn a_node_that_is_full_of_settlements_reserves_no_more_and_settles_what_it_has_issued() {
+    let node = Home::with_config("max_memory: 64KiB\nrate_limits: {}\ncluster: {deadline: 4s}").start();
+    node.put_limit("l", json!({"rate": 1, "per": "1h", "burst_limit": 100_000})).await;
+    let reserve = async || node.post("/v1/reserve", json!({"endpoint": "e"})).await.body["reservation"].take();
+    let settle = async |token| node.post("/v1/settle", json!({"reservation": token, "actual": 2})).await.status;
+    let (early, mut settled) = (reserve().await, 0);
+    while let token @ Value::String(_) = reserve().await {
+        assert_eq!(settle(token).await, 200);
+        settled += 1;
+        assert!(settled < 5_000, "the node is never full");
+    }
+    assert!(settled > 250, "it is full after {settled}");
+    assert_eq!((settle(early).await, node.acquire("a").await.status), (200, 200));
+}

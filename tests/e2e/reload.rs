@@ -89,6 +89,21 @@ async fn an_older_file_is_ignored_with_a_warning_and_limits_name_their_source() 
     assert_eq!(node.get("/ready").await.status, 200);
 }
 
+#[tokio::test]
+async fn an_older_file_does_not_set_providers_back() {
+    let file = |id| format!("providers: [{{id: {id}, kind: openai_compatible, base_url: 'http://127.0.0.1:1/v1'}}]");
+    let mut node = Home::with_config(&file("later")).start();
+    node.until_logged("the providers and routes of the configuration are applied");
+    node.home.write_config(&file("earlier"));
+    let config = std::fs::File::open(node.home.config()).expect("it is there");
+    config.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
+
+    node.signal(Signal::HUP);
+    node.until_logged("its providers and routes are ignored");
+    let statuses = [node.get("/v1/providers/later").await.status, node.get("/v1/providers/earlier").await.status];
+    assert_eq!(statuses, [200, 404]);
+}
+
 #[test]
 fn a_file_that_blocks_its_reader_is_given_up_and_the_node_still_stops() {
     let mut node = Home::with_config(BEFORE).start();

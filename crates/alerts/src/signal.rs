@@ -20,6 +20,14 @@ pub struct Readings {
     pub partial: BTreeSet<Signal>,
 }
 
+impl Readings {
+    /// Sets a signal that is true or false of each node.
+    pub fn set_flags(&mut self, signal: Signal, nodes: &BTreeMap<u64, bool>) {
+        let labels = |node: &u64| Labels::from([(NODE_LABEL.to_owned(), node.to_string())]);
+        self.values.insert(signal, nodes.iter().map(|(node, flag)| (labels(node), Some(f64::from(*flag)))).collect());
+    }
+}
+
 /// Values of a signal, by subject.
 pub type Values = BTreeMap<Labels, Option<f64>>;
 
@@ -67,6 +75,8 @@ pub enum Signal {
     DeadLetters,
     /// 1 where messages wait and no worker is alive; of each queue.
     WorkersAway,
+    /// 1 where `max_buckets` or `max_memory` is reached; of each node. An extension of the encoding.
+    NoRoom,
 }
 
 impl Signal {
@@ -74,7 +84,7 @@ impl Signal {
     pub const LABEL: &str = "signal";
 
     /// All signals.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::ErrorRate,
         Self::QueueFull,
         Self::CircuitTrips,
@@ -95,6 +105,7 @@ impl Signal {
         Self::QueueStuck,
         Self::DeadLetters,
         Self::WorkersAway,
+        Self::NoRoom,
     ];
 
     /// Its name, as rules of the configuration name it.
@@ -121,6 +132,7 @@ impl Signal {
             Self::QueueStuck => "queue_stuck",
             Self::DeadLetters => "dead_letters",
             Self::WorkersAway => "workers_away",
+            Self::NoRoom => "no_room",
         }
     }
 
@@ -139,7 +151,7 @@ impl Signal {
             Self::ResponseTime => Some(1_000.0),
             Self::UsageSpike => Some(super::spike::CEILING),
             Self::Degraded => Some(60.0),
-            Self::DiskFailed | Self::NodeDown | Self::ProviderSlow | Self::WorkersAway => Some(1.0),
+            Self::DiskFailed | Self::NodeDown | Self::ProviderSlow | Self::WorkersAway | Self::NoRoom => Some(1.0),
             Self::Mode => Some(2.0),
             Self::CircuitTrips
             | Self::RedisLatency
@@ -162,7 +174,9 @@ impl Signal {
             Self::Leaderless | Self::RedisUnavailable | Self::QueueStuck => " s",
             Self::Degraded => " s of the last minute",
             Self::UsageSpike => " standard deviations in excess",
-            Self::DiskFailed | Self::NodeDown | Self::Mode | Self::ProviderSlow | Self::WorkersAway => "",
+            Self::DiskFailed | Self::NodeDown | Self::Mode | Self::ProviderSlow | Self::WorkersAway | Self::NoRoom => {
+                ""
+            }
         }
     }
 }

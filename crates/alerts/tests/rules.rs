@@ -47,8 +47,8 @@ fn check(cases: &[(&str, Signal, &[Stretch], &str)]) {
 fn each_rule_fires_above_its_threshold_for_as_long_as_it_says_and_ends_a_minute_after() {
     use Signal::{
         BatchFailures, Breaches, CircuitTrips, DeadLetters, Degraded, DiskFailed, DiskFull, ErrorRate, KeyDenials,
-        Leaderless, Mode, NodeDown, ProviderSlow, QueueFull, QueueStuck, RedisLatency, RedisUnavailable, ResponseTime,
-        UsageSpike, WorkersAway,
+        Leaderless, Mode, NoRoom, NodeDown, ProviderSlow, QueueFull, QueueStuck, RedisLatency, RedisUnavailable,
+        ResponseTime, UsageSpike, WorkersAway,
     };
     check(&[
         ("at the threshold", ErrorRate, &[(120, Some(5.0))], ""),
@@ -107,6 +107,7 @@ fn each_rule_fires_above_its_threshold_for_as_long_as_it_says_and_ends_a_minute_
         ("a slow provider", ProviderSlow, &[(31, Some(1.0))], "30 provider_slow fired"),
         ("a queue that is stuck", QueueStuck, &[(1, Some(300.0)), (1, Some(301.0))], "1 queue_stuck fired"),
         ("messages that fail", DeadLetters, &[(1, Some(10.0)), (1, Some(11.0))], "1 dead_letters fired"),
+        ("a full node", NoRoom, &[(1, Some(1.0))], "0 no_room fired"),
         ("a queue without workers", WorkersAway, &[(61, Some(1.0))], "60 workers_away fired"),
     ]);
 }

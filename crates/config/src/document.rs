@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use bytesize::ByteSize;
 use serde::Deserialize;
 use tollgate_api::{FieldError, LimitDocument, ProviderDocument, RouteDocument, TierDocument};
 use tollgate_limiter::{Limit, LimitName};
@@ -36,6 +37,7 @@ pub(super) struct Document {
     pub(super) data: PathBuf,
     pub(super) cluster: Cluster,
     pub(super) max_buckets: u64,
+    pub(super) max_memory: Option<ByteSize>,
     /// Largest number of different inline limits, those that requests carry.
     pub(super) inline_limits: u32,
     rate_limits: BTreeMap<String, TierDocument>,
@@ -71,6 +73,7 @@ impl Default for Document {
             data: DEFAULT_DATA.into(),
             cluster: Cluster::default(),
             max_buckets: DEFAULT_MAX_BUCKETS,
+            max_memory: None,
             inline_limits: DEFAULT_INLINE_LIMITS,
             rate_limits: BTreeMap::new(),
             limits: Vec::new(),
@@ -128,6 +131,9 @@ impl Document {
             check_origin(origin).map_err(|error| error.within(format!("cors[{index}]")))?;
         }
         in_range("max_buckets", &self.max_buckets, &(1..=1_000_000_000_000))?;
+        if self.max_memory.is_some_and(|size| size < ByteSize::kib(64)) {
+            return Err(FieldError::new("max_memory", "must be at least 64KiB"));
+        }
         self.cluster.check().map_err(|error| error.within("cluster"))?;
         self.connections.check().map_err(|error| error.within("connections"))?;
         self.llm.check().map_err(|error| error.within("llm"))?;

@@ -109,6 +109,8 @@ pub struct Config {
     pub cluster: Cluster,
     /// Most buckets that this node keeps; a request that would need one more is refused rather than another forgotten.
     pub max_buckets: u64,
+    /// Most bytes that they take, written like `512MiB`; `None`: a quarter of the memory of the machine, or of the cgroup.
+    pub max_memory: Option<u64>,
     /// Largest number of different inline limits, those that requests carry.
     pub inline_limits: u32,
     /// The tiers of `rate_limits` in the order of their names, then `limits` in the order of the file; no name twice.
@@ -185,6 +187,7 @@ impl Config {
             ("auth", self.auth != new.auth),
             ("data", self.data != new.data),
             ("max_buckets", self.max_buckets != new.max_buckets),
+            ("max_memory", self.max_memory != new.max_memory),
             ("inline_limits", self.inline_limits != new.inline_limits),
             ("llm", self.llm != new.llm),
             ("jobs", self.jobs != new.jobs),

@@ -130,6 +130,7 @@ impl Sources {
             data: document.data,
             cluster: document.cluster,
             max_buckets: document.max_buckets,
+            max_memory: document.max_memory.map(|size| size.as_u64()),
             inline_limits: document.inline_limits,
             limits,
             modified_ms: self.modified_ms(),

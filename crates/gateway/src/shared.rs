@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_cluster::{AcquireError, LimitVerdict, Request, Verdict};
 use tollgate_limiter::{BucketStatus, Limit, Matched, OnUnavailable, ShardId};
@@ -140,7 +140,8 @@ impl Gateway {
         let started = Instant::now();
         let is_any_shared = self.node.limits().iter().any(|(_, limit)| limit.is_shared);
         let decided: Vec<Counted> = if is_any_shared {
-            join_all(requests.iter().map(|request| self.decide(request))).await
+            let decisions: Vec<_> = requests.iter().map(|request| self.decide(request)).collect();
+            tollgate_cluster::join_in_turns(decisions).await
         } else {
             self.node.acquire_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
         };

@@ -93,10 +93,10 @@ pub(super) async fn put(
 
     let limit = limit_from_document(&document).map_err(Problem::from)?;
     let document = document_from_limit(&limit);
-    let created = gateway.node().put_limit(limit).await.map_err(|error| change_problem(&error))?;
+    let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
 
     // Its series are there from the first request on.
-    gateway.telemetry().know(&gateway.node().limits());
+    gateway.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, axum::Json(document)).into_response())
 }

@@ -51,7 +51,9 @@ fn node_health(gateway: &Gateway) -> Health {
     let redis = gateway.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
     // Nor does any for a queue of the batch service.
     let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(gateway)));
-    let beside: Vec<_> = redis.into_iter().chain(jobs).collect();
+    // A full node serves the buckets that it has.
+    let memory = node.is_full().then(|| ("memory", no_room(node)));
+    let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).collect();
     let misses_one = beside.iter().any(|(_, component)| component.status != HealthStatus::Ok);
     let status = match (can_serve, misses_one) {
         (false, _) => HealthStatus::Unavailable,
@@ -61,6 +63,12 @@ fn node_health(gateway: &Gateway) -> Health {
 
     let components = needed.into_iter().chain(beside).map(|(name, component)| (name.to_owned(), component)).collect();
     Health { status, components }
+}
+
+fn no_room(node: &Node) -> ComponentHealth {
+    let (buckets, bytes) = (node.buckets_held(), node.bucket_bytes());
+    let detail = format!("max_buckets or max_memory is reached: {buckets} buckets, about {bytes} bytes");
+    ComponentHealth { status: HealthStatus::Degraded, detail: Some(detail) }
 }
 
 fn redis_health(redis: Redis) -> ComponentHealth {
@@ -132,6 +140,8 @@ pub(super) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'stati
 pub(super) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     let figures = Figures {
         buckets: gateway.node().buckets_held(),
+        bucket_bytes: gateway.node().bucket_bytes(),
+        is_full: gateway.node().is_full(),
         limits: gateway.node().limits().len(),
         shards_led: gateway.node().shard_status().iter().filter(|shard| shard.leads).count(),
         store_healthy: gateway.node().storage_health().is_healthy(),

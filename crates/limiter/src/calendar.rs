@@ -4,18 +4,70 @@ use jiff::civil::{Date, Weekday};
 use jiff::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{ShardTime, Zone};
+use crate::{Planted, ShardTime, Zone};
 
 /// Nanoseconds in a day; UTC days have no leap seconds on this time scale (POSIX time).
 pub(crate) const DAY_NS: i64 = 86_400_000_000_000;
 
+/// Largest difference between a calendar and the wall clock that is not corrected, in nanoseconds.
+const TOLERANCE_NS: u64 = 5_000_000_000;
+
+/// A window that is over by the wall clock is left to end by itself if that takes less than this, in nanoseconds.
+const ENDS_SOON_NS: i64 = DAY_NS / 24;
+
 /// Windows that begin where the calendar of a zone says, not at a multiple of their length.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "Encoded", into = "Encoded")]
 pub struct Calendar {
     /// Length of the windows.
     pub unit: CalendarUnit,
     /// Time zone whose midnight they begin at; `None` for that of Coordinated Universal Time.
     pub zone: Option<Zone>,
+    correction: Correction,
+}
+
+/// Difference between the wall clock and a shard's clock, which is never set.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+struct Correction {
+    /// Lead of the wall clock, in nanoseconds.
+    offset_ns: i64,
+    /// Start of a window, by the wall clock, that had begun before the clock was set back. It does not begin a second time.
+    begun: ShardTime,
+}
+
+impl Correction {
+    const NONE: Self = Self { offset_ns: 0, begun: ShardTime::MIN };
+}
+
+/// A calendar as it is stored. The last variant is an extension of the encoding, so only calendars that need it have it.
+#[derive(Deserialize, Serialize)]
+enum Encoded {
+    Day(Option<Zone>),
+    Week(Option<Zone>),
+    Month(Option<Zone>),
+    Corrected(CalendarUnit, Option<Zone>, Correction),
+}
+
+impl From<Calendar> for Encoded {
+    fn from(Calendar { unit, zone, correction }: Calendar) -> Self {
+        match unit {
+            _ if correction != Correction::NONE => Self::Corrected(unit, zone, correction),
+            CalendarUnit::Day => Self::Day(zone),
+            CalendarUnit::Week => Self::Week(zone),
+            CalendarUnit::Month => Self::Month(zone),
+        }
+    }
+}
+
+impl From<Encoded> for Calendar {
+    fn from(encoded: Encoded) -> Self {
+        match encoded {
+            Encoded::Day(zone) => Self::new(CalendarUnit::Day, zone),
+            Encoded::Week(zone) => Self::new(CalendarUnit::Week, zone),
+            Encoded::Month(zone) => Self::new(CalendarUnit::Month, zone),
+            Encoded::Corrected(unit, zone, correction) => Self { unit, zone, correction },
+        }
+    }
 }
 
 /// The length of a calendar window.
@@ -32,11 +84,50 @@ pub enum CalendarUnit {
 impl Calendar {
     /// Windows of this length in Coordinated Universal Time.
     pub const fn utc(unit: CalendarUnit) -> Self {
-        Self { unit, zone: None }
+        Self::new(unit, None)
+    }
+
+    /// Windows of this length in a zone; `None` for Coordinated Universal Time.
+    pub const fn new(unit: CalendarUnit, zone: Option<Zone>) -> Self {
+        Self { unit, zone, correction: Correction::NONE }
+    }
+
+    /// This calendar in a shard whose clock shows `now`, and that has counted by `before`. It follows `wall_ns`, the Unix time that the nodes
+    /// agree on, and else stays as it was corrected.
+    #[must_use]
+    pub fn corrected(self, before: Option<Self>, now: ShardTime, wall_ns: Option<i64>) -> Self {
+        let kept = Self { correction: before.unwrap_or(self).correction, ..self };
+        let Some(wall) = wall_ns.map(ShardTime::from_nanos) else { return kept };
+        let offset_ns = wall.since(now);
+        if offset_ns.abs_diff(kept.correction.offset_ns) <= TOLERANCE_NS {
+            return kept;
+        }
+
+        // What was spent is carried into the corrected window. A shard that is a little late must not carry a whole month into the next.
+        let (start, end) = kept.wall_window(now.plus(kept.correction.offset_ns));
+        if before.is_some() && wall >= end && kept.window(now).1.since(now) < ENDS_SOON_NS {
+            return kept;
+        }
+
+        // A clock that is set back over midnight must not refill the day when it gets there again.
+        let begun = if end == kept.correction.begun { end } else { start };
+        let is_repeated = before.is_some() && self.wall_window(wall).1 == begun && !Planted::DayBeginsTwice.is_made();
+        let begun = if is_repeated { begun } else { ShardTime::MIN };
+        Self { correction: Correction { offset_ns, begun }, ..self }
     }
 
     /// The window that holds `at`: its first instant, and the first instant after it.
     pub(crate) fn window(self, at: ShardTime) -> (ShardTime, ShardTime) {
+        let Correction { offset_ns, begun } = self.correction;
+        let wall = at.plus(offset_ns);
+        let (start, end) = self.wall_window(wall);
+        let start = if start == begun { self.wall_window(start.plus(-1)).0 } else { start };
+        let end = if end == begun { self.wall_window(end).1 } else { end };
+        (at.plus(start.since(wall)), at.plus(end.since(wall)))
+    }
+
+    /// The same in Unix time.
+    fn wall_window(self, at: ShardTime) -> (ShardTime, ShardTime) {
         let zoned = self.zone.and_then(|zone| self.unit.zoned_window(zone, at));
         let (start, end) = zoned.unwrap_or_else(|| self.unit.utc_window(at));
         debug_assert!(start <= at && at <= end, "{at} is not between {start} and {end}");
@@ -158,6 +249,54 @@ mod tests {
     }
 
     #[test]
+    fn a_calendar_follows_the_wall_clock_and_begins_no_window_twice() {
+        const HOUR_NS: i64 = DAY_NS / 24;
+        let (day, now) = (Calendar::utc(CalendarUnit::Day), midnight(20_000).plus(2 * HOUR_NS));
+
+        // Leads of the wall clock in hours, one after the other, and the hours that are left of the window then.
+        let cases: [(&[i64], i64); 9] = [
+            (&[0], 22),
+            (&[6], 16),
+            (&[-1], 23),
+            (&[30], 16),
+            (&[-3], 25),
+            (&[-3, -5], 27),
+            (&[-3, 0], 22),
+            (&[24, 0], 46),
+            (&[-24 * 365], 22),
+        ];
+        for (leads, expected) in cases {
+            let correct = |before, lead: &i64| day.corrected(Some(before), now, Some(now.nanos() + lead * HOUR_NS));
+            let calendar = leads.iter().fold(day, correct);
+            let (_, end) = calendar.window(now);
+            assert_eq!(end.since(now), expected * HOUR_NS, "{leads:?}");
+            assert_eq!(calendar.window(end.plus(-1)), calendar.window(now), "{leads:?}");
+            assert_eq!(calendar.window(end), (end, end.plus(DAY_NS)), "{leads:?}");
+            assert_eq!(day.corrected(Some(calendar), now, None), calendar, "without an agreement it stays");
+            assert_eq!(Calendar::from(Encoded::from(calendar)), calendar);
+        }
+        assert_eq!(day.corrected(Some(day), now, Some(now.nanos() + 5_000_000_000)), day);
+        let eve = midnight(20_000).plus(-HOUR_NS / 2);
+        assert_eq!(day.corrected(Some(day), eve, Some(now.nanos())), day, "the old day is about to end");
+        assert_ne!(day.corrected(Some(day), eve, Some(eve.nanos() + HOUR_NS / 4)), day);
+        let new = day.corrected(None, now, Some(now.nanos() - 3 * HOUR_NS));
+        assert_eq!(new.window(now).1, now.plus(HOUR_NS), "no window of a new limit has begun");
+    }
+
+    #[test]
+    fn a_calendar_without_a_correction_is_encoded_as_its_unit_and_zone() {
+        let (zone, format) = (Zone::new("Europe/Berlin"), bincode::config::legacy());
+        for unit in [CalendarUnit::Day, CalendarUnit::Week, CalendarUnit::Month] {
+            let encoded = bincode::serde::encode_to_vec(Calendar::new(unit, zone), format).expect("it encodes");
+            assert_eq!(encoded, bincode::serde::encode_to_vec((unit, zone), format).expect("it encodes"));
+            assert_eq!(
+                bincode::serde::decode_from_slice(&encoded, format).ok(),
+                Some((Calendar::new(unit, zone), encoded.len()))
+            );
+        }
+    }
+
+    #[test]
     fn windows_begin_where_the_calendar_says() {
         let cases = [
             (CalendarUnit::Month, FEB_29_2024, (FEB_29_2024 - 28, FEB_29_2024 + 1)),
@@ -209,7 +348,7 @@ mod tests {
                 .into_iter()
                 .flat_map(|zone| [ShardTime::MIN, ShardTime::MAX].map(|at| (zone, at)))
             {
-                let (start, end) = Calendar { unit, zone }.window(at);
+                let (start, end) = Calendar::new(unit, zone).window(at);
                 assert!(start < end, "{unit:?} of {zone:?} at {at}");
             }
         }
@@ -244,7 +383,7 @@ mod tests {
             ("America/Goose_Bay", Day, "2010-11-07T03:30:00Z", "2010-11-07T03:00:00Z", "2010-11-08T04:00:00Z"),
         ];
         for (name, unit, at, start, end) in cases {
-            let calendar = Calendar { unit, zone: Zone::new(name) };
+            let calendar = Calendar::new(unit, Zone::new(name));
             assert!(calendar.zone.is_some(), "{name}");
             assert_eq!(calendar.window(instant(at)), (instant(start), instant(end)), "{unit:?} of {name} at {at}");
         }
@@ -254,7 +393,7 @@ mod tests {
     fn windows_of_a_zone_follow_each_other_without_a_gap() {
         let zones = ["Europe/Berlin", "America/Goose_Bay", "Pacific/Apia", "America/Havana", "Africa/Casablanca"];
         for (name, unit) in zones.into_iter().flat_map(|name| UNITS.map(|unit| (name, unit))) {
-            let calendar = Calendar { unit, zone: Zone::new(name) };
+            let calendar = Calendar::new(unit, Zone::new(name));
             let mut at = instant("2009-12-20T00:00:00Z");
             let end = instant("2012-02-01T00:00:00Z");
             while at < end {

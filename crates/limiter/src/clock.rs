@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ShardTime;
+use crate::{Planted, ShardTime};
 
 /// Reading of a node's clocks at one moment.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -101,7 +101,12 @@ impl ShardClock {
             return Some(Self::resume(stamp, now));
         }
         let was_there = |seen: &ArrivalWitness| seen.was_there || seen.since.wall_ns < stamp.reading.wall_ns;
-        seen.filter(was_there).map(|seen| Self::seen(stamp, seen.at.mono_ns))
+        let seen = seen.filter(was_there)?;
+        if Planted::OldPauseCountedAgain.is_made() {
+            let paused_ns = (now.wall_ns - seen.since.wall_ns) - (now.mono_ns - seen.since.mono_ns);
+            return Some(Self::seen(stamp, seen.at.mono_ns - paused_ns.clamp(0, 5_000_000_000)));
+        }
+        Some(Self::seen(stamp, seen.at.mono_ns))
     }
 
     /// Takes over a stamp of another node, which was seen here when this node's monotonic clock showed `seen_mono_ns`.

@@ -15,13 +15,13 @@ mod reshaping;
 mod spending;
 mod windowed;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hint::black_box;
 
 pub use budget::Budget;
 pub use options::LeaderOptions;
 
-use crate::state::{Handed, LimitState, Reset, share_of};
+use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
 use crate::{
     AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
@@ -29,6 +29,7 @@ use crate::{
     State,
 };
 use bucket::Bucket;
+use budget::Holding;
 use context::DecisionContext;
 use inline_limits::{InlineLimits, Prepared};
 use pending_grants::{Committed, PendingGrants};
@@ -81,7 +82,8 @@ const SETTLEMENT_PAUSE_NS: i64 = 5_000_000;
 pub struct Leader {
     leadership: u64,
     options: LeaderOptions,
-    limits_version: Option<u64>,
+    /// True once it has seen the state that it took over.
+    has_begun: bool,
     limits: BTreeMap<LimitId, Spending>,
     wanted: PendingGrants,
     /// Settlements that are done here and not yet committed.
@@ -98,7 +100,9 @@ pub struct Leader {
     /// Time of the last proposal.
     proposed: ShardTime,
     /// Buckets that the budget counts for this leader.
-    holding: u64,
+    holding: Holding,
+    /// Bytes of buckets outside their tables, as of the last tick.
+    heap_bytes: u64,
     /// Steps since the buckets were last counted, and since some were last forgotten.
     counting: Steps,
     forgetting: Steps,
@@ -111,7 +115,7 @@ impl Leader {
         Self {
             leadership,
             options,
-            limits_version: None,
+            has_begun: false,
             limits: BTreeMap::new(),
             wanted: PendingGrants::new(leadership),
             settling: BTreeMap::new(),
@@ -121,7 +125,8 @@ impl Leader {
             sweep_next: LimitId::default(),
             swept: ShardTime::MIN,
             proposed: ShardTime::MIN,
-            holding: 0,
+            holding: Holding::default(),
+            heap_bytes: 0,
             counting: Steps::default(),
             forgetting: Steps::default(),
             inline_limits: InlineLimits::default(),
@@ -143,29 +148,22 @@ impl Leader {
             return false;
         }
 
-        if self.limits_version != Some(state.limits_version()) {
-            let is_first = self.limits_version.replace(state.limits_version()).is_none();
-            self.reshaping.take_if(|change| state.limits_version() >= change.version);
-
-            // What was spent stays spent, in the terms of the new algorithm.
-            let mut before = std::mem::take(&mut self.limits);
-            let mut changed = BTreeSet::new();
-            for (id, limit) in state.limits() {
-                let old = before.remove(&id);
-                if old.as_ref().is_some_and(|old| !old.counts_by(&limit.algorithm)) {
-                    changed.insert(id);
-                }
-
-                self.limits.insert(id, old.map_or_else(|| Spending::new(limit), |old| old.reshaped(limit)));
-            }
-
+        if !std::mem::replace(&mut self.has_begun, true) {
             // The first state has what the leadership before handed over.
-            if is_first {
-                self.adopt_handed(state);
-                self.locate_inline(state);
-            } else {
-                self.resets.extend(state, &changed);
+            self.limits = state.limits().map(|(id, limit)| (id, Spending::new(limit))).collect();
+            self.adopt_handed(state);
+            self.locate_inline(state);
+        }
+
+        // What was spent stays spent, in the terms of the new algorithm.
+        if let Some(Reshaping { changed, .. }) = self.reshaping.take_if(|change| change.is_applied(state)) {
+            for id in &changed {
+                let old = self.limits.remove(id);
+                if let Some(limit) = state.limit(*id) {
+                    self.limits.insert(*id, old.map_or_else(|| Spending::new(limit), |old| old.reshaped(limit)));
+                }
             }
+            self.resets.extend(state, &changed);
         }
 
         true
@@ -430,8 +428,26 @@ impl Leader {
     ///
     /// Like a proposal, it must be the only command in flight. Until [`Leader::sync_with`] sees the change applied, exact requests of the
     /// limits that change wait, and [`Leader::proposal`] gives nothing: figures of the old limits must not meet the new ones.
-    pub fn reshape(&mut self, state: &State, stamp: Stamp, version: u64, mut shapes: Vec<LimitSpec>) -> Command {
-        self.reshaping = Some(Reshaping::new(state, version, &shapes, stamp.at));
+    pub fn reshape(&mut self, state: &State, stamp: Stamp, version: u64, shapes: Vec<LimitSpec>) -> Command {
+        let removed = state.missing_from(&shapes);
+        match self.amend(state, stamp, version, shapes, removed) {
+            Command::Amend { leadership, shapes, ceilings, .. } => {
+                Command::Reshape { leadership, stamp, version, shapes, ceilings }
+            }
+            before => before,
+        }
+    }
+
+    /// Like [`Leader::reshape`], but limits that are neither among `shapes` nor `removed` stay as they are, and `version` may be the state's.
+    pub fn amend(
+        &mut self,
+        state: &State,
+        stamp: Stamp,
+        version: u64,
+        mut shapes: Vec<LimitSpec>,
+        removed: Vec<LimitId>,
+    ) -> Command {
+        self.reshaping = Some(Reshaping::new(state, version, &shapes, &removed, stamp.at));
 
         // Replicas do not look up calendars: their time zone databases may differ.
         for shape in &mut shapes {
@@ -449,7 +465,7 @@ impl Leader {
         }
 
         let ceilings = spent.into_iter().map(|Spent { bucket, after, .. }| (bucket, after)).collect();
-        Command::Reshape { leadership, stamp, version, shapes, ceilings }
+        Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
     }
 
     /// Time from which [`Leader::proposal`] grants what buckets ask for ahead of their need; `None` if none does.
@@ -586,6 +602,11 @@ impl Leader {
             self.resets.forget(now);
             self.sweep_inline(state, now);
         }
+        let in_state = state.limits().map(|(_, limit)| limit.heap_bytes()).sum();
+        let in_leader: usize = self.limits.values().map(Spending::heap_bytes).sum();
+        self.heap_bytes = self.options.budget.replicated(in_state) + in_leader as u64;
+        self.count(state);
+
         if !self.options.budget.is_nearly_full() && self.limits.len() <= FEW_LIMITS {
             return self.forget(state, now, keys);
         }
@@ -593,7 +614,7 @@ impl Leader {
         if !self.options.budget.is_nearly_full() {
             return;
         }
-        if state.granted_buckets() > 0 {
+        if state.granted_buckets() + state.settlements() > 0 {
             self.ask_for_sweep(now);
         }
     }
@@ -612,7 +633,10 @@ impl Leader {
 
     fn forget_of(&mut self, id: LimitId, state: &State, now: ShardTime, keys: usize) {
         if let (Some(granted), Some(spending)) = (state.limit(id), self.limits.get_mut(&id)) {
-            let is_in_flight = |key| self.wanted.is_in_flight(BucketId::new(id, key));
+            let is_in_flight = |key| {
+                let bucket = BucketId::new(id, key);
+                self.wanted.is_in_flight(bucket) || self.wanted.is_resetting(bucket)
+            };
             let trimmable = spending.forget(granted, &self.options, now, keys, is_in_flight);
             self.wanted.trim(id, trimmable);
         }
@@ -625,19 +649,24 @@ impl Leader {
     /// longer table counts; where a limit is used both ways, up to half of its buckets are not counted.
     pub fn report(&mut self, state: &State) {
         // New buckets are counted one by one, so the sum may be of a moment ago.
-        if self.counting.steps_due(self.limits.len()).is_none() {
-            return;
+        if self.counting.steps_due(self.limits.len()).is_some() {
+            self.count(state);
         }
-        let held = |(id, spending): (&LimitId, &Spending)| {
-            let (asked, in_flight) = self.wanted.new_buckets(*id);
+    }
+
+    fn count(&mut self, state: &State) {
+        let budget = &self.options.budget;
+        let settlement_bytes = budget.settlement_bytes(state.settlements());
+        let mut holding = Holding { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
+        for (id, granted) in state.limits() {
+            let (asked, in_flight) = self.wanted.new_buckets(id);
 
             // The leader has entries for those in flight already.
-            let known = spending.len().saturating_sub(in_flight);
-            state.limit(*id).map_or(0, LimitState::buckets).max(known) + asked + in_flight
-        };
-        let holding = self.limits.iter().map(held).sum::<usize>() as u64;
-        self.options.budget.replace(self.holding, holding);
-        self.holding = holding;
+            let known = self.limits.get(&id).map_or(0, Spending::len).saturating_sub(in_flight);
+            let buckets = granted.buckets().max(known) + asked + in_flight;
+            holding = holding.with_buckets(buckets as u64, budget.bucket_bytes(&granted.algorithm));
+        }
+        budget.replace(&mut self.holding, holding);
     }
 
     /// Ends the spending: grants that equal exactly what was spent, in commands of at most `most` buckets, and the command that ends
@@ -706,7 +735,7 @@ impl Leader {
 
 impl Drop for Leader {
     fn drop(&mut self) {
-        self.options.budget.replace(self.holding, 0);
+        self.options.budget.replace(&mut self.holding, Holding::default());
     }
 }
 
@@ -728,7 +757,12 @@ fn decide_by_algorithm(context: &mut DecisionContext<'_>, algorithm: &Algorithm,
             context.decide_paced(*pace, paced::Passing::WithinBurst, arrivals, refunds)
         }
         (Algorithm::LeakyBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
-            context.decide_paced(*pace, paced::Passing::OneByOne, arrivals, refunds)
+            let passing = if Planted::LeakyBucketBursts.is_made() {
+                paced::Passing::WithinBurst
+            } else {
+                paced::Passing::OneByOne
+            };
+            context.decide_paced(*pace, passing, arrivals, refunds)
         }
         (Algorithm::SlidingWindow(quota), Spending::Windowed(_, uses)) => {
             context.decide_windowed(WindowRule::Sliding(*quota), uses)
@@ -865,8 +899,10 @@ mod tests {
     }
 
     /// A shard in which every bucket of a limit was used once, and the leader has looked at each since.
-    fn used_once(pace: Pace) -> (State, Leader) {
-        let (mut state, mut leader) = led(pace);
+    fn used_once(algorithm: Algorithm) -> (State, Leader) {
+        let (mut state, mut leader) = led(Pace::new(1, SECOND, 10).expect("a legal pace"));
+        state.apply(&leader.reshape(&state, stamp(SECOND), 2, vec![LimitSpec::new(LimitId(0), algorithm)]));
+        leader.sync_with(&state);
         for (batch, first) in (0..BUCKETS).step_by(500).enumerate() {
             let now = SECOND + batch as i64 * 2_000_000;
             for round in 0..2 {
@@ -916,9 +952,22 @@ mod tests {
     }
 
     #[test]
+    fn a_window_that_is_seldom_used_costs_at_most_128_bytes_and_the_budget_counts_no_less() {
+        let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
+        for (algorithm, most) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 128)] {
+            let (state, mut leader) = used_once(algorithm);
+            leader.tick(&state, ShardTime::from_nanos(2 * SECOND), 2 * BUCKETS);
+            let bytes = state.bytes() + leader.limits.values().map(Spending::bytes).sum::<usize>();
+            assert!(leader.heap_bytes == 0 && bytes <= most * BUCKETS, "{algorithm:?}: {}", bytes / BUCKETS);
+            assert!(leader.options.budget.bytes() as usize >= bytes * 99 / 100, "{algorithm:?}");
+        }
+    }
+
+    #[test]
     fn a_bucket_that_is_seldom_used_costs_at_most_40_bytes_in_all() {
         for per in [3, 60, 3_600] {
-            let (state, leader) = used_once(Pace::new(1, per * SECOND, 10).expect("a legal pace"));
+            let (state, leader) =
+                used_once(Algorithm::TokenBucket(Pace::new(1, per * SECOND, 10).expect("a legal pace")));
             assert_eq!(state.granted_buckets(), BUCKETS, "every bucket has a ceiling");
             let of_leader: usize = leader.limits.values().map(Spending::bytes).sum();
             let bytes = state.bytes() + of_leader;

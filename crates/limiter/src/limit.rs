@@ -244,7 +244,7 @@ impl Algorithm {
             Self::SlidingWindow(of) => format!("sliding_window {}", quota(of)),
             Self::FixedWindow(of, calendar) => {
                 let calendar =
-                    calendar.map(|Calendar { unit, zone }| format!("{unit:?} {}", zone.map_or("", Zone::name)));
+                    calendar.map(|Calendar { unit, zone, .. }| format!("{unit:?} {}", zone.map_or("", Zone::name)));
                 format!("fixed_window {} {}", quota(of), calendar.unwrap_or_default())
             }
             // Permits that are out count by whatever figure: all are in one table.

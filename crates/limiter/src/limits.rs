@@ -1,18 +1,24 @@
 //! The limits of a cluster, and which of them a request meets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted};
 
+/// Number of changes that are remembered. A shard that is further behind is sent all limits.
+const REMEMBERED_CHANGES: usize = 1_024;
+
 /// All limits, at one version.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Limits {
     version: u64,
     next_id: u64,
     by_name: BTreeMap<LimitName, (LimitId, Arc<Limit>)>,
+    /// The change that led to each of the last versions, with the limit as it is since. Not stored.
+    #[serde(skip)]
+    changes: VecDeque<(LimitId, Option<Arc<Limit>>)>,
 }
 
 /// A limit that a request meets, and the bucket of it.
@@ -75,14 +81,30 @@ impl Limits {
             *present = Arc::new(limit.in_place_of(present));
         }
         debug_assert!(id.0 < self.next_id, "{id:?} was never given");
-        self.version += 1;
+        let (id, limit) = (*id, Arc::clone(present));
+        self.note_change(id, Some(limit));
     }
 
     /// Removes a limit; `false` when there is none of this name.
     pub fn remove(&mut self, name: &LimitName) -> bool {
-        let removed = self.by_name.remove(name).is_some();
-        self.version += u64::from(removed);
-        removed
+        let Some((id, _)) = self.by_name.remove(name) else { return false };
+        self.note_change(id, None);
+        true
+    }
+
+    fn note_change(&mut self, id: LimitId, limit: Option<Arc<Limit>>) {
+        self.version += 1;
+        if self.changes.len() == REMEMBERED_CHANGES {
+            self.changes.pop_front();
+        }
+        self.changes.push_back((id, limit));
+    }
+
+    /// The limits that were put since `version`, and as `None` those that were removed; `None` if that is too long ago.
+    pub fn changed_since(&self, version: u64) -> Option<BTreeMap<LimitId, Option<&Limit>>> {
+        let count = usize::try_from(self.version.checked_sub(version)?).ok()?;
+        let changes = self.changes.range(self.changes.len().checked_sub(count)?..);
+        Some(changes.map(|(id, limit)| (*id, limit.as_deref())).collect())
     }
 
     /// The limits that a request with this prefix, these costs and these labels meets, in the order of their names.
@@ -226,6 +248,22 @@ mod tests {
 
         assert_eq!(put(&mut limits, one, false), (one, false), "a slower limit is no ban");
         assert_eq!(put(&mut limits, leaky, true), (leaky, true));
+    }
+
+    #[test]
+    fn the_last_change_of_each_limit_is_known_for_a_while() {
+        let mut limits = sample();
+        limits.put(limit("pro", &[], &[]));
+        limits.remove(&LimitName::new("pro").expect("a valid name"));
+        let since = |limits: &Limits, version| {
+            let changed = limits.changed_since(version)?;
+            Some(changed.into_iter().map(|(id, limit)| (id.0, limit.is_some())).collect::<Vec<_>>())
+        };
+        assert_eq!(since(&limits, 3), Some(vec![(1, false), (3, true)]));
+        assert_eq!((since(&limits, 6), since(&limits, 7)), (Some(vec![]), None));
+
+        (0..REMEMBERED_CHANGES).for_each(|_| limits.put(limit("global", &[], &[])));
+        assert_eq!((since(&limits, 5), since(&limits, 6)), (None, Some(vec![(0, true)])));
     }
 
     #[test]

@@ -69,6 +69,38 @@ tollgate_mistakes::planted! {
     EqualBootsShareAClock = "equal-boots-share-a-clock",
     /// A leader of group 0 gives leases by a confirmation from before its machine was suspended.
     StaleLeaseAfterSuspend = "stale-lease-after-suspend",
+    /// A takeover forgets what was granted of fixed windows.
+    WindowForgottenAtTakeover = "window-forgotten-at-takeover",
+    /// A handover leaves the horizon where it was, and so costs as much as a failover.
+    LossyHandover = "lossy-handover",
+    /// A calendar whose clock is set back over midnight refills at midnight again.
+    DayBeginsTwice = "day-begins-twice",
+    /// A node takes part with data that is older than its peers remember.
+    CopiedDataDirectory = "copied-data-directory",
+    /// The generation of a node's data rises only when it starts.
+    GenerationCountsStarts = "generation-counts-starts",
+    /// A node takes part in Raft before it has asked its peers if its data is an old copy.
+    VotesBeforeCheckIn = "votes-before-check-in",
+    /// Leases are held on a clock that stops while the machine is suspended.
+    ClockStopsInSuspend = "clock-stops-in-suspend",
+    /// Only a suspend of many seconds is noticed.
+    ShortSuspendsUnnoticed = "short-suspends-unnoticed",
+    /// The time that a paused virtual machine has missed is made up for twice, as by its host and by the node.
+    PauseCountedTwice = "pause-counted-twice",
+    /// A new leader makes up for the time that its machine was paused, even if that was before the last stamp.
+    OldPauseCountedAgain = "old-pause-counted-again",
+    /// A bucket actor that has panicked is not started again.
+    FailedActorStays = "failed-actor-stays",
+    /// A node that takes over from itself, as after a panic, counts nothing up to the horizon as spent.
+    OwnTakeoverIsFree = "own-takeover-is-free",
+    /// Other nodes remember denials over a correction of the calendar.
+    DenialsOutliveCorrection = "denials-outlive-correction",
+    /// A request joins its queue at the front.
+    QueueIsAStack = "queue-is-a-stack",
+    /// A leaky bucket lets its burst pass at once.
+    LeakyBucketBursts = "leaky-bucket-bursts",
+    /// Receipts from before a handover give nothing back.
+    HandoverVoidsReceipts = "handover-voids-receipts",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -3,7 +3,7 @@
 mod command;
 mod limit_state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -121,6 +121,28 @@ impl State {
         self.limit(id).map(|limit| limit.algorithm)
     }
 
+    /// The configured limits that follow a calendar.
+    pub fn calendar_limits(&self) -> impl Iterator<Item = (LimitId, Algorithm)> {
+        let algorithms = self.limits().map(|(id, limit)| (id, limit.algorithm));
+        algorithms.filter(|(id, algorithm)| !id.is_inline() && matches!(algorithm, Algorithm::FixedWindow(_, Some(_))))
+    }
+
+    /// True if the shard counts a limit in this shape.
+    pub fn counts_by(&self, shape: &LimitSpec) -> bool {
+        self.algorithm(shape.id) == Some(shape.algorithm)
+    }
+
+    /// The limits of the shard that are not among `shapes`. Inline limits are in no such list.
+    pub(crate) fn missing_from(&self, shapes: &[LimitSpec]) -> Vec<LimitId> {
+        let listed: BTreeSet<_> = shapes.iter().map(|shape| shape.id).collect();
+        self.limits.keys().copied().filter(|id| !id.is_inline() && !listed.contains(id)).collect()
+    }
+
+    /// Number of settlements that are remembered.
+    pub(crate) fn settlements(&self) -> usize {
+        self.settled.len()
+    }
+
     /// Units left in a bucket by what is committed: all that was granted counts as spent. `None` when there is no such limit.
     pub fn remaining(&self, bucket: BucketId, now: ShardTime) -> Option<u64> {
         self.limit(bucket.limit).map(|limit| limit.remaining(bucket.key, now))
@@ -162,9 +184,14 @@ impl State {
             }),
             Command::Reshape { leadership, stamp, version, shapes, ceilings } => {
                 self.guarded(*leadership, *stamp, |state| {
-                    state.reshape(*version, shapes, ceilings);
-                    Applied::Reshaped(*version)
+                    state.amend(*version, shapes, &state.missing_from(shapes), ceilings)
                 })
+            }
+            Command::Amend { leadership, .. } if *leadership != self.leadership => Applied::Stale,
+            // Without a sweep, which looks at every limit.
+            Command::Amend { stamp, version, shapes, removed, ceilings, .. } => {
+                self.advance(*stamp);
+                self.amend(*version, shapes, removed, ceilings)
             }
             Command::HandOver { leadership, stamp } => self.guarded(*leadership, *stamp, Self::hand_over),
         }
@@ -187,7 +214,9 @@ impl State {
         self.is_handed_over = false;
 
         for (id, limit) in &mut self.limits {
-            let horizon = if Planted::TakeoverIgnoresHorizon.is_made() { ShardTime::MIN } else { self.horizon };
+            let is_ignored =
+                Planted::TakeoverIgnoresHorizon.is_made() || is_own && Planted::OwnTakeoverIsFree.is_made();
+            let horizon = if is_ignored { ShardTime::MIN } else { self.horizon };
             let reach = if is_own { limit.spent_until(now) } else { ShardTime::MAX };
             limit.take_over(id.covered(horizon.min(reach)));
         }
@@ -198,8 +227,10 @@ impl State {
 
     fn hand_over(&mut self) -> Applied {
         self.leadership += 1;
-        self.horizon = self.stamp.at;
-        self.is_handed_over = true;
+        if !Planted::LossyHandover.is_made() {
+            self.horizon = self.stamp.at;
+        }
+        self.is_handed_over = !Planted::HandoverVoidsReceipts.is_made();
         Applied::HandedOver
     }
 
@@ -299,22 +330,22 @@ impl State {
         }
     }
 
-    fn reshape(&mut self, version: u64, shapes: &[LimitSpec], ceilings: &[(BucketId, ShardTime)]) {
-        let mut before = std::mem::take(&mut self.limits);
+    fn amend(
+        &mut self,
+        version: u64,
+        shapes: &[LimitSpec],
+        removed: &[LimitId],
+        ceilings: &[(BucketId, ShardTime)],
+    ) -> Applied {
         for shape in shapes {
-            let limit = match before.remove(&shape.id) {
-                Some(mut limit) => {
-                    limit.change(shape, self.stamp.at);
-                    limit
-                }
-                None => LimitState::new(shape.algorithm),
-            };
-
-            self.limits.insert(shape.id, limit);
+            self.limits
+                .entry(shape.id)
+                .or_insert_with(|| LimitState::new(shape.algorithm))
+                .change(shape, self.stamp.at);
         }
-
-        // Inline limits are in no list.
-        self.limits.extend(before.into_iter().filter(|(id, _)| id.is_inline()));
+        for id in removed {
+            self.limits.remove(id);
+        }
 
         // Ceilings of the leader cover what was spent beyond the horizon.
         for (bucket, ceiling) in ceilings {
@@ -322,6 +353,8 @@ impl State {
         }
 
         self.limits_version = version;
+        self.assert_consistent();
+        Applied::Reshaped(version)
     }
 
     /// Forgets some of what no longer matters: of the limit with the most buckets, which fills the node's memory, and of the others

@@ -149,6 +149,16 @@ impl<V: Default> Table<V> {
         before - self.len
     }
 
+    /// Mean bytes of slots for each key of a table that grows.
+    pub(crate) const BYTES_PER_KEY: usize = size_of::<(Key, V)>() * 9 / 7;
+
+    /// Estimates the sum of `measure` over all values. Keys are hashes, so the first ones are a random sample.
+    pub(crate) fn estimate_sum(&self, measure: impl Fn(&V) -> usize) -> usize {
+        const SAMPLE: usize = 256;
+        let sampled: usize = self.iter().take(SAMPLE).map(|(_, value)| measure(value)).sum();
+        sampled.saturating_mul(self.len) / self.len.clamp(1, SAMPLE)
+    }
+
     /// Bytes that the slots take.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {

@@ -1,6 +1,7 @@
 //! Counting windows: sliding, fixed, calendar.
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::gcra::MAX_SPAN_NS;
 use crate::{Algorithm, Calendar, LimitError, ShardTime};
@@ -138,28 +139,30 @@ pub(crate) struct SliceGrant {
     pub(crate) units: u64,
 }
 
+/// The grants of a bucket. Most have one, which takes no allocation.
+pub(crate) type SliceGrants = SmallVec<[SliceGrant; 1]>;
+
 /// Units that a bucket has spent in the slices that still count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct WindowUse {
-    slices: Vec<SliceUse>,
+    /// Most buckets have one, which takes no allocation.
+    slices: SmallVec<[SliceUse; 1]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct SliceUse {
     start: ShardTime,
-    end: ShardTime,
-    /// The latest instant at which a unit of it was spent: all its units count from there.
-    last: ShardTime,
+    /// All its units count for as long as the one that was spent last.
+    until: ShardTime,
     units: u64,
 }
 
 impl WindowUse {
     /// Units to take as spent when only the grants are known: all of them, as late as could be.
-    pub(crate) fn from_grants(grants: &[SliceGrant]) -> Self {
+    pub(crate) fn from_grants(rule: WindowRule, grants: &[SliceGrant]) -> Self {
         let taken = |grant: &SliceGrant| SliceUse {
             start: grant.start,
-            end: grant.end,
-            last: grant.end.plus(-1),
+            until: rule.grant_counts_until(grant.end),
             units: grant.units,
         };
         Self { slices: grants.iter().filter(|grant| grant.units > 0).map(taken).collect() }
@@ -167,8 +170,8 @@ impl WindowUse {
 
     /// The same use where time is cut by `new` from `changed` on: what counted then counts in the slice that holds the change, as if it
     /// had been spent at that moment.
-    pub(crate) fn rehomed(mut self, old: WindowRule, new: WindowRule, changed: ShardTime) -> Self {
-        self.prune(old, changed);
+    pub(crate) fn rehomed(mut self, new: WindowRule, changed: ShardTime) -> Self {
+        self.prune(changed);
         let mut rehomed = Self::default();
         if !self.is_empty() {
             rehomed.spend(new, self.units(), changed);
@@ -181,11 +184,11 @@ impl WindowUse {
     /// back and forth does not keep it for longer.
     pub(crate) fn carried(self, old: WindowRule, new: WindowRule, now: ShardTime) -> Self {
         let (WindowRule::Sliding(before), WindowRule::Sliding(after)) = (old, new) else {
-            return self.rehomed(old, new, now);
+            return self.rehomed(new, now);
         };
         let mut carried = Self::default();
         for slice in self.slices.iter().filter(|slice| slice.units > 0) {
-            let passed_ns = i128::from(now.since(slice.last).clamp(0, before.window_ns));
+            let passed_ns = i128::from(before.window_ns - slice.until.since(now).clamp(0, before.window_ns));
             let passed_ns = passed_ns * i128::from(after.window_ns) / i128::from(before.window_ns);
             carried.spend(new, slice.units, now.plus(-(passed_ns as i64)));
         }
@@ -193,8 +196,8 @@ impl WindowUse {
     }
 
     /// Forgets the slices that no longer count.
-    pub(crate) fn prune(&mut self, rule: WindowRule, now: ShardTime) {
-        self.slices.retain(|slice| rule.counts_until(slice.last, slice.end) > now);
+    pub(crate) fn prune(&mut self, now: ShardTime) {
+        self.slices.retain(|slice| slice.until > now);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -215,8 +218,7 @@ impl WindowUse {
     pub(crate) fn wait_ns(&self, rule: WindowRule, units: u64, now: ShardTime) -> i64 {
         // Slices leave the window one after the other, until enough units have left with them.
         let mut excess = self.units().saturating_add(units).saturating_sub(rule.quota().units);
-        let mut leaving: Vec<_> =
-            self.slices.iter().map(|slice| (rule.counts_until(slice.last, slice.end), slice.units)).collect();
+        let mut leaving: Vec<_> = self.slices.iter().map(|slice| (slice.until, slice.units)).collect();
         leaving.sort_unstable();
 
         let mut wait_ns = 0;
@@ -234,8 +236,8 @@ impl WindowUse {
     }
 
     /// Nanoseconds until nothing counts any more.
-    pub(crate) fn reset_ns(&self, rule: WindowRule, now: ShardTime) -> i64 {
-        let ends = self.slices.iter().map(|slice| rule.counts_until(slice.last, slice.end).since(now));
+    pub(crate) fn reset_ns(&self, now: ShardTime) -> i64 {
+        let ends = self.slices.iter().map(|slice| slice.until.since(now));
         ends.max().unwrap_or(0).max(0)
     }
 
@@ -243,19 +245,20 @@ impl WindowUse {
     pub(crate) fn spend(&mut self, rule: WindowRule, units: u64, now: ShardTime) {
         debug_assert!(units > 0, "nothing is spent of a window");
         let Slice { start, end } = rule.slice(now);
+        let until = rule.counts_until(now, end);
         match self.slices.iter_mut().find(|slice| slice.start == start) {
             Some(slice) => {
-                slice.last = slice.last.max(now);
+                slice.until = slice.until.max(until);
                 slice.units = slice.units.saturating_add(units);
             }
-            None => self.slices.push(SliceUse { start, end, last: now, units }),
+            None => self.slices.push(SliceUse { start, until, units }),
         }
     }
 
     /// Gives back `units` that were spent in the slice that begins at `start`, if it still counts at `now`. Returns how many that
     /// were.
-    pub(crate) fn give_back(&mut self, rule: WindowRule, start: ShardTime, units: u64, now: ShardTime) -> u64 {
-        self.prune(rule, now);
+    pub(crate) fn give_back(&mut self, start: ShardTime, units: u64, now: ShardTime) -> u64 {
+        self.prune(now);
         let Some(slice) = self.slices.iter_mut().find(|slice| slice.start == start) else { return 0 };
         let back = units.min(slice.units);
         slice.units -= back;
@@ -265,8 +268,16 @@ impl WindowUse {
     }
 
     /// Spent units, slice by slice, as grants that leave nothing over.
-    pub(crate) fn as_grants(&self) -> impl Iterator<Item = SliceGrant> {
-        self.slices.iter().map(|slice| SliceGrant { start: slice.start, end: slice.end, units: slice.units })
+    pub(crate) fn as_grants(&self, rule: WindowRule) -> impl Iterator<Item = SliceGrant> {
+        self.slices.iter().map(move |&SliceUse { start, until, units }| match rule {
+            WindowRule::Sliding(_) => SliceGrant { start, end: rule.slice(start).end, units },
+            WindowRule::Fixed(..) => SliceGrant { start, end: until, units },
+        })
+    }
+
+    /// Bytes that it takes outside its table.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        if self.slices.spilled() { self.slices.capacity() * size_of::<SliceUse>() } else { 0 }
     }
 }
 
@@ -294,7 +305,7 @@ mod tests {
         let mut used = WindowUse::default();
         used.spend(rule, 5, at(SECOND - 1));
         assert_eq!(used.wait_ns(rule, 1, at(SECOND - 1)), 1);
-        used.prune(rule, at(SECOND));
+        used.prune(at(SECOND));
         assert!(used.is_empty());
     }
 
@@ -306,11 +317,11 @@ mod tests {
         used.spend(rule, 2, at(SECOND / 2));
         assert_eq!(used.wait_ns(rule, 1, at(SECOND / 2)), SECOND / 2 + 100);
         assert_eq!(used.wait_ns(rule, 4, at(SECOND / 2)), SECOND);
-        used.prune(rule, at(SECOND + 99));
+        used.prune(at(SECOND + 99));
         assert_eq!(used.units(), 5);
-        used.prune(rule, at(SECOND + 100));
+        used.prune(at(SECOND + 100));
         assert_eq!(used.units(), 2);
-        used.prune(rule, at(SECOND + SECOND / 2));
+        used.prune(at(SECOND + SECOND / 2));
         assert_eq!(used.units(), 0);
     }
 
@@ -326,7 +337,7 @@ mod tests {
                 used.spend(rule, u64::MAX, now);
                 used.spend(rule, u64::MAX, now);
                 assert_eq!(used.units(), u64::MAX);
-                assert!(used.wait_ns(rule, 1, now) >= 0 && used.reset_ns(rule, now) >= 0);
+                assert!(used.wait_ns(rule, 1, now) >= 0 && used.reset_ns(now) >= 0);
             }
         }
     }

@@ -99,6 +99,11 @@ impl Catalog {
         self.configured.get(&node)
     }
 
+    /// The same of each node that did.
+    pub fn all_configured(&self) -> impl Iterator<Item = &Configured> {
+        self.configured.values()
+    }
+
     /// Notes the entries that a node has applied of its configuration.
     pub fn note_configured(&mut self, node: u64, configured: Configured) {
         self.configured.insert(node, configured);

@@ -9,12 +9,13 @@
 //! confirmation, waits it out before it answers its first change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tollgate_raft::{LeaderId, NodeId};
+
+use crate::sync::{AtomicI64, Ordering};
 
 /// Duration of a lease: longer than a failover of group 0, so that one costs no answers; and the longest that a change waits
 /// for a node that is cut off.

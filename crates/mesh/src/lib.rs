@@ -5,6 +5,7 @@
 //! [`Outbox`](peers::outbox::Outbox). Whoever empties them is woken by a [`Wake`](wake::Wake). Time, chance, disk and observers come from
 //! outside, as an [`Environment`](environment::Environment).
 
+pub mod census;
 pub mod environment;
 pub mod groups;
 pub mod lease;
@@ -13,4 +14,5 @@ pub mod quorum_watch;
 pub mod shard;
 pub mod span;
 pub mod suspend;
+pub mod sync;
 pub mod wake;

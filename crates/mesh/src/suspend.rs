@@ -4,6 +4,7 @@
 //! by a quorum from before a suspend looks recent afterwards, and no lease may rest on it.
 
 use tokio::time::Instant;
+use tollgate_limiter::Planted;
 
 use crate::lease::DRIFT;
 use crate::span::nanos;
@@ -31,7 +32,8 @@ impl SuspendWatch {
 
         // The clocks are read one after the other. An error of the first reading must not hide a later suspend.
         self.since_mono_ns = self.since_mono_ns.saturating_add(slept_ns.min(0));
-        if slept_ns > TOLERANCE_NS {
+        let tolerance_ns = if Planted::ShortSuspendsUnnoticed.is_made() { 400 * TOLERANCE_NS } else { TOLERANCE_NS };
+        if slept_ns > tolerance_ns {
             *self = Self::new(now, mono_ns);
         }
         self.since

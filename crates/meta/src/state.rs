@@ -219,7 +219,7 @@ impl ClusterState {
     pub fn reshapes(&self, change: &Change) -> bool {
         // Only another algorithm or other figures change how buckets are counted; flags and labels do not.
         let differs = |limit: &Limit| {
-            let known = self.limits.iter().find(|(_, known)| known.name == limit.name);
+            let known = self.limits.get(limit.name.as_str());
             let algorithm = limit.clone().at_load(self.guard.permille()).algorithm;
             known.is_some_and(|(_, known)| known.algorithm != algorithm)
         };

@@ -7,6 +7,9 @@ use serde::de::DeserializeOwned;
 /// The version that is written. A later one that cannot be read as this one gets another number.
 pub const VERSION: u8 = 11;
 
+/// Counts the sets of variants that were added to this version since 0.2.0. A node writes them only while all nodes read them.
+pub const EXTENSIONS: u32 = 1;
+
 /// The most bytes that a decoder allocates for, whatever a frame or an entry claims.
 const MAX_DECODED_BYTES: usize = 1 << 30;
 

@@ -162,7 +162,7 @@ impl BucketClient {
             Outcome::Contended(_) if !options.is_part => Err(AcquireError::Contended),
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => self.degraded.undecided(matched),
             Outcome::Overloaded => Err(Overloaded.into()),
-            Outcome::Refused(Refusal::NoRoom) => Err(AcquireError::NoRoom),
+            Outcome::Refused(Refusal::NoRoom) => self.degraded.without_room(matched),
             Outcome::Refused(Refusal::NeverFits { capacity }) => {
                 Err(AcquireError::never_fits(&matched.limit, capacity))
             }

@@ -41,6 +41,14 @@ impl DegradedMode {
         if self.is_absent(&matched) { self.decide(matched) } else { Err(AcquireError::Overdue) }
     }
 
+    /// Decides a request for whose bucket there is no room. A node's share would need room, too, so `local` refuses.
+    pub fn without_room(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
+        match matched.limit.on_unavailable {
+            OnUnavailable::Local => Err(AcquireError::NoRoom),
+            OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched),
+        }
+    }
+
     /// Decides as the limit wants it where the quorum of its shard is absent.
     pub fn decide(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {

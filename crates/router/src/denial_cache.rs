@@ -1,10 +1,9 @@
 //! Denials by other nodes, remembered until the bucket may be asked again: an abused bucket costs no network. And the last known status of
 //! buckets that are nearly spent, for a node that has to decide without them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use parking_lot::{Mutex, MutexGuard};
 use tollgate_limiter::{BucketId, BucketStatus, Key, Planted, ShardId};
+
+use crate::sync::{AtomicU64, Mutex, MutexGuard, Ordering};
 
 /// Places for answers, a power of two. A newer one takes the place of another bucket's: forgetting one costs a question.
 const PLACES: usize = 16_384;

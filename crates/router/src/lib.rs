@@ -19,6 +19,9 @@ pub mod returning;
 pub mod router;
 pub mod settler;
 pub mod shard_client;
+pub mod time_slice;
 pub mod token;
 pub mod unreturned;
 pub mod verdict;
+
+use tollgate_mesh::sync;

@@ -5,10 +5,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Key, Limits, Matched, Receipt, Unit};
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::Environment;
 use tollgate_mesh::groups::OpenGroups;
 use tollgate_mesh::lease::Lease;
@@ -33,6 +33,7 @@ use crate::request::{Request, ReserveOptions, ttl_ns};
 use crate::reservation::{Part, Reservation, UnitsSpent};
 use crate::settler::{SettleReservationError, Settled, Settler};
 use crate::shard_client::ShardClient;
+use crate::time_slice::{TimeSlice, join_in_turns};
 use crate::token::MAX_MATCHED;
 use crate::unreturned::Unreturned;
 use crate::verdict::{AcquireError, Verdict};
@@ -58,6 +59,7 @@ pub struct RouterArgs {
     pub peers: Arc<Peers>,
     pub outboxes: Arc<Outboxes>,
     pub lease: Arc<Lease>,
+    pub census: Arc<Census>,
     pub denials: Arc<DenialCache>,
     pub local_fallback: LocalFallback,
     pub unreturned: Arc<Unreturned>,
@@ -80,13 +82,14 @@ pub struct Router {
     buckets: Arc<BucketClient>,
     all_or_none: Arc<AllOrNone>,
     batches: Batches,
+    census: Arc<Census>,
     /// The node stops: requests no longer wait for their turn.
     stopping: watch::Sender<bool>,
 }
 
 impl Router {
     pub fn new(args: RouterArgs) -> Self {
-        let RouterArgs { limits, denials, unreturned, open, nodes, .. } = args;
+        let RouterArgs { limits, denials, unreturned, open, nodes, census, .. } = args;
 
         // Each part gets those that it builds on.
         let shards = Arc::new(ShardClient {
@@ -138,7 +141,20 @@ impl Router {
         let batches =
             Batches { shards: Arc::clone(&shards), buckets: Arc::clone(&buckets), refunds: Arc::clone(&refunds) };
         let stopping = watch::Sender::new(false);
-        Self { limits, denials, shards, refunds, settler, degraded, charges, buckets, all_or_none, batches, stopping }
+        Self {
+            limits,
+            denials,
+            shards,
+            refunds,
+            settler,
+            degraded,
+            charges,
+            buckets,
+            all_or_none,
+            batches,
+            census,
+            stopping,
+        }
     }
 
     /// The limits that requests are matched with.
@@ -179,7 +195,9 @@ impl Router {
 
         // A run is empty where a request is decided by itself.
         let mut runs: Vec<(usize, Vec<Direct>)> = Vec::new();
+        let mut slice = TimeSlice::default();
         for (index, request) in requests.iter().enumerate() {
+            slice.take_turn().await;
             let direct = if may_batch { self.batches.direct(&limits, request) } else { None };
             match (direct, runs.last_mut()) {
                 (Some(direct), Some((_, run))) if !run.is_empty() => run.push(direct),
@@ -192,7 +210,8 @@ impl Router {
         };
 
         // Nearly always there is one run, whose verdicts are not copied.
-        let mut decided = join_all(runs.into_iter().map(decide)).await.into_iter();
+        let runs: Vec<_> = runs.into_iter().map(decide).collect();
+        let mut decided = join_in_turns(runs).await.into_iter();
         let mut verdicts = decided.next().unwrap_or_default();
         decided.for_each(|more| verdicts.extend(more));
         debug_assert_eq!(verdicts.len(), requests.len(), "each request has one verdict");
@@ -226,6 +245,11 @@ impl Router {
             return Err(AcquireError::TooManyMatches(matched.len()));
         }
         check_capacity(&matched)?;
+        let takes_permit =
+            |matched: &Matched| matched.cost > 0 && matched.limit.algorithm.is_of_permits() && !matched.limit.shadow;
+        if !self.census.may_reserve() && (reserve.is_some() || matched.iter().any(takes_permit)) {
+            return Err(AcquireError::NoRoom);
+        }
 
         // Without a lease, limits may have changed that this node has not heard of.
         if !has_lease && !self.degraded.quorums.is_meta_absent() {
@@ -313,7 +337,11 @@ impl Router {
             }
             let taken = Matched { cost, ..matched.clone() };
             let options = AcquireOptions::new(self.limits.load().version());
-            if self.buckets.acquire_one(taken, options).await?.lets_pass() {
+            let taken = self.buckets.acquire_one(taken, options).await?;
+            if taken.answer.degraded && taken.share.is_none() {
+                return Err(AcquireError::Unavailable);
+            }
+            if taken.lets_pass() {
                 return Ok(());
             }
         }

@@ -93,7 +93,7 @@ pub enum AcquireError {
     #[error("the request meets {0} limits, and at most {MAX_MATCHED} are allowed: narrow their `match`")]
     TooManyMatches(usize),
     /// The node holds as many buckets as it may.
-    #[error("the node holds as many buckets as max_buckets allows")]
+    #[error("a node holds as many buckets and settlements as max_buckets or max_memory allows")]
     NoRoom,
     /// Other requests hold what it asks for, and their outcome was not known in time.
     #[error("contended: other requests hold the units asked for, and were not decided in time")]

@@ -196,7 +196,7 @@ fn calendar_window_of(document: &LimitDocument) -> Result<Algorithm, FieldError>
     };
     let zone = document.calendar.as_ref().map_or(Ok(None), zone_of)?;
     let quota = Quota::new(rate.units.max(1), unit.longest_ns()).map_err(|error| rate.error(error))?;
-    Ok(Algorithm::FixedWindow(quota, Some(Calendar { unit, zone })))
+    Ok(Algorithm::FixedWindow(quota, Some(Calendar::new(unit, zone))))
 }
 
 /// The zone of a calendar; `None` for Coordinated Universal Time.

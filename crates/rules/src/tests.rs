@@ -318,7 +318,7 @@ fn algorithms() -> impl Strategy<Value = Algorithm> {
         .prop_filter_map("a legal quota", |(units, ms)| Quota::new(units, ms * 1_000_000).ok());
     let units = prop::sample::select(vec![CalendarUnit::Day, CalendarUnit::Week, CalendarUnit::Month]);
     let zones = prop::sample::select(vec![None, Zone::new("Europe/Berlin"), Zone::new("America/New_York")]);
-    let calendars = (units, zones).prop_map(|(unit, zone)| Calendar { unit, zone });
+    let calendars = (units, zones).prop_map(|(unit, zone)| Calendar::new(unit, zone));
     prop_oneof![
         paces.clone().prop_map(Algorithm::TokenBucket),
         paces.prop_map(Algorithm::LeakyBucket),

@@ -4,6 +4,7 @@ mod alerting;
 mod audit_file;
 mod batching;
 mod check;
+mod copied_data;
 mod environment;
 mod greeting;
 mod https;
@@ -12,6 +13,7 @@ mod log_sampling;
 mod log_sink;
 mod logging;
 mod master_keys;
+mod memory;
 mod peering;
 mod provisioning;
 mod running;
@@ -24,9 +26,10 @@ pub use peering::PeeringError;
 pub use serve::{ServeArgs, ServeError, serve};
 
 /// Versions of the formats that a node reads and writes. Releases with equal versions can run in one cluster, and on each other's data.
-pub const FORMATS: [(&str, u32); 4] = [
+pub const FORMATS: [(&str, u32); 5] = [
     ("backup", tollgate_api::BACKUP_FORMAT),
     ("data_directory", tollgate_storage::FORMAT_VERSION),
     ("encoding", tollgate_cluster::ENCODING_VERSION as u32),
+    ("extensions", tollgate_cluster::ENCODING_EXTENSIONS),
     ("peer_protocol", tollgate_transport::PROTOCOL_VERSION),
 ];

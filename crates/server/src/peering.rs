@@ -16,7 +16,7 @@ use tollgate_transport::{
     ProbeError, TcpOptions, TcpTransport, join, probe,
 };
 
-use crate::trust;
+use crate::{copied_data, trust};
 
 /// Longest wait of a node that joins for an answer before it asks again.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,6 +73,11 @@ pub enum PeeringError {
         "cluster: {0} is not on loopback, and whoever reaches it could take part: give all nodes one key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and name it in cluster.key_file), or certificates (cluster.tls); a node that joins can have a token instead (`tollgate cluster token`, --join-token-file)"
     )]
     Unprotected(String),
+    /// A copy of a node that was alone is called by others.
+    #[error(
+        "a node at {0} calls this one as its peer, although its data knows no other: if the data directory is an old copy, remove the node from the cluster and join it anew with an empty directory; if the caller is of another cluster, keep the data, and stop the caller or change cluster.peer"
+    )]
+    NoLongerAlone(std::net::IpAddr),
     /// The key that a join token gave cannot be kept.
     #[error("the cluster's key cannot be kept in the data directory: {0}")]
     KeyNotKept(std::io::Error),
@@ -132,6 +137,11 @@ pub(crate) async fn meet(
         TcpTransport::bind(introduction, resolve(&listens_at).await?, trust, TcpOptions::default()).await?
     };
 
+    if forming == Bootstrap::Alone && identity.cluster.is_some() && copied_data::is_copy(data) {
+        wait_for_callers(&transport, &listens_at).await?;
+    }
+    copied_data::adopt(data);
+
     // Where the system has chosen the port, the others must hear which.
     let advertised = match (advertised.rsplit_once(':'), transport.local_address()) {
         (Some((host, "0")), Some(bound)) => format!("{host}:{}", bound.port()),
@@ -139,6 +149,20 @@ pub(crate) async fn meet(
     };
 
     Ok(Peering { identity, forming, cluster, advertised, transport: Arc::new(transport), inbound })
+}
+
+/// Gives nodes that have joined since the data was copied a moment to call.
+async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Result<(), PeeringError> {
+    tracing::info!("the data directory may be a copy: waiting a moment for nodes that know a later state of it");
+    if transport.local_address().is_some() {
+        // Their check-ins wait for the node to start.
+        tokio::time::sleep(copied_data::PEERS_CALL_WITHIN).await;
+    } else if let Ok(listen) = listens_at.resolve().await
+        && let Some(caller) = copied_data::caller(listen).await
+    {
+        return Err(PeeringError::NoLongerAlone(caller.ip()));
+    }
+    Ok(())
 }
 
 /// Trust of a node that has neither a key nor certificates: it joins by a token, or nobody else can reach it.

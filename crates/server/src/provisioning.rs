@@ -1,15 +1,15 @@
 //! Providers of AI models and routes of the configuration, as the cluster is to have them.
 //!
 //! As with limits, what has changed in the configuration since this node applied it last is applied, and what it names for the first time replaces
-//! nothing. So changes that were made by calls outlive a restart.
+//! nothing. So changes that were made by calls outlive a restart. An edit that is older than a different one that was applied changes nothing.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_cluster::{Author, ChangeError, acting_for};
-use tollgate_config::{ConfiguredCatalog, ConfiguredProvider};
+use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
 use tollgate_gateway::{Gateway, ProviderError};
 use tollgate_llm::{Catalog, Configured, Route};
 
@@ -29,8 +29,9 @@ enum Step {
 }
 
 /// Has the cluster follow a configuration, in a task that goes on until it does, or until what this returns is dropped.
-pub(crate) fn follow(gateway: &Arc<Gateway>, wanted: ConfiguredCatalog) -> AbortOnDropHandle<()> {
-    let gateway = Arc::clone(gateway);
+pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> AbortOnDropHandle<()> {
+    let (gateway, wanted) = (Arc::clone(gateway), config.catalog.clone());
+    let age = config.modified_ms.map(|modified_ms| modified_ms.min(now_ms)..=now_ms);
     let me = gateway.node().number();
     let author = Author { name: format!("configuration of node {me}"), address: None, token: None };
     AbortOnDropHandle::new(tokio::spawn(acting_for(author, async move {
@@ -39,7 +40,11 @@ pub(crate) fn follow(gateway: &Arc<Gateway>, wanted: ConfiguredCatalog) -> Abort
             tokio::time::sleep(PAUSE).await;
         }
         let fingerprint = |text: &[u8]| gateway.node().token_key().fingerprint(text);
-        let (steps, mut configured) = plan(wanted, me, &gateway.node().catalog(), fingerprint);
+        let Some((steps, mut configured)) = plan(wanted, age, me, &gateway.node().catalog(), fingerprint) else {
+            return tracing::warn!(
+                "the configuration file is older than one that the cluster has applied, so its providers and routes are ignored: update or touch it, or start with --force"
+            );
+        };
         for step in steps {
             let name = name_of(&step);
             if let Err(error) = until_taken(&gateway, step).await {
@@ -47,21 +52,25 @@ pub(crate) fn follow(gateway: &Arc<Gateway>, wanted: ConfiguredCatalog) -> Abort
                 configured.remove(&name);
             }
         }
-        if gateway.node().catalog().configured_by(me).cloned().unwrap_or_default() != configured
-            && let Err(error) = until_taken(&gateway, Step::Note(configured)).await
-        {
-            tracing::error!(%error, "it is not noted what the configuration names");
+        if gateway.node().catalog().configured_by(me).cloned().unwrap_or_default() != configured {
+            match until_taken(&gateway, Step::Note(configured)).await {
+                Ok(()) => tracing::info!("the providers and routes of the configuration are applied"),
+                Err(error) => tracing::error!(%error, "it is not noted what the configuration names"),
+            }
         }
     })))
 }
 
-/// The changes that follow from a configuration, and what it names. Routes come after their providers, and go before them.
+/// The changes that follow from a configuration, and what it names; `None` if it is outdated. Routes come after their providers, and go before them.
+///
+/// `age` runs from the modification of the file until now, in Unix milliseconds. Without one, no file is outdated.
 fn plan(
     wanted: ConfiguredCatalog,
+    age: Option<RangeInclusive<i64>>,
     node: u64,
     catalog: &Catalog,
     fingerprint: impl Fn(&[u8]) -> u128,
-) -> (Vec<Step>, Configured) {
+) -> Option<(Vec<Step>, Configured)> {
     let before = catalog.configured_by(node);
     let mut configured = Configured::new();
 
@@ -87,13 +96,43 @@ fn plan(
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
 
-    let gone = before.into_iter().flat_map(BTreeMap::keys).filter(|name| !configured.contains_key(*name));
+    // A file that was touched, or copied anew, is no edit, and keeps its time.
+    if entries(&configured).eq(before.into_iter().flat_map(entries)) {
+        return Some((steps, before.cloned().unwrap_or_default()));
+    }
+    if let Some(age) = age {
+        if before.is_some_and(|before| is_outdated(&configured, &age, before, catalog)) {
+            return None;
+        }
+        configured.insert(MODIFIED.to_owned(), u128::try_from(*age.start()).unwrap_or(0));
+    }
+
+    let gone = before.into_iter().flat_map(entries).map(|(name, _)| name);
+    let gone = gone.filter(|name| !configured.contains_key(*name));
     let (routes, providers): (Vec<&str>, Vec<&str>) =
         gone.map(String::as_str).partition(|name| name.starts_with(ROUTE));
     steps.extend(routes.iter().map(|name| Step::DeleteRoute(name[ROUTE.len()..].to_owned())));
     steps.extend(providers.iter().map(|name| Step::DeleteProvider(name[PROVIDER.len()..].to_owned())));
-    (steps, configured)
+    Some((steps, configured))
 }
+
+/// True if some node has applied other entries from a later file. A time in the future does not count: it would make every edit look old.
+fn is_outdated(edit: &Configured, age: &RangeInclusive<i64>, before: &Configured, catalog: &Catalog) -> bool {
+    let modified_ms = |configured: &Configured| i64::try_from(*configured.get(MODIFIED)?).ok();
+    let is_later = |other: &&Configured| modified_ms(other).is_some_and(|ms| ms != *age.start() && age.contains(&ms));
+
+    // The same file may come with other environment variables, such as a new key.
+    modified_ms(before) != Some(*age.start())
+        && catalog.all_configured().filter(is_later).any(|other| entries(other).ne(entries(edit)))
+}
+
+/// The providers and routes among what is noted.
+fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
+    configured.iter().filter(|(name, _)| *name != MODIFIED)
+}
+
+/// Name under which the time of the last edit is noted. Release 0.2.0 takes it for a provider that is gone.
+const MODIFIED: &str = "modification time";
 
 /// Beginnings of the names of what is configured.
 const PROVIDER: &str = "provider ";
@@ -157,9 +196,9 @@ mod tests {
     }
 
     /// The steps of a node that applies `wanted`, and whose changes the catalog then has.
-    fn steps(catalog: &mut Catalog, node: u64, wanted: ConfiguredCatalog) -> String {
+    fn steps(catalog: &mut Catalog, node: u64, wanted: ConfiguredCatalog, age: Option<RangeInclusive<i64>>) -> String {
         let fingerprint = |text: &[u8]| text.iter().fold(0, |sum: u128, byte| sum.wrapping_mul(31) + u128::from(*byte));
-        let (steps, configured) = plan(wanted, node, catalog, fingerprint);
+        let Some((steps, configured)) = plan(wanted, age, node, catalog, fingerprint) else { return "outdated".into() };
         catalog.note_configured(node, configured);
         let made = steps.into_iter().map(|step| match step {
             Step::PutProvider(provider) => {
@@ -191,7 +230,28 @@ mod tests {
             ("the other node", 2, one(), "+openai +b -a false -anthropic false"),
             ("one that names nothing", 1, ConfiguredCatalog::default(), "-b true -openai true"),
         ] {
-            assert_eq!(steps(&mut catalog, node, configuration), expected, "{claim}");
+            assert_eq!(steps(&mut catalog, node, configuration, None), expected, "{claim}");
+        }
+    }
+
+    #[test]
+    fn an_edit_that_is_older_than_a_different_one_changes_nothing() {
+        let mut catalog = Catalog::default();
+        for (claim, node, key, age, expected) in [
+            ("the first", 1, "a", Some(10..=99), "+openai"),
+            ("the first of another node", 2, "a", Some(5..=99), ""),
+            ("an edit", 1, "c", Some(30..=99), "+openai"),
+            ("the file of before", 1, "a", Some(10..=99), "outdated"),
+            ("an edit in between, at the other node", 2, "b", Some(20..=99), "outdated"),
+            ("a touch is no edit", 2, "a", Some(90..=99), ""),
+            ("an earlier copy of the last edit", 2, "c", Some(29..=99), "+openai"),
+            ("the same file with other variables", 2, "d", Some(29..=99), "+openai"),
+            ("by force", 1, "a", None, "+openai"),
+            ("by a clock that is far ahead", 1, "e", Some(900..=900), "+openai"),
+            ("when it is set right", 1, "f", Some(40..=99), "+openai"),
+        ] {
+            let configuration = wanted(&format!("[{{kind: openai, api_key: {key}}}]"), "[]");
+            assert_eq!(steps(&mut catalog, node, configuration, age), expected, "{claim}");
         }
     }
 }

@@ -117,6 +117,7 @@ impl Running {
                     read_in_time(&config, move |config| warn_of_certificates(config, now)).await;
                 }
                 () = self.gateway.node().failed() => return Err(ServeError::Failed),
+                outdated = self.gateway.node().outdated() => return Err(ServeError::Node(outdated.into())),
                 // Removed by an operator: exit with success, or a service manager would start it again.
                 () = &mut left => {
                     tracing::warn!("this node was removed from its cluster, and its data is of no more use");
@@ -179,7 +180,7 @@ impl Running {
             return old;
         }
 
-        *self.provisioning.lock() = provisioning::follow(&self.gateway, new.catalog.clone());
+        *self.provisioning.lock() = provisioning::follow(&self.gateway, &new, self.clock.wall_ms());
         self.telemetry.know(&self.gateway.node().limits());
         tracing::info!(limits = self.gateway.node().limits().len(), "the configuration is read again");
         new

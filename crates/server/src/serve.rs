@@ -39,7 +39,7 @@ use crate::greeting::{greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
 use crate::peering::{self, Peering, PeeringError};
 use crate::running::{Asked, Running, Signals};
-use crate::{audit_file, https, logging, master_keys, provisioning, running, service_manager};
+use crate::{audit_file, https, logging, master_keys, memory, provisioning, running, service_manager};
 
 /// Deadline of requests that are under way after a SIGTERM. With the handover, the node is gone within 10 s.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -185,7 +185,7 @@ pub async fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     let _beside = serve_operator(&config, answers.clone(), &node);
     drop(api.send_replace(answers));
     welcome(&config, &url, address, &node);
-    let provisioning = Mutex::new(provisioning::follow(llm.gateway(), config.catalog.clone()));
+    let provisioning = Mutex::new(provisioning::follow(llm.gateway(), &config, clock.wall_ms()));
     let gateway = Arc::clone(llm.gateway());
     let transport = peering.transport;
     let running = Running { gateway, clock, telemetry, alerting, transport, secrets, tls, provisioning };
@@ -342,6 +342,7 @@ async fn start_node(
             deadline: config.cluster.deadline,
             quorum_timeout: config.cluster.quorum_timeout,
             max_buckets: config.max_buckets,
+            max_memory: config.max_memory.unwrap_or_else(memory::default_budget),
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: running::limit_file(config),
             alerts: config.alerts.options(),

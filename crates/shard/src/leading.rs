@@ -13,6 +13,17 @@ pub struct Context<'a> {
     pub limits: &'a Limits,
     /// True if the node may count by its limits now.
     pub has_lease: bool,
+    /// Agreement of the cluster's nodes.
+    pub agreement: Agreement,
+}
+
+/// Facts on which the nodes of a cluster agree.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Agreement {
+    /// All nodes read the extensions of the encoding.
+    pub has_extensions: bool,
+    /// Lead of the wall clocks of a majority over this node's monotonic clock, in nanoseconds; `None` while they differ.
+    pub wall_lead_ns: Option<i64>,
 }
 
 /// A leader during one step, with what it looks at.

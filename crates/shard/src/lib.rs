@@ -19,6 +19,7 @@ mod pending;
 mod queues;
 mod remotely_cached;
 mod request;
+mod shapes;
 mod solo;
 mod step;
 mod waiter;
@@ -27,7 +28,7 @@ mod waiting;
 use std::collections::BTreeMap;
 
 pub use holds::{HOLD_NS, HoldId};
-pub use leading::Context;
+pub use leading::{Agreement, Context};
 pub use queues::MAX_QUEUED;
 pub use request::{
     Acquire, Answer, Held, Outcome, Requester, SettleFailure, ShardCall, ShardRequest, ShardResponse, Unavailable,
@@ -45,8 +46,8 @@ use queues::{Place, Queues, Turn};
 use remotely_cached::RemotelyCachedDenials;
 use request::settled_by;
 use tollgate_limiter::{
-    Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Decision, Leader, LimitSpec, Planted,
-    Receipt, SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
+    Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Decision, Leader, Planted, Receipt,
+    SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
 };
 use waiting::WaitingRequests;
 
@@ -89,7 +90,19 @@ pub struct Shard<W> {
     wake_at: Option<ShardTime>,
     /// The most requests that one which had to wait found at its bucket, since this was read last.
     longest_queue: usize,
+    calendars: Calendars,
     effects: Vec<Effect<W>>,
+}
+
+/// The comparison of calendars with the wall clock, once a tick.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Calendars {
+    /// Nothing is to do before the next tick.
+    Checked,
+    /// They are compared before the next proposal.
+    Due,
+    /// A correction is in flight.
+    Correcting,
 }
 
 /// The phases of a leadership.
@@ -127,6 +140,7 @@ impl<W: Waiter> Shard<W> {
             handover_until: None,
             wake_at: None,
             longest_queue: 0,
+            calendars: Calendars::Checked,
             effects: Vec::new(),
         }
     }
@@ -333,14 +347,15 @@ impl<W: Waiter> Shard<W> {
     fn due(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
         let Context { state, limits, .. } = *leading.context;
         if limits.version() > state.limits_version() {
-            let shapes: Vec<_> = limits.iter().map(|(id, limit)| LimitSpec::new(id, limit.algorithm)).collect();
+            return leading.follow_limits(stamp);
+        }
 
-            // Requests wait meanwhile, for less than the time by which leaders spend ahead.
-            if state.would_prolong_recovery(&shapes, stamp.at) {
-                return None;
+        if self.calendars == Calendars::Due {
+            let command = leading.correct_calendars(stamp);
+            self.calendars = if command.is_some() { Calendars::Correcting } else { Calendars::Checked };
+            if command.is_some() {
+                return command;
             }
-
-            return Some(leading.leader.reshape(state, stamp, limits.version(), shapes));
         }
 
         // An entry costs all replicas a write. Under load, those who settle share one.
@@ -369,6 +384,12 @@ impl<W: Waiter> Shard<W> {
             // One of the last grants before the handover.
             Applied::Granted => self.go_on_handing_over(context.clocks),
             Applied::Reshaped(_) => self.with_leader(context, |this, leading| {
+                if this.calendars == Calendars::Correcting {
+                    this.calendars = Calendars::Checked;
+                    if !Planted::DenialsOutliveCorrection.is_made() {
+                        this.effects.push(Effect::Report(Milestone::CalendarsCorrected));
+                    }
+                }
                 this.waiting.wake_all(leading.now);
                 this.decide_granted(leading);
             }),
@@ -401,6 +422,9 @@ impl<W: Waiter> Shard<W> {
 
     fn tick(&mut self, leading: &mut Leading<'_>) {
         self.remotely_cached.forget(leading.now);
+        if self.calendars == Calendars::Checked {
+            self.calendars = Calendars::Due;
+        }
 
         // Requests of nodes that do not tell any more that these still wait: they have died, or have lost them.
         for bucket in self.waiting.tick() {
@@ -598,7 +622,8 @@ impl<W: Waiter> Shard<W> {
 
     fn decide(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
         let place = self.waiting.next_place(&pending);
-        self.decide_at(leading, pending, place, |queues, turn, at| queues.join(turn, at));
+        let enqueue = if Planted::QueueIsAStack.is_made() { Queues::rejoin } else { Queues::join };
+        self.decide_at(leading, pending, place, enqueue);
     }
 
     /// Decides a request in its `place` at the bucket; `enqueue` puts it into the queue if it has to wait for its turn.

@@ -109,7 +109,8 @@ impl SoloShard {
     }
 
     fn take(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
-        let context = Context { state: &self.state, clocks, limits, has_lease: true };
+        let context =
+            Context { state: &self.state, clocks, limits, has_lease: true, agreement: crate::Agreement::default() };
         for effect in self.shard.step(&context, input) {
             match effect {
                 Effect::Reply(Place(place), ShardResponse::Acquired(answer)) => answers[place] = answer,

@@ -68,6 +68,8 @@ pub enum Effect<W> {
 pub enum Milestone {
     /// The leadership begins without knowing how much time has passed since the last stamp: the clock stays late by that much.
     ClockLate,
+    /// Calendars were set by the wall clock, so denials may end at another time than was told.
+    CalendarsCorrected,
     /// The leadership with this number has begun.
     TookOver(u64),
     /// A proposal is committed, after so many nanoseconds.

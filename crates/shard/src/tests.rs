@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 
 use super::*;
 use tollgate_limiter::{
-    Algorithm, Budget, ClockReading, Consistency, Key, LeaderOptions, Limit, LimitName, Limits, OnUnavailable, Pace,
-    Quota, SettlementId,
+    Algorithm, Budget, Calendar, CalendarUnit, ClockReading, Consistency, Key, LeaderOptions, Limit, LimitName, Limits,
+    OnUnavailable, Pace, Quota, SettlementId,
 };
 
 type Output = Result<String, Box<dyn Error>>;
@@ -57,6 +57,7 @@ struct Script {
     in_flight: Option<Command>,
     clocks: ClockReading,
     has_lease: bool,
+    agreement: Agreement,
     wake_ns: Option<i64>,
     receipts: BTreeMap<String, Receipt>,
     gone: Arc<Mutex<BTreeSet<String>>>,
@@ -71,6 +72,7 @@ impl Script {
             in_flight: None,
             clocks: ClockReading { mono_ns: 0, wall_ns: START_NS, boot: 1 },
             has_lease: true,
+            agreement: Agreement::default(),
             wake_ns: None,
             receipts: BTreeMap::new(),
             gone: Arc::default(),
@@ -84,8 +86,13 @@ impl Script {
     /// Has the shard take an input, and tells its effects.
     fn step(&mut self, input: Input<Client>) -> Output {
         let shard = self.shard.as_mut().ok_or("nobody leads the shard")?;
-        let context =
-            Context { state: &self.state, clocks: self.clocks, limits: &self.limits, has_lease: self.has_lease };
+        let context = Context {
+            state: &self.state,
+            clocks: self.clocks,
+            limits: &self.limits,
+            has_lease: self.has_lease,
+            agreement: self.agreement,
+        };
         let effects = shard.step(&context, input);
         self.tell(effects)
     }
@@ -228,6 +235,9 @@ impl Script {
             "leaky_bucket" => Algorithm::LeakyBucket(Pace::new(rate, per_ns, burst)?),
             "sliding_window" => Algorithm::SlidingWindow(Quota::new(rate, per_ns)?),
             "fixed_window" => Algorithm::FixedWindow(Quota::new(rate, per_ns)?, None),
+            "day" => {
+                Algorithm::FixedWindow(Quota::new(rate, 86_400 * SECOND_NS)?, Some(Calendar::utc(CalendarUnit::Day)))
+            }
             "concurrency" => Algorithm::Concurrency { permits: burst, ttl_ns: per_ns },
             _ => return Err("an unknown algorithm".into()),
         };
@@ -339,6 +349,19 @@ impl Runner for Script {
                     "confirm" => self.ask(ShardRequest::Confirm(hold), Some(client)),
                     _ => self.ask(ShardRequest::Release(hold), None),
                 }
+            }
+            "idle_limits" => {
+                for number in 0..arguments.next_pos().ok_or("how many?")?.parse::<u32>()? {
+                    let algorithm = Algorithm::Concurrency { permits: 1, ttl_ns: SECOND_NS };
+                    self.limits.put(Limit::new(LimitName::new(format!("idle{number}").as_str())?, algorithm));
+                }
+                Ok(String::new())
+            }
+            // All nodes are of this release, and their wall clocks so much ahead.
+            "agree" => {
+                self.agreement =
+                    Agreement { has_extensions: true, wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?) };
+                Ok(String::new())
             }
             "lose_lease" => {
                 self.has_lease = false;

@@ -11,11 +11,13 @@ pub enum MetadataKey {
     Purged,
     /// Identity of the node; of group 0 alone.
     Identity,
+    /// Generations of the data of this node and its peers; of group 0 alone.
+    Generations,
 }
 
 impl MetadataKey {
     /// Every key there is.
-    pub const ALL: [Self; 4] = [Self::Vote, Self::Committed, Self::Purged, Self::Identity];
+    pub const ALL: [Self; 5] = [Self::Vote, Self::Committed, Self::Purged, Self::Identity, Self::Generations];
 
     /// The byte that stands for the key on disk: never reuse or change one.
     pub(crate) fn code(self) -> u8 {
@@ -24,6 +26,7 @@ impl MetadataKey {
             Self::Committed => 2,
             Self::Purged => 3,
             Self::Identity => 4,
+            Self::Generations => 5,
         }
     }
 }

@@ -99,6 +99,10 @@ struct Outcomes {
 pub struct Figures {
     /// Buckets in memory.
     pub buckets: u64,
+    /// Estimate of their bytes.
+    pub bucket_bytes: u64,
+    /// True if there is no room for more.
+    pub is_full: bool,
     /// Limits in force.
     pub limits: usize,
     /// Shards that the node leads.
@@ -109,6 +113,8 @@ pub struct Figures {
 
 struct Gauges {
     buckets: Gauge,
+    bucket_bytes: Gauge,
+    no_room: Gauge,
     limits: Gauge,
     shards_led: Gauge,
     store_healthy: Gauge,
@@ -146,6 +152,13 @@ impl Telemetry {
         }
         let _making = self.making.lock();
         let series = self.series.load().with(limits, &self.registry);
+        self.series.store(Arc::new(series));
+    }
+
+    /// Gives series to the tiers and endpoints of one limit, without a look at all others.
+    pub fn know_one(&self, limit: &tollgate_limiter::Limit) {
+        let _making = self.making.lock();
+        let series = self.series.load().with_named(&[limit], &self.registry);
         self.series.store(Arc::new(series));
     }
 
@@ -370,6 +383,8 @@ impl Gauges {
     fn new(registry: &MetricRegistry) -> Self {
         Self {
             buckets: registry.gauge(&names::BUCKETS),
+            bucket_bytes: registry.gauge(&names::BUCKET_BYTES),
+            no_room: registry.gauge(&names::NO_ROOM),
             limits: registry.gauge(&names::LIMITS),
             shards_led: registry.gauge(&names::SHARDS_LED),
             store_healthy: registry.gauge(&names::STORE_HEALTHY),
@@ -378,6 +393,8 @@ impl Gauges {
 
     fn show(&self, figures: &Figures) {
         self.buckets.set(figures.buckets as f64);
+        self.bucket_bytes.set(figures.bucket_bytes as f64);
+        self.no_room.set(f64::from(figures.is_full));
         self.limits.set(figures.limits as f64);
         self.shards_led.set(figures.shards_led as f64);
         self.store_healthy.set(f64::from(u8::from(figures.store_healthy)));

@@ -54,6 +54,9 @@ pub(crate) const DENIAL_CACHE_HITS: Metric = metric(
 pub(crate) const COMMITS: Metric = metric("tollgate_commits_total", "Entries that bucket actors had committed.");
 pub(crate) const COMMIT_SECONDS: Metric = metric("tollgate_commit_seconds", "From a proposal to its commit.");
 pub(crate) const BUCKETS: Metric = metric("tollgate_buckets", "Buckets held in memory.");
+pub(crate) const BUCKET_BYTES: Metric =
+    metric("tollgate_bucket_bytes", "Estimate of the memory that counts against max_memory.");
+pub(crate) const NO_ROOM: Metric = metric("tollgate_no_room", "1 while max_buckets or max_memory is reached.");
 pub(crate) const LIMITS: Metric = metric("tollgate_limits", "Limits that hold.");
 pub(crate) const SHARDS_LED: Metric = metric("tollgate_shards_led", "Shards whose leader answers on this node.");
 pub(crate) const TAKEOVERS: Metric = metric("tollgate_takeovers_total", "Leaderships that began on this node.");

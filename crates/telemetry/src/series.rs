@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use metrics::Counter;
 use rustc_hash::FxHasher;
-use tollgate_limiter::Limits;
+use tollgate_limiter::{Limit, Limits};
 
 use super::registry::MetricRegistry;
 use super::request_counts::RequestCounts;
@@ -82,11 +82,17 @@ impl Series {
 
     /// With those that the limits name.
     pub(super) fn with(&self, limits: &Limits, registry: &MetricRegistry) -> Self {
+        let all: Vec<&Limit> = limits.iter().map(|(_, limit)| &**limit).collect();
+        Self { version: Some(limits.version()), ..self.with_named(&all, registry) }
+    }
+
+    /// With those that some of the limits name.
+    pub(super) fn with_named(&self, limits: &[&Limit], registry: &MetricRegistry) -> Self {
         let legacy_names = self.legacy_names;
         let tier = |registry: &MetricRegistry, tier: &str| Tier::new(registry, tier, legacy_names);
         let tiers = self.tiers.with(named(limits, "tier"), registry, tier);
         let endpoints = self.endpoints.with(named(limits, "endpoint"), registry, Endpoint::new);
-        Self { version: Some(limits.version()), legacy_names, tiers, endpoints }
+        Self { version: self.version, legacy_names, tiers, endpoints }
     }
 
     /// Counters of requests of this tier.
@@ -112,8 +118,8 @@ impl Series {
 }
 
 /// The values of a label that limits name exactly, and that can be told from each other in the metrics.
-fn named<'a>(limits: &'a Limits, label: &'a str) -> BTreeSet<&'a str> {
-    let selectors = limits.iter().flat_map(|(_, limit)| &limit.selectors);
+fn named<'a>(limits: &[&'a Limit], label: &'a str) -> BTreeSet<&'a str> {
+    let selectors = limits.iter().flat_map(|limit| &limit.selectors);
     let patterns = selectors.filter(|selector| selector.label == label).flat_map(|selector| selector.any_of.iter());
     // The exporter writes a quote the same with a backslash before it as without: two values would be one series.
     let is_plain = |value: &&str| !value.contains(['*', '"', '\\']) && *value != OTHER;

@@ -6,7 +6,8 @@ use tollgate_limiter::{BucketStatus, Costs, Limit, Pattern, Selector};
 use super::*;
 use tollgate_config::limit_from_tier;
 
-const FIGURES: Figures = Figures { buckets: 1, limits: 2, shards_led: 3, store_healthy: true };
+const FIGURES: Figures =
+    Figures { buckets: 1, bucket_bytes: 60, is_full: false, limits: 2, shards_led: 3, store_healthy: true };
 
 /// A limit on the requests of which a label has one of these values.
 fn limit(name: &str, label: &str, values: &[&str], shadow: bool) -> Limit {

@@ -12,6 +12,11 @@ const MAGIC: [u8; 8] = *b"tollkey?";
 /// Length of a claim in this version of the protocol.
 pub(crate) const CLAIM_BYTES: usize = MAGIC.len() + 4 + 8 + 1 + 16 + 8;
 
+/// True if the first bytes of a connection are those of a node that has a key, or a join token.
+pub fn begins_handshake(bytes: &[u8]) -> bool {
+    bytes.windows(MAGIC.len()).any(Claim::is_begun)
+}
+
 /// The secret that a node says it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {

@@ -20,6 +20,7 @@ mod transport;
 
 pub use address::AddressError;
 pub use calls::{CallError, Calls, CallsOptions, Handler};
+pub use claim::begins_handshake;
 pub use cluster_key::{ClusterKey, ClusterKeys, JoinToken, KeyError};
 pub use hello::PROTOCOL_VERSION;
 pub use memory::{MemoryNetwork, MemoryTransport};

@@ -16,6 +16,7 @@ use tollgate_alerts::{
     AlertOptions, Applied as Ledgered, Content, Entry, Evaluator, InheritedAttempts, Message, Subject, Transition,
     Watch, Window,
 };
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::{Environment, Event};
 use tollgate_mesh::groups::MetaGroup;
 use tollgate_mesh::peers::client::Peers;
@@ -53,6 +54,7 @@ pub(crate) struct AlertArgs {
     /// Tells the cluster from all others: with the number of a message, that message from all others.
     pub(crate) cluster: u128,
     pub(crate) group: Arc<MetaGroup>,
+    pub(crate) census: Arc<Census>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) view: Arc<ArcSwap<View>>,
     pub(crate) samples: Arc<Samples>,
@@ -213,7 +215,7 @@ impl AlertState {
         let Some(evaluation) = self.evaluation.as_mut().filter(|evaluation| evaluation.writing.is_none()) else {
             return;
         };
-        let overlooked = evaluation.look();
+        let overlooked = evaluation.look(&self.args.census);
         if overlooked > 0 {
             self.args.environment.events.on(Event::Overlooked { subjects: overlooked });
         }
@@ -375,8 +377,11 @@ impl Evaluation {
     }
 
     /// Looks at what all signals show now; returns how much of it found no place.
-    fn look(&mut self) -> u64 {
-        let readings = self.window.read(self.clock.mono_ms(Instant::now()));
+    fn look(&mut self, census: &Census) -> u64 {
+        let mut readings = self.window.read(self.clock.mono_ms(Instant::now()));
+        if census.agreement().has_extensions {
+            readings.set_flags(tollgate_alerts::Signal::NoRoom, &census.full_nodes());
+        }
         let before = self.evaluator.overlooked;
         self.changes.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
         self.evaluator.overlooked - before

@@ -55,7 +55,7 @@ impl Components {
         // Not before a leader that was cut off has spent its horizon, which what is left does not count.
         let timeout = options.quorum_timeout.max(options.horizon_lead);
         let quorums = QuorumWatch::new(identity.shards + identity.job_groups, timeout, Arc::clone(&view));
-        let budget = Budget::new(options.max_buckets);
+        let budget = Budget::with_bytes(options.max_buckets, options.max_memory);
         let leader = LeaderOptions {
             horizon_lead_ns: nanos(options.horizon_lead),
             commit_ns: nanos(Duration::from_millis(1)),
@@ -126,6 +126,7 @@ impl Components {
             view: Arc::clone(&self.publisher.view),
             samples: Arc::clone(&self.samples),
             options: options.subscribe(),
+            census: Arc::clone(&hosting.census),
             environment: hosting.environment.clone(),
         }
     }
@@ -160,6 +161,7 @@ impl Components {
             local_fallback: LocalFallback::new(Arc::clone(&hosting.environment.clock), self.settings.leader.clone()),
             unreturned: Arc::clone(&self.unreturned),
             nodes: Arc::clone(&self.settings.nodes),
+            census: Arc::clone(&hosting.census),
             deadline: options.deadline,
             environment: hosting.environment.clone(),
         })

@@ -11,6 +11,7 @@ use ractor::ActorRef;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::Clock;
 use tollgate_mesh::groups::{ShardGroup, seen_time};
 use tollgate_mesh::peers::dedup_window::DedupWindow;
@@ -47,6 +48,7 @@ pub(crate) struct RpcDispatcher {
     /// The node took part in a cluster before it was started.
     is_known: bool,
     clock: Arc<dyn Clock>,
+    census: Arc<Census>,
     groups: Arc<HostedGroups>,
     /// Shards whose clocks may have been seen running here.
     shards: Mutex<BTreeMap<ShardId, Arc<ShardGroup>>>,
@@ -76,10 +78,11 @@ pub(crate) struct LocalServices {
 
 impl RpcDispatcher {
     /// `incarnation` tells this run of the node from all others; `is_known`: the node took part in a cluster before it was started.
-    pub(crate) fn new(incarnation: u64, is_known: bool, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(incarnation: u64, is_known: bool, clock: Arc<dyn Clock>, census: Arc<Census>) -> Self {
         Self {
             is_known,
             clock,
+            census,
             groups: Arc::default(),
             shards: Mutex::default(),
             outboxes: Arc::new(Outboxes::new(incarnation)),
@@ -135,7 +138,10 @@ impl RpcDispatcher {
     /// Answers a request of another node, encoded.
     fn request(&self, from: NodeId, request: Request) -> BoxFuture<'static, Vec<u8>> {
         match request {
-            Request::Raft(call) => self.groups.answer(from, call),
+            Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.answer(from, call),
+            // As if no group were open yet.
+            Request::Raft(call) => HostedGroups::default().answer(from, call),
+            Request::CheckIn(check_in) => ready(&self.census.answer(from, &check_in)),
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),

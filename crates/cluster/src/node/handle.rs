@@ -27,6 +27,7 @@ use tollgate_access::{TokenKey, Tokens};
 use tollgate_alerts::AlertOptions;
 use tollgate_limiter::{Budget, Costs, Limits, ShardId};
 use tollgate_llm::Catalog;
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::Environment;
 use tollgate_mesh::groups::{KeptGroup, MetaGroup, OpenGroups};
 use tollgate_mesh::peers::client::Peers;
@@ -36,7 +37,7 @@ use tollgate_mesh::quorum_watch::QuorumTicker;
 use tollgate_mesh::shard::inbox::Inbox;
 use tollgate_meta::state::Identity;
 use tollgate_meta::view::View;
-use tollgate_raft::{Host, HostOptions, NodeId};
+use tollgate_raft::NodeId;
 use tollgate_router::charging::Charging;
 use tollgate_router::request::Request;
 use tollgate_router::reservation::Reservation;
@@ -56,13 +57,12 @@ use crate::meta::actor::{MetaActor, MetaArgs};
 use crate::meta::msg::MetaMsg;
 use crate::node::changes::{ChangeClient, LEADER_DEADLINE};
 use crate::node::components::Components;
-use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
+use crate::node::dispatcher::RpcDispatcher;
 use crate::node::heartbeat::Heartbeat;
-use crate::node::hosting::{GroupEvents, GroupHost};
+use crate::node::hosting::GroupHost;
 use crate::node::identity::NodeIdentity;
 use crate::node::msg::SupervisorMsg;
 use crate::node::options::{Bootstrap, START_DEADLINE};
-use crate::node::own_clock::OwnClock;
 use crate::node::report::Reporter;
 use crate::node::status::{ClusterStatus, Fingerprint, ShardStatus};
 use crate::node::supervisor::{SupervisorActor, SupervisorArgs};
@@ -94,13 +94,14 @@ pub struct Node {
     left: watch::Receiver<bool>,
     failed: watch::Receiver<bool>,
     file_applied: AtomicBool,
-    _heartbeat: Heartbeat,
+    heartbeat: Heartbeat,
     _quorum_ticker: QuorumTicker,
     _charging: Charging,
     _returning: Returning,
     own: NodeIdentity,
     identity: Identity,
     budget: Budget,
+    census: Arc<Census>,
     inboxes: Arc<[Arc<Inbox>]>,
     samples: Arc<Samples>,
     alerts: watch::Sender<AlertOptions>,
@@ -118,28 +119,21 @@ impl Node {
     /// # Errors
     /// Data that cannot be read, settings that do not fit the data or the other nodes, a disk that takes no writes.
     pub async fn start(options: NodeOptions, environment: Environment, link: Link) -> Result<Arc<Self>, StartError> {
-        let me = options.identity.node;
-        let incarnation = environment.entropy.bits() as u64;
-        let clock = Arc::new(OwnClock { machine: environment.clock, instance: options.identity.instance });
-        let environment = Environment { clock: Arc::clone(&clock) as _, ..environment };
-        let dispatcher = Arc::new(RpcDispatcher::new(incarnation, options.identity.cluster.is_some(), clock));
-        let peers =
-            Arc::new(Peers::start(me, incarnation, link.transport, link.inbound, RpcHandler(Arc::clone(&dispatcher))));
-        let raft = Host::new(HostOptions {
-            node: me,
-            storage: Arc::clone(&environment.storage),
-            calls: Arc::clone(&peers) as _,
-            hosted: Arc::clone(dispatcher.groups()),
-            events: Arc::new(GroupEvents(Arc::clone(&environment.events))),
-            snapshot_log_bytes: options.snapshot_log_bytes,
-        });
+        let hosting = GroupHost::start(&options, environment, link).await?;
+        let census = Arc::clone(&hosting.census);
+        tokio::select! {
+            biased;
+            outdated = census.outdated() => Err(census.mark(outdated).await.into()),
+            started = Box::pin(Self::start_groups(options, hosting)) => started,
+        }
+    }
 
-        let hosting = GroupHost { me, peers, dispatcher, raft, environment };
+    async fn start_groups(options: NodeOptions, hosting: GroupHost) -> Result<Arc<Self>, StartError> {
         let open = Arc::default();
         let meta = bootstrap::open_meta(&options, &hosting).await?;
-        let heartbeat = Heartbeat::start(Arc::clone(&meta), Arc::clone(&open));
+        let heartbeat = Heartbeat::start(Arc::clone(&meta), Arc::clone(&open), &hosting);
         let identity = bootstrap::take_part(&options, &meta, &hosting).await?;
-        tracing::info!(node = me, shards = identity.shards, "takes part in its cluster");
+        tracing::info!(node = hosting.me, shards = identity.shards, "takes part in its cluster");
         let hosted = hosting::open_groups(&options, &identity, &meta, &hosting).await?;
         let node = Arc::new(Self::with_actors(&options, identity, meta, hosted, hosting, (open, heartbeat)).await?);
         let forming_alone = options.forming == Bootstrap::Alone && node.view.load().nodes.len() == 1;
@@ -174,7 +168,7 @@ impl Node {
         hosting: GroupHost,
         (open, heartbeat): (OpenGroups, Heartbeat),
     ) -> Result<Self, StartError> {
-        let GroupHost { me, peers, dispatcher, environment, .. } = hosting.clone();
+        let GroupHost { me, peers, dispatcher, environment, census, .. } = hosting.clone();
 
         // The router comes first: other nodes may ask as soon as the services are open.
         let parts = Components::new(options, &identity, &meta);
@@ -233,13 +227,14 @@ impl Node {
             left,
             failed: failure_of([supervisor_end, meta_end]),
             file_applied: AtomicBool::new(false),
-            _heartbeat: heartbeat,
+            heartbeat,
             _quorum_ticker: quorum_ticker,
             _charging: charging,
             _returning: returning,
             own: NodeIdentity { cluster: Some(identity.cluster), ..options.identity },
             identity,
             budget,
+            census,
             inboxes,
             samples,
             alerts,
@@ -394,6 +389,16 @@ impl Node {
     /// Buckets held now.
     pub fn buckets_held(&self) -> u64 {
         self.budget.held()
+    }
+
+    /// Estimate of the bytes that count against `max_memory`.
+    pub fn bucket_bytes(&self) -> u64 {
+        self.budget.bytes()
+    }
+
+    /// True from when `max_buckets` or `max_memory` is reached until an eighth is free again.
+    pub fn is_full(&self) -> bool {
+        self.budget.is_full() || self.census.fill().is_full
     }
 }
 

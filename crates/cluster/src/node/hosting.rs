@@ -4,19 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use tollgate_limiter::ShardId;
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::{Environment, Event, Events};
 use tollgate_mesh::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
 use tollgate_mesh::peers::client::Peers;
 use tollgate_meta::placement::Placement;
 use tollgate_meta::state::Identity;
 use tollgate_meta::view::View;
-use tollgate_raft::{Founding, GroupEvent, GroupStartError, Host, NodeId};
+use tollgate_raft::{CallFailure, Calls, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall};
 use tollgate_storage::GroupId;
 
-use crate::node::dispatcher::RpcDispatcher;
-use crate::node::options::{Bootstrap, NodeOptions, StartError};
+use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
+use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
+use crate::node::own_clock::OwnClock;
 
 /// After how long a founder founds a group that another was to: then that one is not there.
 pub(crate) const SECOND_CHANCE: Duration = Duration::from_millis(700);
@@ -28,10 +30,35 @@ pub(crate) struct GroupHost {
     pub(crate) peers: Arc<Peers>,
     pub(crate) dispatcher: Arc<RpcDispatcher>,
     pub(crate) raft: Host,
+    pub(crate) census: Arc<Census>,
     pub(crate) environment: Environment,
 }
 
 impl GroupHost {
+    /// Begins to talk with the other nodes. No group is open yet.
+    pub(crate) async fn start(options: &NodeOptions, environment: Environment, link: Link) -> Result<Self, StartError> {
+        let (me, instance) = (options.identity.node, options.identity.instance);
+        let incarnation = environment.entropy.bits() as u64;
+        let clock = Arc::new(OwnClock { machine: environment.clock, instance });
+        let environment = Environment { clock: Arc::clone(&clock) as _, ..environment };
+        let is_known = options.identity.cluster.is_some();
+        let census = Census::open(me, instance, !is_known, &environment).await;
+        let census = census.map_err(|source| GroupStartError::Storage { group: GroupId(0), source })?;
+
+        let dispatcher = Arc::new(RpcDispatcher::new(incarnation, is_known, clock, Arc::clone(&census)));
+        let peers =
+            Arc::new(Peers::start(me, incarnation, link.transport, link.inbound, RpcHandler(Arc::clone(&dispatcher))));
+        let raft = Host::new(HostOptions {
+            node: me,
+            storage: Arc::clone(&environment.storage),
+            calls: Arc::new(CheckedPeers(Arc::clone(&peers), Arc::clone(&census))),
+            hosted: Arc::clone(dispatcher.groups()),
+            events: Arc::new(GroupEvents(Arc::clone(&environment.events))),
+            snapshot_log_bytes: options.snapshot_log_bytes,
+        });
+        Ok(Self { me, peers, dispatcher, raft, census, environment })
+    }
+
     /// Opens group 0.
     pub(crate) async fn open_meta(&self, founding: Founding) -> Result<Arc<MetaGroup>, GroupStartError> {
         self.raft.open(GroupId(0), founding, Arc::new(|| ())).await
@@ -74,8 +101,21 @@ impl GroupHost {
     }
 }
 
+/// The peers that this node may take part in Raft with.
+struct CheckedPeers(Arc<Peers>, Arc<Census>);
+
+impl Calls for CheckedPeers {
+    fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
+        let Self(peers, census) = self;
+        if census.may_replicate_with(to) {
+            return Calls::call(&**peers, to, call, deadline);
+        }
+        Box::pin(async { Err(CallFailure::NoAnswer("the nodes have not checked in yet".to_owned())) })
+    }
+}
+
 /// Reports what happens in groups as events of the node.
-pub(crate) struct GroupEvents(pub(crate) Arc<dyn Events>);
+struct GroupEvents(Arc<dyn Events>);
 
 impl tollgate_raft::Events for GroupEvents {
     fn on(&self, group: u32, event: GroupEvent) {

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use ractor::{ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
-use tollgate_limiter::{Limits, ShardId};
+use tollgate_limiter::{Limits, Planted, ShardId};
 use tollgate_mesh::environment::Event;
 use tollgate_mesh::groups::{JobGroup, KeptGroup, OpenGroups, ShardGroup, known_time};
 use tollgate_mesh::lease::Lease;
@@ -178,6 +178,7 @@ impl Leaderships {
             limits: limits.clone(),
             settings: settings.clone(),
             lease: Arc::clone(lease),
+            census: Arc::clone(&hosting.census),
             peers: Arc::clone(&hosting.peers),
             view: Arc::clone(view),
             environment: hosting.environment.clone(),
@@ -242,6 +243,7 @@ impl Leaderships {
     /// An actor has ended, because its leadership did or because it failed; `false` if it was none of these.
     pub(crate) async fn ended(&mut self, actor: ActorId, failed: bool) -> Result<bool, ActorProcessingErr> {
         let ended = self.actors.iter().find(|(_, leading)| leading.actor.cell().get_id() == actor);
+        let ended = ended.filter(|_| !failed || !Planted::FailedActorStays.is_made());
         let Some(shard) = ended.map(|(shard, _)| *shard) else { return Ok(false) };
         let Some(Leading { leadership, leaves, .. }) = self.actors.remove(&shard) else { return Ok(false) };
         let inbox = self.args.inboxes.get(shard as usize).cloned();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tollgate_alerts::AlertOptions;
 use tollgate_limiter::ShardId;
+use tollgate_mesh::census::OutdatedData;
 use tollgate_meta::change::{ChangeError, ChangeFailure};
 use tollgate_meta::limit_files::LimitFile;
 use tollgate_raft::{GroupStartError, NodeId};
@@ -65,6 +66,8 @@ pub struct NodeOptions {
     pub quorum_timeout: Duration,
     /// The most buckets that the node holds.
     pub max_buckets: u64,
+    /// The most bytes that they take.
+    pub max_memory: u64,
     /// By how many bytes a group's log grows, at least, before a snapshot lets its beginning be purged: see [`SNAPSHOT_LOG_BYTES`](crate::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     /// The limits of the configuration file.
@@ -115,6 +118,9 @@ pub enum StartError {
     /// The node's identity cannot be kept.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The data was put back from a copy.
+    #[error(transparent)]
+    Outdated(#[from] OutdatedData),
     /// An actor could not begin.
     #[error("an actor could not start: {0}")]
     Actor(#[from] ractor::SpawnErr),

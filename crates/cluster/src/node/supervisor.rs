@@ -11,8 +11,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::groups::group_of;
-use tollgate_mesh::peers::wire::{Notice, QuorumAge, Status};
+use tollgate_mesh::groups::{KeptGroup, group_of};
+use tollgate_mesh::peers::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_mesh::quorum_watch::QuorumWatch;
 use tollgate_meta::state::Duty;
 use tollgate_meta::view::View;
@@ -259,6 +259,7 @@ impl SupervisorState {
         let now = Instant::now();
         self.note_alive(now);
         self.note_leaderless(now);
+        self.note_room();
         self.leaderships.end_superseded();
         self.leaderships.adopt(now).await?;
         self.announce();
@@ -279,6 +280,29 @@ impl SupervisorState {
         let is_cut = |node: &NodeId| !self.reachable.contains(node) || self.args.routes.is_deaf_to(*node, me);
         let cut = nodes.into_iter().filter(|node| *node != me && is_cut(node)).collect();
         self.cut.take_due(&cut, SILENT, now).into_iter().for_each(|node| peers.reconnect(node));
+    }
+
+    /// Tells when the node is full, and when an eighth is free again: at the cap, buckets come and go all the time.
+    fn note_room(&self) {
+        let (budget, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
+
+        // A node that leads more while another is down or drained had the replicas of those shards already.
+        let hosted = self.args.open.load().values().filter_map(KeptGroup::shard).count();
+        let led = self.args.inboxes.iter().filter(|inbox| inbox.is_served()).count();
+        budget.set_replicas(replicas_per_leadership(hosted, led, self.args.view.load().placement.replicas(0).len()));
+
+        let (was_full, buckets, bytes) = (census.fill().is_full, budget.held(), budget.bytes());
+        let is_full = budget.is_full() || was_full && budget.is_nearly_full();
+        census.set_fill(Fill { is_full, is_full_of_settlements: !budget.has_room_for_settlement() });
+        if is_full && !was_full {
+            tracing::warn!(
+                buckets,
+                bytes,
+                "max_buckets or max_memory is reached: no room for new keys or reservations"
+            );
+        } else if was_full && !is_full {
+            tracing::info!(buckets, bytes, "there is room for new buckets again");
+        }
     }
 
     /// Tells of shards that nobody has led for long.
@@ -369,4 +393,28 @@ fn answer_when_all(answers: Vec<oneshot::Receiver<()>>, done: oneshot::Sender<()
         futures::future::join_all(answers).await;
         done.send(()).ok();
     });
+}
+
+/// Replicas that a node holds for each shard that it leads, rounded, from 1 to the `replication` of a shard.
+fn replicas_per_leadership(hosted: usize, led: usize, replication: usize) -> u64 {
+    ((hosted + led / 2) / led.max(1)).min(replication).max(1) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budget_counts_the_replicas_of_a_node_however_many_of_them_it_leads() {
+        for (claim, hosted, led, expected) in [
+            ("a third, rounded down", 16, 5, 3),
+            ("a third, rounded up", 16, 6, 3),
+            ("another node is drained", 16, 8, 2),
+            ("all", 16, 16, 1),
+            ("it has just come back", 16, 1, 3),
+            ("it has just joined", 0, 0, 1),
+        ] {
+            assert_eq!(replicas_per_leadership(hosted, led, 3), expected, "{claim}");
+        }
+    }
 }

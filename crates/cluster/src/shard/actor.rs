@@ -9,6 +9,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
 use tollgate_limiter::{Applied, BucketId, Command, LeaderOptions, Limits, ShardId};
+use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::{Environment, Event};
 use tollgate_mesh::groups::{ShardGroup, seen};
 use tollgate_mesh::lease::Lease;
@@ -50,6 +51,7 @@ pub(crate) struct BucketArgs {
     pub(crate) settings: BucketSettings,
     /// The node's right to count by the limits that it has.
     pub(crate) lease: Arc<Lease>,
+    pub(crate) census: Arc<Census>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) view: Arc<ArcSwap<View>>,
     pub(crate) environment: Environment,
@@ -203,12 +205,13 @@ impl BucketState {
         let was_leading = self.shard.is_leading();
         let mut next = Some(input);
         while let Some(input) = next {
-            let BucketArgs { group, environment, limits, lease, .. } = &self.args;
+            let BucketArgs { group, environment, limits, lease, census, .. } = &self.args;
             let (clocks, limits) = (environment.clock.read(), Arc::clone(&limits.borrow()));
-            let has_lease = lease.is_valid(clocks.mono_ns);
+            let (has_lease, agreement) = (lease.is_valid(clocks.mono_ns), census.agreement());
             let shard = &mut self.shard;
-            let effects =
-                group.state().read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease }, input));
+            let effects = group
+                .state()
+                .read(|state| shard.step(&Context { state, clocks, limits: &limits, has_lease, agreement }, input));
 
             // Outside the state's lock, so that the group never waits for responses.
             let unwanted: Vec<_> = effects.into_iter().filter_map(|effect| self.carry_out(effect)).collect();
@@ -304,6 +307,11 @@ impl BucketState {
     fn report(&self, milestone: Milestone) {
         let shard = self.args.shard;
         self.args.environment.events.on(match milestone {
+            Milestone::CalendarsCorrected => {
+                // Other nodes notice the gap in the numbers, and forget all denials of the shard.
+                self.args.inbox.invalidate();
+                return tracing::info!("calendar windows are corrected to the wall clock that the nodes agree on");
+            }
             Milestone::ClockLate => Event::ClockLate { shard },
             Milestone::TookOver(leadership) => Event::TookOver { shard, leadership },
             Milestone::Committed(took_ns) => Event::Committed { shard, took_ns },

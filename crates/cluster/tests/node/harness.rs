@@ -269,6 +269,7 @@ async fn start(
         deadline: Duration::from_millis(100),
         quorum_timeout: QUORUM_TIMEOUT,
         max_buckets,
+        max_memory: u64::MAX,
         snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
         limits: limits.to_vec().into(),
         alerts: AlertOptions::default(),

@@ -138,6 +138,7 @@ impl Cluster {
             deadline: self.deadline,
             quorum_timeout: QUORUM_TIMEOUT,
             max_buckets: 1_000_000,
+            max_memory: u64::MAX,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: self.limits.clone().into(),
             alerts: self.alerts.clone(),

@@ -15,6 +15,7 @@ const EVERYTHING: &str = r#"
 http: 127.0.0.1:8080
 data: ./tollgate-data
 max_buckets: 1e6
+max_memory: 512MiB
 log: warn,tollgate_server=debug
 metrics: {legacy_names: false}
 cluster:
@@ -72,7 +73,7 @@ fn load(yaml: &str) -> Config {
 fn the_documented_example_is_read_whole() {
     let config = load(EVERYTHING);
     assert_eq!(names(&config), ["basic", "enterprise", "pro", "global", "search", "reports"]);
-    assert_eq!(config.max_buckets, 1_000_000);
+    assert_eq!((config.max_buckets, config.max_memory), (1_000_000, Some(512 << 20)));
     assert_eq!(config.log.filter, "warn,tollgate_server=debug");
     assert!(!config.metrics.legacy_names);
     assert_eq!(config.cluster.nodes[&3].as_str(), "127.0.0.1:9103");

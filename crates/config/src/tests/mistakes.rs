@@ -5,7 +5,7 @@ use std::fs;
 use super::{Files, flags, load_variables, load_yaml, variables};
 use crate::{Config, Flags};
 
-const KEYS: &str = "http, hosts, cors, trusted_proxies, connections, audit, auth, tls, data, cluster, max_buckets, inline_limits, rate_limits, limits, providers, routes, secrets, llm, redis, circuit_breaker, modes, jobs, webhooks, \
+const KEYS: &str = "http, hosts, cors, trusted_proxies, connections, audit, auth, tls, data, cluster, max_buckets, max_memory, inline_limits, rate_limits, limits, providers, routes, secrets, llm, redis, circuit_breaker, modes, jobs, webhooks, \
                     queue, load, penalty, alerts, metrics, log";
 
 fn check(yaml: &str, expected: &str) {
@@ -102,6 +102,7 @@ fn values_out_of_range_are_told_with_the_range() {
         ("hosts: ['a:80']", "hosts[0]: must be a name such as `tollgate.internal`, without a port"),
         ("cors: ['*']", "cors[0]: must be an origin such as `https://console.example`, without a path"),
         ("connections: {max_per_address: 0}", "connections.max_per_address: must be from 1 to 1000000"),
+        ("max_memory: 1KiB", "max_memory: must be at least 64KiB"),
         ("max_buckets: 0", "max_buckets: must be from 1 to 1000000000000"),
         ("log: '[[['", "log.filter: must be a filter such as `info` or `warn,tollgate_server=debug`"),
         ("cluster: {node: 0}", "cluster.node: must be at least 1"),
@@ -196,7 +197,7 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
     };
     let names = "error_rate, queue_full, circuit_trips, response_time, batch_failures, redis_latency, redis_unavailable, \
                  breaches, key_denials, usage_spike, degraded, leaderless, disk_failed, disk_full, node_down, mode, \
-                 provider_slow, queue_stuck, dead_letters, workers_away";
+                 provider_slow, queue_stuck, dead_letters, workers_away, no_room";
     for (rule, expected) in [
         ("r: {fire: 1}", format!("r.metric: {NO_RULE} what to look at")),
         ("r: {metric: mode}", format!("r.fire: {NO_RULE} when it fires")),

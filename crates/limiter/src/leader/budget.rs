@@ -1,44 +1,129 @@
-//! The cap on buckets that a node holds.
+//! The caps on the buckets of a node: in number, and in bytes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts the buckets of all shards on a node against one cap.
+use crate::permits::Permit;
+use crate::window::{SliceGrants, WindowUse};
+use crate::{Algorithm, SettlementRecord, ShardTime, Table};
+
+/// Counts what all shards that a node leads hold against its caps. Clones are the same.
+///
+/// A node also keeps replicas of shards that others lead, and cannot refuse what they commit. Keys are spread evenly, so each leader
+/// counts its replicated state once for every replica that the node holds per leadership.
 #[derive(Clone, Debug)]
-pub struct Budget {
-    held: Arc<AtomicU64>,
-    most: u64,
+pub struct Budget(Arc<Counts>);
+
+#[derive(Debug, Default)]
+struct Counts {
+    max_buckets: u64,
+    max_bytes: u64,
+    replicas: AtomicU64,
+    buckets: AtomicU64,
+    bucket_bytes: AtomicU64,
+    settlement_bytes: AtomicU64,
+}
+
+/// The part of a budget that one leader holds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Holding {
+    pub(super) buckets: u64,
+    pub(super) bucket_bytes: u64,
+    pub(super) settlement_bytes: u64,
 }
 
 impl Budget {
-    /// A budget of `most` buckets.
-    pub fn new(most: u64) -> Self {
-        Self { held: Arc::new(AtomicU64::new(0)), most }
+    /// A budget of so many buckets, whatever their size.
+    pub fn new(max_buckets: u64) -> Self {
+        Self::with_bytes(max_buckets, u64::MAX)
+    }
+
+    /// A budget of so many buckets and bytes. The first that is reached counts.
+    pub fn with_bytes(max_buckets: u64, max_bytes: u64) -> Self {
+        Self(Arc::new(Counts { max_buckets, max_bytes, replicas: AtomicU64::new(1), ..Counts::default() }))
+    }
+
+    /// Sets the number of replicas that the node holds for each shard that it leads, at least 1.
+    pub fn set_replicas(&self, replicas: u64) {
+        debug_assert!(replicas > 0, "a shard has a replica");
+        self.0.replicas.store(replicas, Ordering::Relaxed);
     }
 
     /// Buckets held now, by all shards together.
     pub fn held(&self) -> u64 {
-        self.held.load(Ordering::Relaxed)
+        self.0.buckets.load(Ordering::Relaxed)
     }
 
-    /// The most that may be held.
-    pub fn most(&self) -> u64 {
-        self.most
+    /// Estimate of the bytes of all buckets, and of the settlements that are remembered.
+    pub fn bytes(&self) -> u64 {
+        self.0.bucket_bytes.load(Ordering::Relaxed) + self.0.settlement_bytes.load(Ordering::Relaxed)
+    }
+
+    /// True if new buckets or new reservations are refused.
+    pub fn is_full(&self) -> bool {
+        !self.has_room() || !self.has_room_for_settlement()
+    }
+
+    /// True if less than an eighth of any cap is left.
+    pub fn is_nearly_full(&self) -> bool {
+        let is_near = |held: u64, cap: u64| held >= cap - cap / 8;
+        is_near(self.held(), self.0.max_buckets)
+            || is_near(self.bytes(), self.0.max_bytes)
+            || is_near(self.0.settlement_bytes.load(Ordering::Relaxed), self.0.max_bytes / 2)
     }
 
     /// True if another bucket may be held.
-    pub(crate) fn has_room(&self) -> bool {
-        self.held() < self.most
+    pub(super) fn has_room(&self) -> bool {
+        self.held() < self.0.max_buckets && self.bytes() < self.0.max_bytes
     }
 
-    /// Returns whether less than an eighth of the capacity is left.
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        self.held() >= self.most - self.most / 8
+    /// True while settlements take less than half of the bytes. None is ever refused, so beyond that nothing more is to be reserved.
+    pub fn has_room_for_settlement(&self) -> bool {
+        self.0.settlement_bytes.load(Ordering::Relaxed) < self.0.max_bytes / 2
     }
 
-    /// A shard that held `before` buckets now holds `now`.
-    pub(crate) fn replace(&self, before: u64, now: u64) {
-        let held = self.held.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
-        debug_assert!(held >= before, "a shard held {before} buckets, and all together {held}");
+    /// Bytes of a bucket in the tables of its replicas and its leader.
+    pub(super) fn bucket_bytes(&self, algorithm: &Algorithm) -> u64 {
+        let (in_state, in_leader) = match algorithm {
+            Algorithm::TokenBucket(_) | Algorithm::LeakyBucket(_) => {
+                (Table::<ShardTime>::BYTES_PER_KEY, Table::<ShardTime>::BYTES_PER_KEY)
+            }
+            Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => {
+                (Table::<SliceGrants>::BYTES_PER_KEY, Table::<WindowUse>::BYTES_PER_KEY)
+            }
+            Algorithm::Concurrency { .. } => (Table::<Vec<Permit>>::BYTES_PER_KEY, 0),
+        };
+        self.replicated(in_state) + in_leader as u64
+    }
+
+    /// Bytes of so many settlements at all replicas.
+    pub(super) fn settlement_bytes(&self, settlements: usize) -> u64 {
+        self.replicated(settlements * Table::<SettlementRecord>::BYTES_PER_KEY)
+    }
+
+    /// Bytes of a part of the state at all replicas.
+    pub(super) fn replicated(&self, bytes: usize) -> u64 {
+        bytes as u64 * self.0.replicas.load(Ordering::Relaxed)
+    }
+
+    /// Changes a leader's `holding` to `new`.
+    pub(super) fn replace(&self, holding: &mut Holding, new: Holding) {
+        let old = std::mem::replace(holding, new);
+        let changes = [
+            (&self.0.buckets, old.buckets, new.buckets),
+            (&self.0.bucket_bytes, old.bucket_bytes, new.bucket_bytes),
+            (&self.0.settlement_bytes, old.settlement_bytes, new.settlement_bytes),
+        ];
+        for (count, old, new) in changes.into_iter().filter(|(_, old, new)| old != new) {
+            let all = count.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
+            debug_assert!(all >= old, "a shard held {old}, and all together {all}");
+        }
+    }
+}
+
+impl Holding {
+    /// The same with more buckets, each of so many bytes.
+    pub(super) fn with_buckets(self, buckets: u64, bytes: u64) -> Self {
+        Self { buckets: self.buckets + buckets, bucket_bytes: self.bucket_bytes + buckets * bytes, ..self }
     }
 }

@@ -1,5 +1,6 @@
 //! Everything that one decision looks at.
 
+use super::budget::Holding;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use crate::state::LimitState;
@@ -14,7 +15,7 @@ pub(super) struct DecisionContext<'a> {
     pub(super) options: &'a LeaderOptions,
     pub(super) granted: &'a LimitState,
     pub(super) wanted: &'a mut PendingGrants,
-    pub(super) holding: &'a mut u64,
+    pub(super) holding: &'a mut Holding,
 }
 
 impl DecisionContext<'_> {
@@ -35,8 +36,9 @@ impl DecisionContext<'_> {
 
     /// Counts a bucket that nothing was known of.
     pub(super) fn claim_room(&mut self) {
-        self.options.budget.replace(0, 1);
-        *self.holding += 1;
+        let budget = &self.options.budget;
+        let more = self.holding.with_buckets(1, budget.bucket_bytes(&self.granted.algorithm));
+        budget.replace(self.holding, more);
     }
 
     /// The request waits for a grant; `is_new` if the bucket has to be counted. `fits` says whether so many units fit: one that

@@ -9,22 +9,27 @@ use crate::{BucketId, LimitId, LimitSpec, ShardTime, State};
 #[derive(Debug)]
 pub(super) struct Reshaping {
     /// Version of the limits.
-    pub(super) version: u64,
-    /// The limits that count by another algorithm from then on, or are gone.
-    changed: BTreeSet<LimitId>,
+    version: u64,
+    /// The limits that count by another algorithm from then on, are new, or are gone.
+    pub(super) changed: BTreeSet<LimitId>,
+    /// One of the new shapes, by which a change that keeps the version is seen to be applied.
+    witness: Option<LimitSpec>,
     /// Its stamp, at which the old limits end.
     at: ShardTime,
 }
 
 impl Reshaping {
     /// The change of `state` to `shapes`, proposed at `at`.
-    pub(super) fn new(state: &State, version: u64, shapes: &[LimitSpec], at: ShardTime) -> Self {
-        debug_assert!(version > state.limits_version(), "version {version} is not later than the state's");
-        let new: BTreeMap<_, _> = shapes.iter().map(|shape| (shape.id, shape.algorithm)).collect();
-        let before = state.limits().map(|(id, limit)| (id, limit.algorithm));
-        let changed = before.filter(|(id, old)| !id.is_inline() && new.get(id) != Some(old));
-        let changed = changed.map(|(id, _)| id).collect();
-        Self { version, changed, at }
+    pub(super) fn new(state: &State, version: u64, shapes: &[LimitSpec], removed: &[LimitId], at: ShardTime) -> Self {
+        let differing = || shapes.iter().filter(|shape| !state.counts_by(shape));
+        let changed = differing().map(|shape| shape.id).chain(removed.iter().copied()).collect();
+        let change = Self { version, changed, witness: differing().next().copied(), at };
+        debug_assert!(version >= state.limits_version() && !change.is_applied(state), "{change:?} changes nothing");
+        change
+    }
+
+    pub(super) fn is_applied(&self, state: &State) -> bool {
+        state.limits_version() >= self.version && self.witness.is_none_or(|shape| state.counts_by(&shape))
     }
 
     /// True if a limit counts by another algorithm from then on.

@@ -53,17 +53,9 @@ impl Spending {
                     return Self::new(limit);
                 };
 
-                Self::Windowed(new, if old.cuts_like(rule) { uses } else { rehomed(&uses, old, rule, change.at) })
+                Self::Windowed(new, if old.cuts_like(rule) { uses } else { rehomed(&uses, rule, change.at) })
             }
             (Self::Paced(..) | Self::Windowed(..), None) | (Self::Permitted, _) => Self::new(limit),
-        }
-    }
-
-    /// Returns whether its figures are in terms of `algorithm`. Permits have no figures, and nothing of theirs outlives a change.
-    pub(super) fn counts_by(&self, algorithm: &Algorithm) -> bool {
-        match self {
-            Self::Paced(of, ..) | Self::Windowed(of, _) => of == algorithm,
-            Self::Permitted => algorithm.is_of_permits(),
         }
     }
 
@@ -82,6 +74,14 @@ impl Spending {
             Self::Paced(_, arrivals, _) => arrivals.bytes(),
             Self::Windowed(_, uses) => uses.bytes(),
             Self::Permitted => 0,
+        }
+    }
+
+    /// Estimate of the bytes that the buckets take outside their table.
+    pub(super) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Windowed(_, uses) => uses.estimate_sum(WindowUse::heap_bytes),
+            Self::Paced(..) | Self::Permitted => 0,
         }
     }
 
@@ -118,10 +118,10 @@ impl Spending {
                 let Some(rule) = WindowRule::of(algorithm) else { return 0 };
                 let Some(start) = slice_now(granted, receipt) else { return 0 };
                 let used = uses.get_or_insert_with(receipt.bucket.key, || {
-                    WindowUse::from_grants(granted.slices(receipt.bucket.key))
+                    WindowUse::from_grants(rule, granted.slices(receipt.bucket.key))
                 });
 
-                used.give_back(rule, start, units, now)
+                used.give_back(start, units, now)
             }
             Self::Permitted => 0,
         }
@@ -141,7 +141,7 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return false };
-                let used = uses.get_or_insert_with(key, || WindowUse::from_grants(granted.slices(key)));
+                let used = uses.get_or_insert_with(key, || WindowUse::from_grants(rule, granted.slices(key)));
                 used.spend(rule, units, now);
                 true
             }
@@ -153,11 +153,7 @@ impl Spending {
     pub(super) fn has_spent(&self, key: Key, now: ShardTime) -> bool {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.rounded_up(key).is_some_and(|arrival| arrival > now),
-            Self::Windowed(algorithm, uses) => uses.get(key).is_some_and(|used| {
-                let mut used = used.clone();
-                WindowRule::of(algorithm).into_iter().for_each(|rule| used.prune(rule, now));
-                !used.is_empty()
-            }),
+            Self::Windowed(_, uses) => uses.get(key).is_some_and(|used| used.reset_ns(now) > 0),
             Self::Permitted => false,
         }
     }
@@ -178,8 +174,9 @@ impl Spending {
             }
             (Self::Windowed(old, from), Self::Windowed(new, to)) => {
                 let (Some(old), Some(new)) = (WindowRule::of(old), WindowRule::of(new)) else { return false };
-                let mut used = from.get(key).cloned().unwrap_or_else(|| WindowUse::from_grants(granted.slices(key)));
-                used.prune(old, now);
+                let mut used =
+                    from.get(key).cloned().unwrap_or_else(|| WindowUse::from_grants(old, granted.slices(key)));
+                used.prune(now);
                 if used.is_empty() {
                     return false;
                 }
@@ -267,9 +264,12 @@ impl Spending {
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return trimmable };
                 uses.sweep(keys, |key, used| {
-                    used.prune(rule, now);
-                    let counts = |slice: &SliceGrant| rule.grant_counts_until(slice.end) > now;
-                    used.is_empty() && !granted.slices(key).iter().any(counts) && !is_in_flight(key)
+                    used.prune(now);
+
+                    // Where all that is granted is spent, the state says as much.
+                    let mut by_grants = WindowUse::from_grants(rule, granted.slices(key));
+                    by_grants.prune(now);
+                    *used == by_grants && !is_in_flight(key)
                 });
             }
             Self::Permitted => {}
@@ -363,8 +363,8 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let used = uses.get_or_insert_with(id.key, || WindowUse::from_grants(bucket.slices()));
-                used.prune(rule, now);
+                let used = uses.get_or_insert_with(id.key, || WindowUse::from_grants(rule, bucket.slices()));
+                used.prune(now);
                 let needed = windowed::slices_for(rule, used, want, bucket.slices(), options.commit_ns, now);
                 grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
             }
@@ -390,8 +390,10 @@ impl Spending {
                     arrivals.rounded_up(bucket.key).filter(|arrival| is_rounded_up(granted, bucket.key, *arrival, now));
                 grants.ceilings.extend(exact.map(|arrival| (bucket, arrival)));
             }
-            Self::Windowed(_, uses) => {
-                let exact = uses.get(bucket.key).map(|used| windowed::exact_slices(used, granted.slices(bucket.key)));
+            Self::Windowed(algorithm, uses) => {
+                let Some(rule) = WindowRule::of(algorithm) else { return };
+                let exact =
+                    uses.get(bucket.key).map(|used| windowed::exact_slices(rule, used, granted.slices(bucket.key)));
                 grants.slices.extend(exact.into_iter().flatten().map(|slice| (bucket, slice)));
             }
             Self::Permitted => {}
@@ -416,10 +418,10 @@ fn is_rounded_up(granted: &LimitState, key: Key, arrival: ShardTime, now: ShardT
 }
 
 /// The same uses where time is cut in another way.
-fn rehomed(uses: &Table<WindowUse>, old: WindowRule, new: WindowRule, changed: ShardTime) -> Table<WindowUse> {
+fn rehomed(uses: &Table<WindowUse>, new: WindowRule, changed: ShardTime) -> Table<WindowUse> {
     let mut table = Table::default();
     for (key, used) in uses.iter() {
-        table.insert(key, used.clone().rehomed(old, new, changed));
+        table.insert(key, used.clone().rehomed(new, changed));
     }
     table
 }

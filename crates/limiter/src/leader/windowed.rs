@@ -23,7 +23,7 @@ impl DecisionContext<'_> {
         if let Some(used) = uses.get_mut(key) {
             return self.decide_on(rule, used, false);
         }
-        let mut used = WindowUse::from_grants(self.granted.slices(key));
+        let mut used = WindowUse::from_grants(rule, self.granted.slices(key));
         let is_new = used.is_empty();
         let decision = self.decide_on(rule, &mut used, is_new);
         if matches!(decision, Decision::Admitted(..)) && self.ask.cost > 0 {
@@ -34,7 +34,7 @@ impl DecisionContext<'_> {
 
     fn decide_on(&mut self, rule: WindowRule, used: &mut WindowUse, is_new: bool) -> Decision {
         let (units, ahead, now) = (self.ask.cost, self.ask.ahead, self.now);
-        used.prune(rule, now);
+        used.prune(now);
 
         let to_fit = self.units_to_fit();
         let wait_ns = used.wait_ns(rule, to_fit.saturating_add(ahead), now).max(i64::from(ahead > 0));
@@ -103,7 +103,7 @@ impl DecisionContext<'_> {
             limit,
             remaining: limit.saturating_sub(used.units()).saturating_sub(self.ask.ahead),
             retry_after_ns,
-            reset_after_ns: used.reset_ns(rule, self.now).max(ahead_ns),
+            reset_after_ns: used.reset_ns(self.now).max(ahead_ns),
         }
     }
 }
@@ -147,7 +147,7 @@ pub(super) fn slices_for(
     };
 
     // Slices that have passed are granted what they were spent, and coming ones what may be decided in them.
-    let past = exact_slices(used, granted).into_iter().filter(|slice| slice.start < present.start);
+    let past = exact_slices(rule, used, granted).into_iter().filter(|slice| slice.start < present.start);
     let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
     let coming = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).skip(1);
     let coming = coming.take(MOST_SLICES).enumerate().map_while(|(index, slice)| {
@@ -187,8 +187,8 @@ pub(super) fn lowered_slices(
 }
 
 /// For every slice in which not exactly what was granted was spent, the grant that is exact.
-pub(super) fn exact_slices(used: &WindowUse, granted: &[SliceGrant]) -> Vec<SliceGrant> {
-    let spent_more = used.as_grants().filter(|slice| units_granted(granted, slice.start) < slice.units);
+pub(super) fn exact_slices(rule: WindowRule, used: &WindowUse, granted: &[SliceGrant]) -> Vec<SliceGrant> {
+    let spent_more = used.as_grants(rule).filter(|slice| units_granted(granted, slice.start) < slice.units);
     let granted_more = granted.iter().filter(|slice| used.units_in(slice.start) < slice.units);
     let lowered = granted_more.map(|slice| SliceGrant { units: used.units_in(slice.start), ..*slice });
     spent_more.chain(lowered).collect()

@@ -54,6 +54,23 @@ pub enum Command {
         /// When it was proposed.
         stamp: Stamp,
     },
+    /// A [`Command::Reshape`] that names only what changes. Made by [`crate::Leader::amend`].
+    ///
+    /// An extension of the encoding: it is proposed only while all nodes read it.
+    Amend {
+        /// The leadership that asks; another one's is void.
+        leadership: u64,
+        /// When it was proposed.
+        stamp: Stamp,
+        /// Version of the cluster's limits that the shard counts by afterwards.
+        version: u64,
+        /// Limits that are new or changed.
+        shapes: Vec<LimitSpec>,
+        /// Limits that are gone, with their buckets.
+        removed: Vec<LimitId>,
+        /// As in [`Command::Reshape`].
+        ceilings: Vec<(BucketId, ShardTime)>,
+    },
 }
 
 impl fmt::Display for Command {
@@ -63,6 +80,9 @@ impl fmt::Display for Command {
             Self::TakeOver { node, .. } => write!(formatter, "takeover by node {node}"),
             Self::Reshape { version, shapes, ceilings, .. } => {
                 write!(formatter, "{} limits of version {version}, {} ceilings", shapes.len(), ceilings.len())
+            }
+            Self::Amend { version, shapes, removed, .. } => {
+                write!(formatter, "{} limits changed and {} removed in version {version}", shapes.len(), removed.len())
             }
             Self::HandOver { .. } => formatter.write_str("handover"),
             Self::Grant { stamp, grants, .. } => {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::LimitSpec;
 use crate::permits::{Permit, units_out};
-use crate::window::{Slice, SliceGrant, WindowRule};
+use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
 
 /// The most changes of one limit through which a receipt is followed. Receipts from before count as spent.
@@ -37,7 +37,7 @@ pub(crate) struct Change {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 enum Granted {
     Ceilings(#[cfg_attr(feature = "planted", serde(serialize_with = "planted_ceilings"))] Table<ShardTime>),
-    Slices(Table<Vec<SliceGrant>>),
+    Slices(Table<SliceGrants>),
     Permits(Table<Vec<Permit>>),
 }
 
@@ -78,7 +78,9 @@ impl LimitState {
     /// A leadership begins: whatever earlier ones may have spent up to `reach` counts as spent.
     pub(super) fn take_over(&mut self, reach: ShardTime) {
         self.floor = self.floor.max(reach);
-        if Planted::TakeoverIgnoresCeilings.is_made() {
+        let forgets_window =
+            Planted::WindowForgottenAtTakeover.is_made() && matches!(self.algorithm, Algorithm::FixedWindow(_, None));
+        if Planted::TakeoverIgnoresCeilings.is_made() || forgets_window {
             self.granted = Granted::none(&self.algorithm);
         }
     }
@@ -107,7 +109,7 @@ impl LimitState {
     pub(super) fn give_permit(&mut self, key: Key, permit: Permit, now: ShardTime) {
         debug_assert!(permit.units > 0, "a permit of nothing is none");
         if let Granted::Permits(table) = &mut self.granted {
-            let permits = table.get_or_insert_with(key, Vec::new);
+            let permits = table.get_or_insert_with(key, || Vec::with_capacity(1));
             permits.retain(|old| old.expires > now && old.id != permit.id);
             permits.push(permit);
         }
@@ -128,6 +130,16 @@ impl LimitState {
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.granted.bytes()
+    }
+
+    /// Estimate of the bytes that the grants take outside their table.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let spilled = |slices: &SliceGrants| if slices.spilled() { slices.capacity() } else { 0 };
+        match &self.granted {
+            Granted::Ceilings(_) => 0,
+            Granted::Slices(table) => table.estimate_sum(spilled) * size_of::<SliceGrant>(),
+            Granted::Permits(table) => table.estimate_sum(Vec::capacity) * size_of::<Permit>(),
+        }
     }
 
     /// Arrival of buckets without a ceiling.
@@ -219,7 +231,7 @@ impl LimitState {
     /// Grants in the bucket's slices.
     pub(crate) fn slices(&self, key: Key) -> &[SliceGrant] {
         match &self.granted {
-            Granted::Slices(slices) => slices.get(key).map_or(&[], Vec::as_slice),
+            Granted::Slices(slices) => slices.get(key).map_or(&[], SliceGrants::as_slice),
             Granted::Ceilings(_) | Granted::Permits(_) => &[],
         }
     }
@@ -264,7 +276,7 @@ impl LimitState {
 
     pub(super) fn set_slice(&mut self, key: Key, slice: SliceGrant, now: ShardTime) {
         let (Granted::Slices(table), Some(rule)) = (&mut self.granted, WindowRule::of(&self.algorithm)) else { return };
-        let slices = table.get_or_insert_with(key, Vec::new);
+        let slices = table.get_or_insert_with(key, SliceGrants::new);
         slices.retain(|old| old.start != slice.start && rule.grant_counts_until(old.end) > now);
         if slice.units > 0 {
             slices.push(slice);
@@ -324,7 +336,8 @@ impl LimitState {
             // Whatever still counts goes into the window of the change.
             let live = slices.iter().filter(|slice| old.grant_counts_until(slice.end) > now);
             let units = live.fold(0_u64, |sum, slice| sum.saturating_add(slice.units));
-            *slices = if units > 0 { vec![SliceGrant { start: home.start, end: home.end, units }] } else { Vec::new() };
+            *slices =
+                (units > 0).then_some(SliceGrant { start: home.start, end: home.end, units }).into_iter().collect();
         }
     }
 

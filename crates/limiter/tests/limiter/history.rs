@@ -83,8 +83,10 @@ fn every_window(admissions: &[Admission], fits: impl Fn(i128, ShardTime, ShardTi
 fn window_number(at: ShardTime, window_ns: i64, calendar: Option<Calendar>) -> i64 {
     match calendar {
         None => at.nanos().div_euclid(window_ns),
-        Some(Calendar { unit: CalendarUnit::Day, zone: None }) => at.nanos().div_euclid(DAY_NS),
-        Some(Calendar { unit: CalendarUnit::Week, zone: None }) => (at.nanos().div_euclid(DAY_NS) + 3).div_euclid(7),
+        Some(Calendar { unit: CalendarUnit::Day, zone: None, .. }) => at.nanos().div_euclid(DAY_NS),
+        Some(Calendar { unit: CalendarUnit::Week, zone: None, .. }) => {
+            (at.nanos().div_euclid(DAY_NS) + 3).div_euclid(7)
+        }
         Some(_) => unreachable!("no history has months or zones"),
     }
 }

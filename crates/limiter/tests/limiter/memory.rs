@@ -237,3 +237,18 @@ fn a_trimmed_ceiling_leaves_a_bucket_what_it_had() {
         assert!(shard.acquire(bucket(number), 4).is_ok(), "a unit was lost");
     }
 }
+
+#[test]
+fn the_budget_counts_each_replica_and_each_slice_of_a_busy_window_until_its_leader_ends() {
+    let mut shard = capped(9, Algorithm::SlidingWindow(Quota::new(8, 3_200 * SECOND).expect("a legal quota")));
+    let budget = shard.options.budget.clone();
+    budget.set_replicas(3);
+    for (slice, heap_bytes) in [(0, 0), (1, 48), (2, 96), (3, 96)] {
+        shard.now = at((1 + 100 * slice) * SECOND);
+        assert!(shard.acquire(bucket(1), 1).is_ok());
+        shard.leader.tick(&shard.state, shard.now, 1);
+        assert_eq!(budget.bytes(), (3 + 1) * (61 + heap_bytes), "slice {slice}");
+    }
+    drop(shard);
+    assert_eq!((budget.held(), budget.bytes()), (0, 0));
+}

@@ -256,7 +256,7 @@ fn algorithm(line: &Line<'_>) -> Algorithm {
             "month" => CalendarUnit::Month,
             other => panic!("{other:?} is no calendar window"),
         };
-        Calendar { unit, zone: line.arguments.get("zone").and_then(|name| Zone::new(name)) }
+        Calendar::new(unit, line.arguments.get("zone").and_then(|name| Zone::new(name)))
     };
     match line.arguments["algorithm"] {
         "token_bucket" => Algorithm::TokenBucket(pace()),

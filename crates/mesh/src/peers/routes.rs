@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tollgate_limiter::ShardId;
 use tollgate_raft::NodeId;
 
 use crate::peers::wire::{LeadershipInfo, Status};
+use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
 
 /// Leaders of the shards. Read by every request that is not decided here.
 pub struct Routes {

@@ -34,6 +34,38 @@ pub enum Request {
     Jobs(ShardId, Box<JobRequest>),
     /// From a node on which a bucket was reset: forget that it denied. `()`.
     InvalidateDenial(BucketId),
+    /// From each node to each other, twice a second: the other's [`CheckIn`]. A release without the extensions of the encoding answers `()`.
+    CheckIn(CheckIn),
+}
+
+/// Report of a node to one peer: see [`crate::census`].
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct CheckIn {
+    /// The generation of the sender's data, which is durable there.
+    pub mine: Generation,
+    /// The latest generation of the receiver's data that the sender has heard of.
+    pub yours: Option<Generation>,
+    /// The sender's wall clock, in Unix nanoseconds.
+    pub wall_ns: i64,
+    pub fill: Fill,
+}
+
+/// State of a node's budget of memory.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub struct Fill {
+    /// It has reached a cap, and less than an eighth has come free since.
+    pub is_full: bool,
+    /// It remembers as many settlements as it may.
+    pub is_full_of_settlements: bool,
+}
+
+/// A point in the history of a data directory.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Generation {
+    /// Identity of the directory, which its copies share.
+    pub instance: u128,
+    /// Rises while the node talks with the peer.
+    pub number: u64,
 }
 
 /// The answer to [`Request::Ping`].

@@ -1,10 +1,7 @@
 //! Requests on their way to a bucket actor.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tollgate_shard::{Answer, MAX_QUEUED, ShardCall, ShardRequest, ShardResponse};
 
@@ -12,11 +9,16 @@ use crate::peers::outbox::ReturnAddress;
 use crate::peers::queue_fill::QueueFill;
 use crate::shard::batch_reply::BatchSlot;
 use crate::shard::reply::{Admission, Overloaded, Reply};
+use crate::sync::{ArcSwapOption, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
 
 /// The most requests of one shard that may be under way at once, queued ones among them. Beyond it a request is refused at
 /// once, so that an overload shows as refusals and not as memory and delay.
 const MAX_UNDER_WAY: usize = 16_384;
+
+/// Length of the queue from which on refunds that nobody waits for are dropped: their units stay spent. So is all that other nodes only tell, as
+/// if the network had lost it. The rest ends a hold or a wait of a request that is counted.
+const MAX_WAITING: usize = 4 * MAX_UNDER_WAY;
 
 /// The queue in front of one shard's bucket actor. All that waits goes to the actor as one message.
 #[derive(Default)]
@@ -61,12 +63,13 @@ impl Inbox {
     /// Another node's request with its way back; `None` if it is refused.
     fn remote_call(&self, address: ReturnAddress, request: ShardRequest) -> Option<ShardCall<Reply>> {
         let Some(refusal) = request.unprocessed(Answer::OVERLOADED) else {
-            return Some(ShardCall { request, waiter: None });
+            return self.has_room().then_some(ShardCall { request, waiter: None });
         };
 
         let under_way = match request {
             // It is about a request that is counted already.
-            ShardRequest::StillWaits(_) => None,
+            ShardRequest::StillWaits(_) if self.has_room() => None,
+            ShardRequest::StillWaits(_) => return None,
             _ => match self.under_way.admit(MAX_UNDER_WAY) {
                 None => {
                     address.send(refusal);
@@ -81,7 +84,13 @@ impl Inbox {
 
     /// Sends the actor a request to which nobody waits for a response.
     pub fn tell(&self, request: ShardRequest) {
-        self.push(ShardCall { request, waiter: None });
+        if !matches!(request, ShardRequest::GiveBack(_)) || self.has_room() {
+            self.push(ShardCall { request, waiter: None });
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.queue.lock().len() < MAX_WAITING
     }
 
     /// A request had to wait at its bucket behind so many others.
@@ -156,5 +165,22 @@ impl Inbox {
     pub fn refuse(&self) {
         let unprocessed = self.drain().into_iter().filter_map(|call| call.unprocessed(Answer::UNAVAILABLE));
         unprocessed.for_each(|(reply, response)| reply.send(response));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_limiter::{Key, Receipt};
+    use tollgate_shard::HoldId;
+
+    use super::*;
+
+    #[test]
+    fn a_full_inbox_drops_refunds_and_takes_the_end_of_a_hold() {
+        let inbox = Inbox::default();
+        inbox.serve(Some(Box::new(|| ())));
+        (0..2 * MAX_WAITING).for_each(|_| inbox.tell(ShardRequest::GiveBack(Receipt::of_nothing(Key::from_bits(1)))));
+        inbox.tell(ShardRequest::Confirm(HoldId { incarnation: 1, number: 1 }));
+        assert_eq!(inbox.drain().len(), MAX_WAITING + 1);
     }
 }

@@ -138,6 +138,7 @@ impl Live {
             deadline: Duration::from_secs(3_600),
             quorum_timeout: Duration::from_secs(2),
             max_buckets: MAX_BUCKETS,
+            max_memory: u64::MAX,
             snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             limits: limits.into(),
             alerts: AlertOptions::default(),

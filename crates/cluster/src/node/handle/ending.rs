@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
+use tollgate_mesh::census::OutdatedData;
 use tollgate_mesh::groups::group_of;
 use tollgate_raft::NodeId;
 
@@ -33,6 +34,11 @@ impl Node {
         until_true(&self.failed).await;
     }
 
+    /// Waits until a peer shows that the node's data is an old copy. The node takes no part in Raft from then on, and is to end.
+    pub async fn outdated(&self) -> OutdatedData {
+        self.census.mark(self.census.outdated().await).await
+    }
+
     /// Stops with nothing handed over, as a crash does: the next leaders count as spent what this one could have spent.
     pub async fn crash(&self) {
         self.supervisor.stop(None);
@@ -41,6 +47,7 @@ impl Node {
 
     async fn stop_groups(&self) {
         self.meta_actor.stop(None);
+        self.heartbeat.stop();
 
         // Other nodes are told that the groups are not here any more, rather than that they fail.
         let open = self.open.load_full();

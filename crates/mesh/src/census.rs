@@ -1,0 +1,276 @@
+//! Check-ins of all nodes with each other, outside of Raft.
+//!
+//! From them a node learns that its data is an old copy, that all nodes read the extensions of the encoding, the time of day that most of them
+//! have, and which are full. A node that restarts takes no part in Raft with a peer until they have checked in.
+
+mod generations;
+mod wall_clocks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures::future::join;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tollgate_limiter::Planted;
+use tollgate_raft::NodeId;
+use tollgate_raft::codec::{decode, encode};
+use tollgate_shard::Agreement;
+use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
+
+use crate::environment::{Clock, Environment};
+use crate::groups::MetaGroup;
+use crate::peers::client::{PeerError, Peers};
+use crate::peers::wire::{CheckIn, Fill, Generation, Request};
+use generations::Generations;
+use wall_clocks::WallClocks;
+
+/// The pause between rounds doubles from the first to the last, so that a start is soon known. A peer detects a copy after four rounds with the original.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Deadline of a check-in, and the time for which its answer counts.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// Pause before a release that knows no check-ins is asked again: it logs each one.
+const OLDER_RELEASE_PAUSE: Duration = Duration::from_secs(30);
+
+/// The node's data is older than a peer remembers.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error(
+    "the data directory is an old copy: node {0} has known this node with later data, so it has forgotten votes and grants; remove the node from the cluster and join it anew with an empty directory; if most nodes are copies, found a new cluster and run `tollgate restore`"
+)]
+pub struct OutdatedData(pub NodeId);
+
+/// Knowledge of a node from its check-ins.
+pub struct Census {
+    me: NodeId,
+    instance: u128,
+    clock: Arc<dyn Clock>,
+    storage: Arc<dyn Storage>,
+    known: Mutex<Known>,
+    saving: tokio::sync::Mutex<()>,
+    agreement: ArcSwap<Agreement>,
+    may_reserve: AtomicBool,
+    outdated_by: watch::Sender<Option<NodeId>>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The generations that are on the disk, and those that go there next.
+    durable: Generations,
+    next: Generations,
+    /// The data was part of no cluster before this start, so nobody knows a later state of it.
+    is_new: bool,
+    /// Peers that have said what they remember of this node, and those for which Raft has waited since the last round.
+    checked: BTreeSet<NodeId>,
+    awaited: BTreeSet<NodeId>,
+    /// The last answer of each peer, with the time of its request; `None` from an older release.
+    answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
+    wall_clocks: WallClocks,
+    fill: Fill,
+}
+
+#[derive(Clone, Copy)]
+struct Report {
+    wall_lead_ns: i64,
+    fill: Fill,
+}
+
+impl Census {
+    /// Reads the generations of the node `me`, whose data is `instance`; `is_new` if that was part of no cluster yet.
+    ///
+    /// # Errors
+    /// A disk that fails, or damaged data.
+    pub async fn open(me: NodeId, instance: u128, is_new: bool, environment: &Environment) -> io::Result<Arc<Self>> {
+        let Environment { clock, storage, .. } = environment.clone();
+        let stored = storage.metadata(GroupId(0), MetadataKey::Generations);
+        let durable: Generations = stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
+
+        // The last process may have ended between its write and its sync.
+        storage.sync().await.map_err(io::Error::other)?;
+        let outdated_by = watch::Sender::new(durable.outdated_by);
+        let known = Known { is_new, next: durable.clone(), durable, ..Known::default() };
+        Ok(Arc::new(Self {
+            me,
+            instance,
+            clock,
+            storage,
+            known: Mutex::new(known),
+            saving: tokio::sync::Mutex::default(),
+            agreement: ArcSwap::default(),
+            may_reserve: AtomicBool::new(true),
+            outdated_by,
+        }))
+    }
+
+    /// True if this node may take part in Raft with a peer.
+    pub fn may_replicate_with(&self, peer: NodeId) -> bool {
+        let mut known = self.known.lock();
+        let is_checked = known.is_new || known.checked.contains(&peer) || Planted::VotesBeforeCheckIn.is_made();
+        if !is_checked {
+            known.awaited.insert(peer);
+        }
+        is_checked && known.next.outdated_by.is_none()
+    }
+
+    /// Waits until the data is known to be an old copy.
+    pub async fn outdated(&self) -> OutdatedData {
+        let mut outdated_by = self.outdated_by.subscribe();
+        let peer = outdated_by.wait_for(Option::is_some).await.ok().and_then(|peer| *peer);
+        OutdatedData(peer.expect("the sender lives as long as the census"))
+    }
+
+    /// The agreement as of the last round.
+    pub fn agreement(&self) -> Agreement {
+        **self.agreement.load()
+    }
+
+    /// The fill of this node.
+    pub fn fill(&self) -> Fill {
+        self.known.lock().fill
+    }
+
+    /// Sets [`Census::fill`].
+    pub fn set_fill(&self, fill: Fill) {
+        self.known.lock().fill = fill;
+    }
+
+    /// True if no node was full of settlements in the last round. Any of them may lead the shard of a reservation.
+    pub fn may_reserve(&self) -> bool {
+        self.may_reserve.load(Ordering::Relaxed)
+    }
+
+    /// For each node that was heard lately, true if it is full.
+    pub fn full_nodes(&self) -> BTreeMap<NodeId, bool> {
+        self.reports().into_iter().map(|(node, report)| (node, report.fill.is_full)).collect()
+    }
+
+    /// Answers the check-in of a peer.
+    pub fn answer(&self, peer: NodeId, check_in: &CheckIn) -> CheckIn {
+        self.hear(peer, check_in);
+        self.check_in_for(peer)
+    }
+
+    /// Checks in with all nodes of the cluster and keeps the generations, until it is dropped.
+    pub async fn run(self: Arc<Self>, peers: Arc<Peers>, meta: Arc<MetaGroup>) {
+        let pauses = || std::iter::successors(Some(FIRST_PAUSE), |pause| Some(PAUSE.min(*pause * 2)));
+        let rounds = async {
+            for pause in pauses() {
+                // A node that has left is a member of group 0 for a while.
+                let mut nodes = meta.members();
+                meta.state().read(|state| nodes.extend(state.nodes().keys()));
+                self.agree(&nodes);
+                nodes.append(&mut self.known.lock().awaited);
+                for peer in nodes.into_iter().filter(|node| self.is_due(*node)) {
+                    tokio::spawn(Arc::clone(&self).check_in(peer, Arc::clone(&peers)));
+                }
+                sleep(pause).await;
+            }
+        };
+
+        // Apart from the rounds, which go on while the disk is full.
+        let saves = async {
+            for pause in pauses().take_while(|pause| *pause < PAUSE || !Planted::GenerationCountsStarts.is_made()) {
+                sleep(pause).await;
+                if let Err(error) = self.save().await {
+                    tracing::debug!(%error, "the generations were not saved");
+                }
+            }
+        };
+        join(rounds, saves).await;
+    }
+
+    /// Makes durable that the data is outdated, as far as the disk allows, so that later starts know it at once.
+    pub async fn mark(&self, outdated: OutdatedData) -> OutdatedData {
+        if !matches!(timeout(FRESH, self.save()).await, Ok(Ok(()))) {
+            tracing::warn!(%outdated, "this could not be noted in the data directory");
+        }
+        outdated
+    }
+
+    fn is_due(&self, node: NodeId) -> bool {
+        let is_older =
+            matches!(self.known.lock().answers.get(&node), Some((at, None)) if at.elapsed() < OLDER_RELEASE_PAUSE);
+        node != self.me && !is_older
+    }
+
+    async fn check_in(self: Arc<Self>, peer: NodeId, peers: Arc<Peers>) {
+        let asked = Instant::now();
+        let report = match peers.call(peer, &Request::CheckIn(self.check_in_for(peer)), FRESH).await {
+            Ok(answer) => {
+                self.hear(peer, &answer);
+                Some(Report { wall_lead_ns: answer.wall_ns.saturating_sub(self.clock.mono_ns()), fill: answer.fill })
+            }
+            Err(PeerError::Garbled(_)) => None,
+            Err(PeerError::Call(_)) => return,
+        };
+        let mut known = self.known.lock();
+        known.checked.insert(peer);
+        known.answers.insert(peer, (asked, report));
+    }
+
+    fn check_in_for(&self, peer: NodeId) -> CheckIn {
+        let known = self.known.lock();
+        let mine = Generation { instance: self.instance, number: known.durable.own(peer) };
+        CheckIn { mine, yours: known.next.heard(peer), wall_ns: self.clock.read().wall_ns, fill: known.fill }
+    }
+
+    fn hear(&self, peer: NodeId, check_in: &CheckIn) {
+        let mut known = self.known.lock();
+        known.next.note(peer, check_in.mine);
+        if let Some(remembered) = check_in.yours {
+            let durable = Generation { instance: self.instance, number: known.durable.own(peer) };
+            known.next.compare(peer, durable, remembered);
+        }
+        if known.next.outdated_by.is_some() {
+            self.outdated_by.send_replace(known.next.outdated_by);
+        }
+        known.checked.insert(peer);
+
+        // If it ran an older release, it has been upgraded.
+        known.answers.retain(|node, (_, report)| *node != peer || report.is_some());
+    }
+
+    /// The reports that still count, this node's among them.
+    fn reports(&self) -> BTreeMap<NodeId, Report> {
+        let (known, clocks) = (self.known.lock(), self.clock.read());
+        let own = Report { wall_lead_ns: clocks.wall_ns.saturating_sub(clocks.mono_ns), fill: known.fill };
+        let fresh = known.answers.iter().filter(|(_, (at, _))| at.elapsed() < FRESH);
+        fresh.filter_map(|(node, (_, report))| Some((*node, (*report)?))).chain([(self.me, own)]).collect()
+    }
+
+    fn agree(&self, nodes: &BTreeSet<NodeId>) {
+        let reports = self.reports();
+        self.may_reserve.store(!reports.values().any(|report| report.fill.is_full_of_settlements), Ordering::Relaxed);
+        let leads_ns: Vec<_> = nodes.iter().filter_map(|node| Some(reports.get(node)?.wall_lead_ns)).collect();
+
+        // A node that is down may come back as an older release.
+        let has_extensions = nodes.contains(&self.me) && leads_ns.len() == nodes.len();
+        let wall_lead_ns = self.known.lock().wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
+        self.agreement.store(Arc::new(Agreement { has_extensions, wall_lead_ns }));
+    }
+
+    async fn save(&self) -> Result<(), StorageError> {
+        // One at a time, or an earlier state could be written after a later one.
+        let _turn = self.saving.lock().await;
+        self.storage.room().await?;
+        let next = self.known.lock().next.clone();
+        if next == self.known.lock().durable {
+            return Ok(());
+        }
+
+        let mut batch = LogBatch::new();
+        batch.put_metadata(GroupId(0), MetadataKey::Generations, encode(&next));
+        let (written, synced) = (self.storage.write(batch), self.storage.sync());
+        written.await?;
+        synced.await?;
+        self.known.lock().durable = next;
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Detects a data directory that was put back from a copy.
+//!
+//! Such a node has forgotten votes and entries that others count on. So a node keeps a counter for each peer, makes it durable, and tells it. The
+//! peer remembers it. A node that hears of a higher one than it has runs on an old copy.
+//!
+//! A counter rises only when its peer has heard it. So a copy cannot catch up, however long it runs cut off and however often it is started.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tollgate_limiter::Planted;
+use tollgate_raft::NodeId;
+
+use crate::peers::wire::Generation;
+
+/// The counters of a node and of its peers, as they are stored. Those of removed nodes stay: 48 bytes each.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(super) struct Generations {
+    own: BTreeMap<NodeId, u64>,
+    heard: BTreeMap<NodeId, Generation>,
+    /// A peer that has known later data of this node.
+    pub(super) outdated_by: Option<NodeId>,
+}
+
+impl Generations {
+    /// The counter of this node for a peer.
+    pub(super) fn own(&self, peer: NodeId) -> u64 {
+        self.own.get(&peer).copied().unwrap_or(0)
+    }
+
+    /// The latest generation that a peer has told.
+    pub(super) fn heard(&self, peer: NodeId) -> Option<Generation> {
+        self.heard.get(&peer).copied()
+    }
+
+    /// Notes the generation of a peer. Messages may come in any order.
+    pub(super) fn note(&mut self, peer: NodeId, told: Generation) {
+        let known = self.heard.entry(peer).or_insert(told);
+        if known.instance != told.instance || known.number < told.number {
+            *known = told;
+        }
+    }
+
+    /// Compares the generation that is `durable` here with the one that a peer has `remembered`.
+    pub(super) fn compare(&mut self, peer: NodeId, durable: Generation, remembered: Generation) {
+        if remembered == durable {
+            self.own.insert(peer, durable.number + 1);
+        } else if remembered.instance == durable.instance
+            && remembered.number > durable.number
+            && !Planted::CopiedDataDirectory.is_made()
+        {
+            self.outdated_by.get_or_insert(peer);
+        }
+        debug_assert!(self.own(peer) >= durable.number, "the counter for node {peer} went back");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn generation(instance: u128, number: u64) -> Generation {
+        Generation { instance, number }
+    }
+
+    #[test]
+    fn a_counter_rises_when_it_was_heard_and_is_outdated_by_a_higher_one() {
+        for (claim, remembered, expected) in [
+            ("the peer has not heard it yet", generation(7, 4), (5, None)),
+            ("the peer has heard it", generation(7, 5), (6, None)),
+            ("the peer has heard a later one", generation(7, 6), (5, Some(2))),
+            ("of the node that had this number before", generation(8, 99), (5, None)),
+        ] {
+            let mut generations = Generations { own: [(2, 5)].into(), ..Generations::default() };
+            for _repeated in 0..2 {
+                generations.compare(2, generation(7, 5), remembered);
+                assert_eq!((generations.own(2), generations.outdated_by), expected, "{claim}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_generation_of_a_peer_goes_back_only_with_other_data() {
+        let mut generations = Generations::default();
+        for (told, expected) in [((7, 5), (7, 5)), ((7, 6), (7, 6)), ((7, 2), (7, 6)), ((8, 0), (8, 0))] {
+            generations.note(2, generation(told.0, told.1));
+            assert_eq!(generations.heard(2), Some(generation(expected.0, expected.1)));
+        }
+    }
+}

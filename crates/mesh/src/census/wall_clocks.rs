@@ -1,0 +1,60 @@
+//! The time of day on which a majority of the nodes agrees.
+
+/// Largest difference between clocks that agree, in nanoseconds.
+const TOLERANCE_NS: u64 = 1_000_000_000;
+
+/// Time for which an agreement has to last, in nanoseconds.
+const STABLE_NS: i64 = 3_000_000_000;
+
+/// Follows the wall clocks of all nodes, each as its lead over this node's monotonic clock.
+#[derive(Debug, Default)]
+pub(super) struct WallClocks {
+    /// The lead of the majority, and the monotonic time since which it has held.
+    candidate: Option<(i64, i64)>,
+}
+
+impl WallClocks {
+    /// Takes the leads that are known of so many nodes, and returns the agreed one.
+    pub(super) fn agree(&mut self, mut leads_ns: Vec<i64>, nodes: usize, mono_ns: i64) -> Option<i64> {
+        // If a majority agrees, the median is among it.
+        leads_ns.sort_unstable();
+        let before = self.candidate.take();
+        let median_ns = *leads_ns.get(leads_ns.len() / 2)?;
+        let is_near = |lead_ns: &i64| lead_ns.abs_diff(median_ns) <= TOLERANCE_NS;
+        if leads_ns.into_iter().filter(is_near).count() * 2 <= nodes {
+            return None;
+        }
+
+        let since_ns = before.filter(|(lead_ns, _)| is_near(lead_ns)).map_or(mono_ns, |(_, since_ns)| since_ns);
+        self.candidate = Some((median_ns, since_ns));
+        (mono_ns.saturating_sub(since_ns) >= STABLE_NS).then_some(median_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_has_to_agree_for_three_seconds() {
+        const SECOND: i64 = 1_000_000_000;
+        let mut clocks = WallClocks::default();
+
+        // The time, the leads of those of four nodes that are heard, and the agreement, all in seconds.
+        let steps: [(i64, &[i64], Option<i64>); 9] = [
+            (0, &[5, 5, 5, 5], None),
+            (2, &[5, 5, 5, 5], None),
+            (3, &[5, 900, 4, 5], Some(5)),
+            (4, &[70, 70, 70], None),
+            (7, &[70, 70, 70], Some(70)),
+            (8, &[5, 5, 70, 70], None),
+            (9, &[70, 70, 70], None),
+            (20, &[70, 70], None),
+            (30, &[], None),
+        ];
+        for (at, leads, expected) in steps {
+            let agreed = clocks.agree(leads.iter().map(|lead| lead * SECOND).collect(), 4, at * SECOND);
+            assert_eq!(agreed, expected.map(|lead| lead * SECOND), "at {at}");
+        }
+    }
+}
