@@ -134,6 +134,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "workers",
         ],
     ),
+    ("interleavings", &["limiter", "mesh", "raft", "shard"]),
     ("model", &[]),
 ];
 
