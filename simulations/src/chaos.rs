@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_cluster::{Event, Node, NodeId};
 
-use crate::disk::Condition;
+use crate::disk::{Condition, Disk};
 use crate::fault::{Action, Down, Fault, Machine as Harm, Network, Operator, Point, Who};
 use crate::history::Ask;
 use crate::kernel::{MS_NS, Ms, World};
@@ -25,6 +25,9 @@ const ROLL_PAUSE: Ms = 2_500;
 /// Time after a suspend until the network works again.
 const LINK_UP_AFTER: Ms = 500;
 
+/// Time in which a node that hears its peers notices that its data is an old copy.
+const COPY_NOTICED_WITHIN: Ms = 1_000;
+
 /// Carries out what is planned.
 pub(crate) struct Chaos {
     planned: Vec<Fault>,
@@ -39,12 +42,14 @@ pub(crate) struct Chaos {
     /// Nodes that have left: they are not started again.
     removed: BTreeSet<NodeId>,
     pub(crate) injected: BTreeMap<&'static str, u64>,
+    /// Each pause of a virtual machine, with its beginning and end.
+    pub(crate) freezes: Vec<(NodeId, Ms, Ms)>,
     counter: usize,
 }
 
 /// The end of a fault, or its next part.
-#[derive(Clone, Debug)]
 enum Scheduled {
+    PutBack(NodeId, Disk, Ms),
     FairWeather,
     Mend(BTreeSet<Link>),
     Cut(BTreeSet<Link>, Ms),
@@ -80,6 +85,7 @@ impl Chaos {
             removing: BTreeSet::new(),
             removed: BTreeSet::new(),
             injected: BTreeMap::new(),
+            freezes: Vec::new(),
             counter: 0,
         }
     }
@@ -162,7 +168,8 @@ impl Chaos {
         world.network.mend(&all_links(world));
         for machine in world.machines.values_mut() {
             machine.disk.set_condition_well();
-            (machine.drift, machine.paused_until, machine.suspended_until) = (0, 0, 0);
+            (machine.drift, machine.paused_until, machine.suspended_until, machine.frozen_until) = (0, 0, 0, 0);
+            machine.told.panics_at.lock().take();
         }
 
         let down: Vec<NodeId> =
@@ -194,6 +201,14 @@ impl Chaos {
                 let machines: Vec<NodeId> = world.machines.keys().copied().collect();
                 machines.into_iter().for_each(|node| self.crash(node, lasts, world));
                 Some("blackout")
+            }
+            Action::StepWalls(ms) => {
+                world.machines.values().for_each(|machine| machine.clock.step_wall(ms * MS_NS));
+                Some("step of all wall clocks")
+            }
+            Action::Restore(node, age) => {
+                self.schedule(world.now + age, Scheduled::PutBack(*node, world.machines.get(node)?.disk.copy(), lasts));
+                Some("restored data")
             }
             Action::Operator(operator) => self.operate(*operator, lasts, world, workload),
         }
@@ -244,7 +259,7 @@ impl Chaos {
                 Some(match condition {
                     Condition::Well | Condition::Slow(_) => "slow disk",
                     Condition::Full => "full disk",
-                    Condition::Failed => "failed disk",
+                    Condition::Failed | Condition::Unreadable => "failed disk",
                 })
             }
             Harm::StepWall(ms) => {
@@ -258,6 +273,16 @@ impl Chaos {
             Harm::Pause => {
                 machine.paused_until = until;
                 Some("pause")
+            }
+            Harm::Panic(point) => {
+                *machine.told.panics_at.lock() = Some(point);
+                Some("panic")
+            }
+            Harm::Freeze => {
+                machine.frozen_until = until;
+                self.freezes.push((node, world.now, until));
+                self.cut(around(node, world), lasts + LINK_UP_AFTER, world);
+                Some("paused virtual machine")
             }
             Harm::Suspend => {
                 machine.suspended_until = until;
@@ -288,6 +313,11 @@ impl Chaos {
                 let until = world.now + POINT_WITHIN;
                 self.armed.push(Armed { node, down: lasts, until, at: Some((point, after)) });
                 Some("crash at a point")
+            }
+            Down::Unreadable => {
+                self.crash(node, 0, world);
+                self.harm_machine(Who::Node(node), Harm::Disk(Condition::Unreadable), lasts, world)
+                    .and(Some("read errors"))
             }
             Down::Stopped => stop(node, world).then_some("orderly stop"),
         }
@@ -349,6 +379,14 @@ impl Chaos {
 
     fn undo(&mut self, undo: Scheduled, world: &mut World, workload: &mut Workload) {
         match undo {
+            Scheduled::PutBack(node, copy, cut_off) => {
+                world.kill(node);
+                let Some(machine) = world.machines.get_mut(&node) else { return };
+                let original = std::mem::replace(&mut machine.disk, copy);
+                machine.replaced = Some((original, world.now + cut_off + COPY_NOTICED_WITHIN));
+                self.cut(around(node, world), cut_off, world);
+                world.start(node);
+            }
             Scheduled::FairWeather => world.network.set_weather(Weather::FAIR),
             Scheduled::Mend(links) => world.network.mend(&links),
             Scheduled::Cut(links, lasts) => self.cut(links, lasts, world),
@@ -407,6 +445,13 @@ impl Chaos {
         for (node, reason) in world.ended() {
             world.trace.event(world.now, format_args!("node {node} has ended: {reason}"));
             world.kill(node);
+
+            // An operator who is told that the data is an old copy still has the original.
+            if let Some(machine) = world.machines.get_mut(&node)
+                && let Some((original, _)) = machine.replaced.take_if(|_| reason.contains("is an old copy"))
+            {
+                machine.disk = original;
+            }
             if reason.contains("removed from its cluster") {
                 self.removed.insert(node);
             } else {

@@ -9,8 +9,8 @@ use tollgate_limiter::{ClockReading, Planted};
 
 use crate::kernel::MS_NS;
 
-/// 2026-01-01T00:00:00Z, when every simulation begins.
-pub(crate) const BEGINNING_NS: i64 = 1_767_225_600_000_000_000;
+/// 2026-01-01T00:00:01Z, when every simulation begins: a clock that is set back soon passes midnight again.
+pub(crate) const BEGINNING_NS: i64 = 1_767_225_601_000_000_000;
 
 /// Step from one reading to the next within a millisecond: time does not stand still while a machine computes.
 const READING_NS: i64 = 137;

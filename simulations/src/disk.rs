@@ -37,6 +37,8 @@ pub(crate) enum Condition {
     Full,
     /// Every operation fails, until the process is started anew.
     Failed,
+    /// One read of each process may fail.
+    Unreadable,
 }
 
 /// The disk of a machine. Clones are the same one.
@@ -81,6 +83,15 @@ impl Disk {
             is_syncing: false,
             saving: Vec::new(),
         })))
+    }
+
+    /// Another disk with what is durable on this one.
+    pub(crate) fn copy(&self) -> Self {
+        let mut state = self.state();
+        let copy = Self::new(state.random.bits(), 0);
+        copy.state().durable = state.durable.fork();
+        copy.lose_power();
+        copy
     }
 
     /// Opens the disk for a process; to be called in its runtime.
@@ -165,7 +176,7 @@ impl Disk {
         let mut state = self.state();
         let longest = match state.condition {
             Condition::Slow(longest) => longest,
-            Condition::Well | Condition::Full | Condition::Failed => 1,
+            Condition::Well | Condition::Full | Condition::Failed | Condition::Unreadable => 1,
         };
         Duration::from_millis(state.random.within(0..=longest))
     }
@@ -190,6 +201,14 @@ impl State {
             return Err(StorageError::Failed { reason: "an input/output error".to_owned() });
         }
         Ok(())
+    }
+
+    fn read<T>(&mut self, read: impl FnOnce(&MemoryStorage) -> Completion<T>) -> Completion<T> {
+        if self.condition != Condition::Unreadable || self.has_failed || !self.random.happens(100_000) {
+            return read(&self.present);
+        }
+        self.has_failed = true;
+        Completion::ready(Err(StorageError::Failed { reason: "a sector cannot be read".to_owned() }))
     }
 
     /// A disk that has failed is replaced, or was only loosely connected.
@@ -347,7 +366,7 @@ impl Storage for OpenDisk {
     }
 
     fn entries(&self, group: GroupId, range: Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {
-        self.disk.state().present.entries(group, range)
+        self.disk.state().read(|present| present.entries(group, range))
     }
 
     fn log_bounds(&self, group: GroupId) -> Option<RangeInclusive<u64>> {
@@ -365,7 +384,7 @@ impl Storage for OpenDisk {
     }
 
     fn load_snapshot(&self, group: GroupId) -> Completion<Option<Snapshot>> {
-        self.disk.state().present.load_snapshot(group)
+        self.disk.state().read(|present| present.load_snapshot(group))
     }
 
     fn groups_to_purge(&self) -> Vec<GroupId> {
@@ -374,7 +393,7 @@ impl Storage for OpenDisk {
 
     fn health(&self) -> StorageHealth {
         match self.disk.state().condition {
-            Condition::Well | Condition::Slow(_) => StorageHealth::Healthy,
+            Condition::Well | Condition::Slow(_) | Condition::Unreadable => StorageHealth::Healthy,
             Condition::Full => StorageHealth::Full { reason: "no space left on device".to_owned() },
             Condition::Failed => StorageHealth::Failed { reason: "an input/output error".to_owned() },
         }

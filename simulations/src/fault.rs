@@ -30,6 +30,10 @@ pub(crate) enum Action {
     Operator(Operator),
     /// All machines lose power at once.
     Blackout,
+    /// All wall clocks step by so many milliseconds.
+    StepWalls(i64),
+    /// The data of a node is copied, and put back so much later. The node starts cut off, for as long as the fault lasts.
+    Restore(NodeId, Ms),
 }
 
 /// A fault of the network.
@@ -62,6 +66,10 @@ pub(crate) enum Machine {
     Pause,
     /// It is suspended: the process and its timers stand still, while the boot clock and the wall clock go on.
     Suspend,
+    /// It is a virtual machine that is paused with all its clocks. Its wall clock is set right afterwards.
+    Freeze,
+    /// A bucket actor panics when it next comes to this point.
+    Panic(Point),
 }
 
 /// The way in which a node goes down.
@@ -77,6 +85,8 @@ pub(crate) enum Down {
     At(Point, Ms),
     /// It is stopped in order.
     Stopped,
+    /// Its process is killed, and starts again on a disk of which reads fail.
+    Unreadable,
 }
 
 /// An operation.
@@ -106,6 +116,7 @@ pub(crate) enum Who {
 /// A point in a node's work.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Point {
+    Deciding,
     Proposed,
     Committed,
     TookOver,
@@ -131,6 +142,9 @@ impl Point {
         Self::Voting,
     ];
 
+    /// Those within a bucket actor.
+    pub(crate) const ACTOR: [Self; 4] = [Self::Deciding, Self::Proposed, Self::Committed, Self::HandingOver];
+
     /// Those on the way of an alert.
     pub(crate) const ALERTS: [Self; 5] =
         [Self::Alerting, Self::Alerted, Self::Claimed, Self::Delivering, Self::Delivered];
@@ -139,7 +153,8 @@ impl Point {
     pub(crate) fn is_told_by(self, event: &Event) -> bool {
         matches!(
             (self, event),
-            (Self::Proposed, Event::Proposed { .. })
+            (Self::Deciding, Event::Deciding { .. })
+                | (Self::Proposed, Event::Proposed { .. })
                 | (Self::Committed, Event::Committed { .. })
                 | (Self::TookOver, Event::TookOver { .. })
                 | (Self::HandingOver, Event::HandingOver { .. })

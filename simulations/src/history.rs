@@ -7,7 +7,7 @@ use tollgate_cluster::NodeId;
 use crate::kernel::Ms;
 
 /// Everything that was asked.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
     /// Places of those that were asked for in one call of several.
@@ -60,8 +60,8 @@ pub(crate) enum Ask {
 pub(crate) enum Answer {
     /// True if the request may pass.
     Verdict(Told),
-    /// It was settled.
-    Settled,
+    /// It was settled, and so many requests came back or were charged.
+    Settled { returned: u64, charged: u64 },
     /// It was settled before.
     SettledBefore,
     /// The change, or the reset, holds.
@@ -90,6 +90,7 @@ pub(crate) struct ToldOfLimit {
     pub(crate) allowed: bool,
     pub(crate) remaining: u64,
     pub(crate) retry_after_ns: i64,
+    pub(crate) reset_after_ns: i64,
 }
 
 impl History {
@@ -114,7 +115,7 @@ impl History {
 impl Operation {
     /// True if it was told that a reservation is settled.
     pub(crate) fn is_settled(&self) -> bool {
-        matches!(self.answered, Some((_, Answer::Settled | Answer::SettledBefore)))
+        matches!(self.answered, Some((_, Answer::Settled { .. } | Answer::SettledBefore)))
     }
 
     /// The verdict on it, and when it was told.

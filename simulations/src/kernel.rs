@@ -100,7 +100,7 @@ impl World {
         for id in order {
             let machine = self.machines.get_mut(&id).expect("it is one of them");
             machine.step(self.now);
-            let events = std::mem::take(&mut *machine.told.lock());
+            let events = std::mem::take(&mut *machine.told.events.lock());
             told.extend(events.into_iter().map(|event| (id, event)));
         }
 

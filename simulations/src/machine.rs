@@ -12,12 +12,14 @@ use tollgate_cluster::{
 };
 use tollgate_feedback::ModeRules;
 use tollgate_lanes::Lanes;
+use tollgate_limiter::Planted;
 use tollgate_storage::{MemoryRecords, Storage};
 use tollgate_workers::WorkerPool;
 
 use crate::callees::Callees;
 use crate::clock::{MachineClock, MachineEntropy, SharedClock};
 use crate::disk::Disk;
+use crate::fault::Point;
 use crate::kernel::{MS_NS, Ms};
 use crate::network::Network;
 use crate::random::Random;
@@ -41,7 +43,12 @@ pub(crate) struct Settings {
 }
 
 /// Events of a node since it was looked at last.
-pub(crate) type Told = Arc<Mutex<Vec<Event>>>;
+#[derive(Default)]
+pub(crate) struct Told {
+    pub(crate) events: Mutex<Vec<Event>>,
+    /// The point at which the next task panics.
+    pub(crate) panics_at: Mutex<Option<Point>>,
+}
 
 /// A machine.
 pub(crate) struct Machine {
@@ -50,7 +57,7 @@ pub(crate) struct Machine {
     /// Records of job groups, of which a crash takes back what is not synced.
     records: MemoryRecords,
     pub(crate) clock: SharedClock,
-    pub(crate) told: Told,
+    pub(crate) told: Arc<Told>,
     entropy: Arc<MachineEntropy>,
     random: Random,
     /// Source of the process's random numbers.
@@ -63,6 +70,10 @@ pub(crate) struct Machine {
     pub(crate) paused_until: Ms,
     /// End of a suspend, in which timers stand still, too.
     pub(crate) suspended_until: Ms,
+    /// End of a pause of the whole virtual machine.
+    pub(crate) frozen_until: Ms,
+    /// The disk that a copy has replaced, and the time by which the node must have noticed.
+    pub(crate) replaced: Option<(Disk, Ms)>,
     /// Milliseconds that passed while the process stood still.
     missed: Ms,
     forming: Bootstrap,
@@ -92,11 +103,13 @@ pub(crate) enum Start {
     Ended(String),
 }
 
-struct Teller(Told);
-
-impl Events for Teller {
+impl Events for Told {
     fn on(&self, event: Event) {
-        self.0.lock().push(event);
+        self.events.lock().push(event);
+        if self.panics_at.lock().take_if(|point| point.is_told_by(&event)).is_some() {
+            // Past the hook, which counts panics that nobody asked for.
+            std::panic::resume_unwind(Box::new("an injected panic"));
+        }
     }
 }
 
@@ -121,6 +134,8 @@ impl Machine {
             gained: 0,
             paused_until: 0,
             suspended_until: 0,
+            frozen_until: 0,
+            replaced: None,
             missed: 0,
             forming,
             starts: 0,
@@ -259,6 +274,13 @@ impl Machine {
     /// Lets the next millisecond of true time, which ends at `until`, pass here.
     pub(crate) fn step(&mut self, until: Ms) {
         let ms = self.passing();
+        if until <= self.frozen_until && Planted::PauseCountedTwice.is_made() {
+            return self.clock.pass(2 * ms);
+        }
+        let is_uncounted = until <= self.suspended_until && Planted::ClockStopsInSuspend.is_made();
+        if until <= self.frozen_until || is_uncounted {
+            return self.clock.step_wall(ms as i64 * MS_NS);
+        }
         let do_timers_run = self.process.is_some() && until > self.suspended_until;
         if until <= self.paused_until || !do_timers_run {
             self.missed += if do_timers_run { ms } else { 0 };
@@ -310,7 +332,7 @@ struct NodeProcess {
     disk: Disk,
     clock: SharedClock,
     entropy: Arc<MachineEntropy>,
-    told: Told,
+    told: Arc<Told>,
     start: Arc<Mutex<Start>>,
     lanes: Arc<Mutex<Option<Arc<Lanes>>>>,
     workers: Arc<Mutex<Option<Arc<WorkerPool>>>>,
@@ -339,6 +361,7 @@ impl NodeProcess {
                 tokio::select! {
                     biased;
                     () = node.left() => "it was removed from its cluster".to_owned(),
+                    outdated = node.outdated() => outdated.to_string(),
                     () = node.failed() => "an actor failed that it cannot do without".to_owned(),
                 }
             }
@@ -369,6 +392,7 @@ impl NodeProcess {
             deadline: scenario.deadline,
             quorum_timeout: QUORUM_TIMEOUT,
             max_buckets: scenario.max_buckets,
+            max_memory: u64::MAX,
             snapshot_log_bytes: scenario.snapshot_log_bytes,
             limits: scenario.configured_limits().into(),
             alerts: troubles::options(),
@@ -377,7 +401,7 @@ impl NodeProcess {
         let environment = Environment {
             clock: Arc::clone(&self.clock) as _,
             entropy: Arc::clone(&self.entropy) as _,
-            events: Arc::new(Teller(Arc::clone(&self.told))),
+            events: Arc::clone(&self.told) as _,
             storage,
             records: Arc::new(self.records.clone()),
             notifier: Arc::new(NodeCourier { node: self.id, receivers }),

@@ -21,6 +21,7 @@ mod random;
 mod receivers;
 mod run;
 mod scenario;
+mod scripts;
 mod slices;
 mod swarm;
 mod trace;

@@ -13,6 +13,7 @@ use crate::kernel::{Ms, World};
 use crate::oracles::{Judged, Oracles};
 use crate::providers::Providers;
 use crate::scenario::{FAULTS_UNTIL, LENGTH, Scenario};
+use crate::scripts::Scripts;
 use crate::slices::SlicedClients;
 use crate::swarm;
 use crate::trace::Trace;
@@ -51,6 +52,7 @@ impl Plan {
         let mut providers = Providers::new(self.seed, &self.scenario);
         let mut slices = SlicedClients::new(self.seed, &self.scenario);
         let mut jobs = Jobs::new(self.seed, &self.scenario);
+        let mut scripts = Scripts::new(self.seed, &self.scenario);
         let mut oracles = Oracles::new(&self.scenario);
         let mut takeovers = 0;
         (1..=nodes).for_each(|id| world.start(id));
@@ -66,6 +68,7 @@ impl Plan {
             access.act(&world);
             providers.act(&world);
             slices.act(&world);
+            scripts.act(&world);
             jobs.act(&world, |node| !chaos.may_be_removed(node));
             troubles.measure(&world);
             if self.scenario.is_probed_at(world.now) {
@@ -76,7 +79,7 @@ impl Plan {
                 takeovers += u64::from(matches!(event, Event::TookOver { .. }));
                 note(&world, node, &event);
                 chaos.hear(node, &event, world.now);
-                oracles.hear(node, &event, world.now);
+                oracles.hear(node, &event, &world);
             }
 
             workload.take_answers(&world);
@@ -97,20 +100,15 @@ impl Plan {
             &chaos,
             (&troubles, &batches, &access, &providers, &slices, &jobs),
         );
-        let admitted = workload
-            .history
-            .operations
-            .iter()
-            .filter(|operation| operation.verdict().is_some_and(|(_, told)| told.allowed));
-
-        let admitted = admitted.count() as u64;
+        let verdicts = workload.history.operations.iter().filter_map(|operation| operation.verdict());
+        let admitted = verdicts.filter(|(_, told)| told.allowed).count() as u64;
         Outcome {
             requests: workload.history.operations.len() as u64,
             admitted,
             takeovers,
             simulated_ms: world.now,
             faults: chaos.injected.into_iter().map(|(name, times)| (name.to_owned(), times)).collect(),
-            judged,
+            judged: judged.into_iter().chain(scripts.violations).collect(),
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, Consistency, Limit, LimitName, OnUnavailable, Pace, Pattern, Quota, Selector, Unit};
+use tollgate_limiter::{
+    Algorithm, Calendar, CalendarUnit, Consistency, Limit, LimitName, OnUnavailable, Pace, Pattern, Quota, Selector,
+    Unit,
+};
 
 use crate::batches::ENDPOINT;
 use crate::kernel::{MS_NS, Ms};
@@ -61,6 +64,16 @@ pub(crate) enum Profile {
     /// Leaderships that are handed over, one after the other, while reservations are settled for more than they hold, and machines that
     /// lose power meanwhile.
     Handovers,
+    /// Leaderships that are handed over, and no fault: nothing may be lost.
+    Drains,
+    /// Data directories that are put back from copies.
+    Restores,
+    /// Wall clocks that all step together, under a calendar.
+    WallClocks,
+    /// Virtual machines that are paused with all their clocks.
+    Freezes,
+    /// Actors that panic, machines that are suspended, and disks that fail to read or write.
+    Breakdowns,
 }
 
 /// The scenario of a run.
@@ -73,6 +86,8 @@ pub(crate) struct Scenario {
     pub(crate) shards: u32,
     /// All limits, as they are in the beginning.
     pub(crate) limits: Vec<Limit>,
+    /// Further limits that nobody asks. Of many limits, shards commit only the changes.
+    idle_limits: u64,
     /// Endpoints that clients ask for: of all endpoints a few, so that these are asked for often.
     pub(crate) endpoints: Vec<&'static str>,
     /// Number of clients that ask.
@@ -110,9 +125,11 @@ pub(crate) struct Scenario {
 pub(crate) const TOKENS: &str = "tokens";
 pub(crate) const TOKENS_PER_REQUEST: u64 = 2;
 
-/// All endpoints. Each limit meets the endpoint of its name; `both` meets two limits.
-const ENDPOINTS: [&str; 10] =
-    ["paced", "slow", "both", "window", "fixed", "permits", "changing", "local", "leaky", "eventual"];
+/// All endpoints. Each limit meets the endpoint of its name; `both` and `mixed` meet two limits.
+const ENDPOINTS: [&str; 13] = [
+    "paced", "slow", "both", "window", "fixed", "permits", "changing", "local", "leaky", "eventual", "calendar",
+    "mixed", "queued",
+];
 
 /// Endpoint whose requests carry their limit, of the same name.
 pub(crate) const INLINE: &str = "inline";
@@ -121,7 +138,7 @@ pub(crate) const INLINE: &str = "inline";
 const INLINE_BURSTS: [u64; 3] = [3, 5, 10];
 
 /// All profiles but the general one.
-const PROFILES: [Profile; 7] = [
+const PROFILES: [Profile; 12] = [
     Profile::Duel,
     Profile::Power,
     Profile::Elections,
@@ -129,6 +146,11 @@ const PROFILES: [Profile; 7] = [
     Profile::SlowCommits,
     Profile::FullDisks,
     Profile::Handovers,
+    Profile::Drains,
+    Profile::Restores,
+    Profile::WallClocks,
+    Profile::Freezes,
+    Profile::Breakdowns,
 ];
 
 /// Groups of the batch service in the run of a seed: none in most.
@@ -151,10 +173,26 @@ impl Scenario {
         }
         general.limits.extend(sliced_limit(seed).filter(|_| !general.is_short_of_room()));
         let profile = if random.happens(400_000) { Profile::General } else { *random.one_of(&PROFILES) };
+        general.focused(profile, &mut random)
+    }
+
+    /// The general scenario, changed so that the faults of a profile hurt.
+    fn focused(self, profile: Profile, random: &mut Random) -> Self {
+        let general = Self { profile, ..self };
+        let asking = |endpoints: &[&'static str], general| Self {
+            endpoints: endpoints.to_vec(),
+            max_buckets: ENOUGH_BUCKETS,
+            resets: 0,
+            users: 2,
+            ..general
+        };
         match profile {
-            Profile::General => general,
+            Profile::General | Profile::Breakdowns => general,
+            Profile::Drains => Self { pause: 400, clients: 4, ..asking(&["paced", "calendar"], general) },
+            Profile::Restores => Self { job_groups: 0, ..general },
+            Profile::WallClocks => Self { power_fails: false, ..asking(&["calendar"], general) },
+            Profile::Freezes => asking(&["paced", "slow", "window"], general),
             Profile::Duel => Self {
-                profile,
                 shards: general.shards.min(2),
                 endpoints: vec!["paced", "local"],
                 clients: 12,
@@ -166,12 +204,9 @@ impl Scenario {
                 horizon_lead: Duration::from_millis(3_000),
                 ..general
             },
-            Profile::Power => Self { profile, power_fails: true, resets: 0, ..general },
-            Profile::Elections => {
-                Self { profile, shards: general.shards.min(2), power_fails: true, resets: 0, ..general }
-            }
+            Profile::Power => Self { power_fails: true, resets: 0, ..general },
+            Profile::Elections => Self { shards: general.shards.min(2), power_fails: true, resets: 0, ..general },
             Profile::SlowCommits => Self {
-                profile,
                 shards: general.shards.min(2),
                 endpoints: vec!["paced"],
                 // Few, because all that is not answered may have been charged.
@@ -184,11 +219,8 @@ impl Scenario {
                 deadline: Duration::from_millis(2_000),
                 ..general
             },
-            Profile::FullDisks => {
-                Self { profile, shards: general.shards.min(2), clients: 12, users: 12, pause: 20, ..general }
-            }
+            Profile::FullDisks => Self { shards: general.shards.min(2), clients: 12, users: 12, pause: 20, ..general },
             Profile::Handovers => Self {
-                profile,
                 shards: general.shards.min(2),
                 // What refills in no time hides what was lost.
                 endpoints: vec!["slow"],
@@ -210,7 +242,7 @@ impl Scenario {
 
                 // About as much is asked for as there is: who is always denied does not notice what he lost.
                 let pause = *random.one_of(&[100, 200, 400, 1_000]);
-                Self { profile, endpoints, clients: random.within(2..=5), users: 2, pause, ..general }
+                Self { endpoints, clients: random.within(2..=5), users: 2, pause, ..general }
             }
         }
     }
@@ -221,6 +253,7 @@ impl Scenario {
             nodes: *random.one_of(&[3, 3, 3, 3, 3, 5]),
             shards: *random.one_of(&[1, 2, 2, 2, 3, 4, 4, 8]),
             limits: limits(random),
+            idle_limits: if random.happens(150_000) { 60 } else { 0 },
             max_buckets: ENOUGH_BUCKETS,
             endpoints: endpoints(random),
             clients: random.within(2..=12),
@@ -247,7 +280,8 @@ impl Scenario {
     fn short_of_room(mut self) -> Self {
         self.max_buckets = FEW_BUCKETS;
         (self.users, self.popularity) = (MANY_USERS, 50_000);
-        self.endpoints.retain(|endpoint| !matches!(*endpoint, "slow" | "both" | "permits"));
+        self.endpoints
+            .retain(|endpoint| !matches!(*endpoint, "slow" | "both" | "permits" | "calendar" | "mixed" | "queued"));
         if self.endpoints.is_empty() {
             self.endpoints = vec!["paced", "window"];
         }
@@ -278,7 +312,8 @@ impl Scenario {
 
     /// The limits that the cluster is given, which are all but the inline one.
     pub(crate) fn configured_limits(&self) -> Vec<Limit> {
-        self.limits.iter().filter(|limit| limit.name.as_str() != INLINE).cloned().collect()
+        let idle = (0..self.idle_limits).map(|number| limit(&format!("idle{number}"), &[], changing_algorithm(0)));
+        self.limits.iter().filter(|limit| limit.name.as_str() != INLINE).cloned().chain(idle).collect()
     }
 
     /// The limit of this name.
@@ -315,13 +350,16 @@ fn limits(random: &mut Random) -> Vec<Limit> {
     let sliding = Algorithm::SlidingWindow(window());
     let fixed = Algorithm::FixedWindow(window(), None);
     let permits = Algorithm::Concurrency { permits: *random.one_of(&[1, 3]), ttl_ns: 4_000 * MS_NS };
+    let day = Quota::new(20, CalendarUnit::Day.longest_ns()).expect("a legal quota");
     let limits = [
         ("paced", &["paced"][..], paced),
         ("slow", &["slow", "both"], slow),
         ("shared", &["both"], shared),
-        ("window", &["window"], sliding),
+        ("calendar", &["calendar"], Algorithm::FixedWindow(day, Some(Calendar::utc(CalendarUnit::Day)))),
+        ("queued", &["queued"], *random.one_of(&[shared, sliding, permits])),
+        ("window", &["window", "mixed"], sliding),
         ("fixed", &["fixed"], fixed),
-        ("permits", &["permits"], permits),
+        ("permits", &["permits", "mixed"], permits),
         ("changing", &["changing"], changing),
         ("local", &["local"], local),
         ("leaky", &["leaky"], leaky),
@@ -388,9 +426,9 @@ fn inline_algorithm(burst: u64) -> Algorithm {
     Algorithm::TokenBucket(Pace::new(burst, 1_000 * MS_NS, burst).expect("a legal pace"))
 }
 
-/// True if all requests are decided by the same figures of the limit.
+/// True if all requests are decided by the same figures of the limit, and by no queue ahead of them.
 pub(crate) fn has_constant_figures(limit: &Limit) -> bool {
-    !matches!(limit.name.as_str(), "changing" | INLINE)
+    !matches!(limit.name.as_str(), "changing" | "queued" | INLINE)
 }
 
 fn changing_algorithm(version: u64) -> Algorithm {

@@ -27,6 +27,10 @@ pub(crate) fn draw(seed: u64, scenario: &Scenario) -> Vec<Fault> {
         Profile::SlowCommits => vec![Kind::Kill],
         Profile::FullDisks => vec![Kind::FullDisk],
         Profile::Handovers => vec![Kind::Drain, Kind::Stop, Kind::CrashHandingOver, Kind::CrashHandingOver],
+        Profile::Drains => vec![Kind::Drain],
+        Profile::Freezes => vec![Kind::Freeze],
+        Profile::Breakdowns => vec![*random.one_of(&[Kind::Panic, Kind::Suspend, Kind::BrokenDisk, Kind::Unreadable])],
+        Profile::Restores | Profile::WallClocks => return apart(&mut random, scenario),
     };
 
     if kinds.is_empty() {
@@ -37,9 +41,9 @@ pub(crate) fn draw(seed: u64, scenario: &Scenario) -> Vec<Fault> {
         Profile::General | Profile::Duel => *random.one_of(&[300, 700, 1_500, 3_000, 6_000]),
         Profile::Power => *random.one_of(&[700, 1_500]),
         Profile::Elections => *random.one_of(&[150, 300, 700]),
-        Profile::Calm | Profile::FullDisks => 1_500,
         Profile::SlowCommits => 8_000,
         Profile::Handovers => *random.one_of(&[700, 1_500]),
+        _ => 1_500,
     };
 
     let mut at = FIRST;
@@ -58,17 +62,30 @@ pub(crate) fn draw(seed: u64, scenario: &Scenario) -> Vec<Fault> {
 
         let kind = *random.one_of(&kinds);
         let lasts = match scenario.profile {
-            Profile::General => *random.one_of(&[10, 100, 400, 1_000, 2_500, 5_000]),
             Profile::Power | Profile::Elections => *random.one_of(&[10, 10, 100, 400, 1_000]),
             Profile::Calm => *random.one_of(&[1_000, 5_000]),
             Profile::SlowCommits => *random.one_of(&[100, 400]),
             Profile::FullDisks => *random.one_of(&[5_000, 10_000]),
             Profile::Handovers => *random.one_of(&[10, 100, 400]),
             Profile::Duel => *random.one_of(&[10, 1_000, 2_500]),
+            _ => *random.one_of(&[10, 100, 400, 1_000, 2_500, 5_000]),
         };
 
         faults.push(Fault { at, lasts, action: kind.draw(&mut random, scenario) });
     }
+}
+
+/// Two faults, of which each has had its effect before the next.
+fn apart(random: &mut Random, scenario: &Scenario) -> Vec<Fault> {
+    let fault = |from: Ms| {
+        let action = if scenario.profile == Profile::Restores {
+            Action::Restore(random.within(1..=scenario.nodes), random.within(2_500..=3_500))
+        } else {
+            Action::StepWalls(*random.one_of(&[-12_000, -20_000, 5 * 3_600_000, -5 * 3_600_000]))
+        };
+        Fault { at: from + random.within(0..=500), lasts: *random.one_of(&[0, 300, 2_000]), action }
+    };
+    [3_000, 12_000].map(fault).into()
 }
 
 /// Every disk is slow until all heals.
@@ -102,6 +119,9 @@ enum Kind {
     Drift,
     Pause,
     Suspend,
+    Freeze,
+    Panic,
+    Unreadable,
     Stop,
     Roll,
     Drain,
@@ -127,6 +147,8 @@ fn kinds(scenario: &Scenario) -> Vec<Kind> {
         Kind::BrokenDisk,
         Kind::Pause,
         Kind::Suspend,
+        Kind::Panic,
+        Kind::Unreadable,
         Kind::Stop,
         Kind::Roll,
         Kind::Drain,
@@ -169,6 +191,9 @@ impl Kind {
             }
             Self::Pause => Action::Machine(who, Machine::Pause),
             Self::Suspend => Action::Machine(*random.one_of(&[who, Who::LeaderOfAll]), Machine::Suspend),
+            Self::Freeze => Action::Machine(who, Machine::Freeze),
+            Self::Panic => Action::Machine(who, Machine::Panic(*random.one_of(&Point::ACTOR))),
+            Self::Unreadable => Action::Down(who, Down::Unreadable),
             Self::Kill => Action::Down(who, Down::Killed),
             Self::Crash => Action::Down(who, Down::PowerLost),
             Self::CrashUnsynced => Action::Down(who, Down::WhileUnsynced),

@@ -305,7 +305,7 @@ impl Workload {
     fn reset(&mut self, client: &mut Client, world: &World, node: NodeId) -> Option<usize> {
         let endpoint = *client.random.one_of(&client.scenario.endpoints);
         // An inline limit has no name by which it could be reset.
-        let limit = if matches!(endpoint, "both" | scenario::INLINE) { "slow" } else { endpoint };
+        let limit = if matches!(endpoint, "both" | "mixed" | scenario::INLINE) { "slow" } else { endpoint };
         let user = client.random.within(0..=client.scenario.users - 1);
         self.ask_for(world, node, Ask::Reset { limit, user }, false)
     }
@@ -344,8 +344,9 @@ fn acquire_one(client: &mut Client) -> Acquire {
     let Scenario { users, popularity, .. } = *client.scenario;
     let user = (0..users - 1).find(|_| random.happens(popularity)).unwrap_or(users - 1);
     let cost = if random.happens(100_000) { *random.one_of(&[0, 2, 3]) } else { 1 };
-    let patience = if endpoint == "leaky" { *random.one_of(&[0, 300, 2_000]) } else { 0 };
-    let reserves = endpoint == "permits" || random.happens(client.scenario.reserves);
+    let patience = if matches!(endpoint, "leaky" | "queued") { *random.one_of(&[0, 300, 2_000]) } else { 0 };
+    let reserves = client.scenario.limits_of(endpoint).any(|limit| limit.algorithm.is_of_permits())
+        || random.happens(client.scenario.reserves);
     let inline_burst = scenario::inline_burst(endpoint, random);
     Acquire { ask: Ask::Acquire { endpoint, user, cost, patience, inline_burst }, reserves }
 }
@@ -427,7 +428,10 @@ fn judged(node: &Node, verdict: Result<Verdict, AcquireError>, acquire: &Acquire
 
 async fn settled(node: &Node, token: &str, actual: u64) -> Answer {
     match node.settle(token, Costs::new(Some(actual), &tokens(actual))).await {
-        Ok(_) => Answer::Settled,
+        Ok(units) => {
+            let (returned, charged) = units.first().map_or((0, 0), |requests| (requests.returned, requests.charged));
+            Answer::Settled { returned, charged }
+        }
         Err(SettleReservationError::AlreadySettled) => Answer::SettledBefore,
         Err(error) => Answer::Failed(error.to_string()),
     }
@@ -454,6 +458,7 @@ fn told(verdict: &Verdict) -> Told {
         allowed: limit.allowed,
         remaining: limit.status.remaining,
         retry_after_ns: limit.status.retry_after_ns,
+        reset_after_ns: limit.status.reset_after_ns,
     });
     Told { allowed: verdict.allowed, degraded: verdict.degraded, limits: limits.collect() }
 }

@@ -40,6 +40,8 @@ struct Taken {
     units: u64,
     /// Units that may have come back of it, and from when.
     returned: Option<(Ms, u64)>,
+    /// Time from the decision until the bucket is whole, as it was told.
+    reset_after: Ms,
 }
 
 /// Units that were charged, whether or not they fitted.
@@ -80,12 +82,17 @@ pub(super) fn judge(scenario: &Scenario, history: &History, leaders: &Leaders) -
                 let steady = steady(&taken, leaders);
                 steady.into_iter().find_map(|taken| paced(&taken, (&[], resets), &Versions::one(pace), leaders))
             }
-            Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => {
-                paced(&taken, (debts, resets), &Versions::one(pace), leaders)
+            Algorithm::TokenBucket(pace) => paced(&taken, (debts, resets), &Versions::one(pace), leaders),
+            Algorithm::LeakyBucket(pace) => paced(&taken, (debts, resets), &Versions::one(pace), leaders)
+                .or_else(|| one_by_one(&taken, resets, pace, leaders)),
+            // A run lies within one day.
+            Algorithm::SlidingWindow(quota) | Algorithm::FixedWindow(quota, Some(_)) => {
+                windowed(&taken, (debts, resets), quota, 0, leaders)
             }
-            Algorithm::SlidingWindow(quota) => windowed(&taken, (debts, resets), quota, 0, leaders),
             // What was charged in a window that was full already counts in no other.
-            Algorithm::FixedWindow(quota, _) => windowed(&taken, (&[], resets), quota, 1, leaders),
+            Algorithm::FixedWindow(quota, None) => {
+                windowed(&taken, (&[], resets), quota, 1, leaders).or_else(|| aligned(&taken, resets, quota, leaders))
+            }
             Algorithm::Concurrency { permits, ttl_ns } => permitted(&taken, resets, permits, ttl_ns),
         };
 
@@ -101,7 +108,13 @@ pub(super) fn judge(scenario: &Scenario, history: &History, leaders: &Leaders) -
 
 /// The promise of a limit with a single bucket, of which these units were granted.
 pub(super) fn judge_granted(limit: &Limit, granted: &[Granted], leaders: &Leaders) -> Option<Violation> {
-    let taken = |Granted { sent, received, units, returned }: Granted| Taken { sent, received, units, returned };
+    let taken = |Granted { sent, received, units, returned }: Granted| Taken {
+        sent,
+        received,
+        units,
+        returned,
+        reset_after: 0,
+    };
     let mut taken: Vec<Taken> = granted.iter().copied().map(taken).collect();
     taken.sort_by_key(|taken| (taken.received, taken.sent));
     let excess = match limit.algorithm {
@@ -142,7 +155,13 @@ fn taken(scenario: &Scenario, history: &History) -> BTreeMap<Bucket, Vec<Taken>>
             let of = scenario.limit(&limit.name);
             let returned = returns.get(&index).map(|(from, back)| (*from, units(of, *back)));
             let taken = taken.entry((limit.name.clone(), bucket_user(of, *user))).or_default();
-            taken.push(Taken { sent: operation.sent, received, units: units(of, *cost), returned });
+            taken.push(Taken {
+                sent: operation.sent,
+                received,
+                units: units(of, *cost),
+                returned,
+                reset_after: (limit.reset_after_ns / MS_NS).unsigned_abs(),
+            });
         }
     }
 
@@ -177,7 +196,7 @@ fn debts(scenario: &Scenario, history: &History) -> BTreeMap<Bucket, Vec<Debt>> 
 /// done. Who is told that another was done first knows of the first of several limits only.
 fn debt(cost: u64, is_shared: bool, settlements: &[&Operation]) -> Option<Debt> {
     let told = settlements.iter().filter_map(|operation| match operation.answered {
-        Some((received, Answer::Settled)) => Some(received),
+        Some((received, Answer::Settled { .. })) => Some(received),
         Some((received, Answer::SettledBefore)) if !is_shared => Some(received),
         _ => None,
     });
@@ -401,6 +420,48 @@ fn windowed(
     })
 }
 
+/// The first window in which a leaky bucket let requests pass closer together than its pace: its burst is a queue.
+fn one_by_one(taken: &[Taken], resets: &[Reset], pace: tollgate_limiter::Pace, leaders: &Leaders) -> Option<Excess> {
+    let single = |taken: &Taken| Taken {
+        units: 1,
+        returned: taken.returned.map(|(at, units)| (at, units / taken.units)),
+        ..*taken
+    };
+    let requests: Vec<_> = taken.iter().filter(|taken| taken.units > 0).map(single).collect();
+    let without_burst = Version { from: 0, until: Ms::MAX, burst: 1, rate: Rate::of(&pace) };
+    paced(&requests, (&[], resets), &Versions::new(vec![without_burst]), leaders)
+}
+
+/// The first fixed window that admitted more than its quota. Answers tell when their window ends, and ends that lie close together are one.
+fn aligned(taken: &[Taken], resets: &[Reset], quota: Quota, leaders: &Leaders) -> Option<Excess> {
+    let length = (quota.window_ns() / MS_NS).unsigned_abs();
+    let told = || {
+        taken
+            .iter()
+            .filter(|taken| taken.units > 0 && taken.reset_after < length && leaders.knew_the_time(taken.received))
+    };
+    let ends: BTreeSet<Ms> = told().map(|taken| (taken.sent + taken.reset_after) / 100 * 100).collect();
+    ends.into_iter().find_map(|end| {
+        let is_within = |taken: &&Taken| {
+            taken.sent + taken.reset_after >= end && taken.received + taken.reset_after < end + length / 5
+        };
+        windowed(&told().filter(is_within).copied().collect::<Vec<_>>(), (&[], resets), quota, 0, leaders)
+    })
+}
+
+/// The history as paused virtual machines saw it. Such a machine cannot know that time has passed, so until its lease ends it may give units that
+/// were granted before the pause. They are given once, and count as of then.
+pub(super) fn before_freezes(history: &History, freezes: &[(tollgate_cluster::NodeId, Ms, Ms)]) -> History {
+    let mut history = history.clone();
+    for (node, from, until) in freezes.iter().rev() {
+        let is_unaware = |operation: &&mut Operation| {
+            operation.node == *node && (*from..until + DEPOSED_KNOWS).contains(&operation.sent)
+        };
+        history.operations.iter_mut().filter(is_unaware).for_each(|operation| operation.sent = *from);
+    }
+    history
+}
+
 /// Debts that whoever decided last in a window knew of. That was decided after it was asked for; but a leader that was deposed, and does not
 /// know it, knows of no debt since.
 fn charged(debts: &[Debt], window: &Window, leaders: &Leaders) -> u64 {
@@ -493,7 +554,7 @@ mod tests {
     #[test]
     fn an_excess_is_found_in_whichever_window_it_is() {
         let pace = tollgate_limiter::Pace::new(10, 1_000 * MS_NS, 5).expect("a legal pace");
-        let taken = |sent, units| Taken { sent, received: sent + 1, units, returned: None };
+        let taken = |sent, units| Taken { sent, received: sent + 1, units, returned: None, reset_after: 0 };
         let excess = |taken: &[Taken]| {
             let excess = paced(taken, (&[], &[]), &Versions::one(pace), &Leaders::default());
             excess.map(|Excess { from, until, admitted, allowed }| (from, until, admitted, allowed))
@@ -525,20 +586,38 @@ mod tests {
         };
 
         let cases = [
-            ("it is told", vec![told(10, 5, 20, Answer::Settled)], 2, false, Some((10, 20, 3))),
             (
-                "it may have been another",
-                vec![told(10, 8, 20, Answer::Settled), unanswered()],
+                "it is told",
+                vec![told(10, 5, 20, Answer::Settled { returned: 0, charged: 0 })],
                 2,
                 false,
                 Some((10, 20, 3)),
             ),
-            ("a later one", vec![told(1, 8, 9, Answer::Settled), unanswered()], 2, false, Some((1, 9, 6))),
+            (
+                "it may have been another",
+                vec![told(10, 8, 20, Answer::Settled { returned: 0, charged: 0 }), unanswered()],
+                2,
+                false,
+                Some((10, 20, 3)),
+            ),
+            (
+                "a later one",
+                vec![told(1, 8, 9, Answer::Settled { returned: 0, charged: 0 }), unanswered()],
+                2,
+                false,
+                Some((1, 9, 6)),
+            ),
             ("it was before", vec![unanswered(), told(30, 5, 40, Answer::SettledBefore)], 2, false, Some((15, 40, 3))),
             ("of one of several limits", vec![unanswered(), told(30, 5, 40, Answer::SettledBefore)], 2, true, None),
             ("nobody was told", vec![unanswered()], 2, false, None),
-            ("for less", vec![told(10, 1, 20, Answer::Settled)], 2, false, None),
-            ("a reservation of nothing", vec![told(10, 1, 20, Answer::Settled)], 0, false, None),
+            ("for less", vec![told(10, 1, 20, Answer::Settled { returned: 0, charged: 0 })], 2, false, None),
+            (
+                "a reservation of nothing",
+                vec![told(10, 1, 20, Answer::Settled { returned: 0, charged: 0 })],
+                0,
+                false,
+                None,
+            ),
         ];
         for (claim, settlements, cost, is_shared, expected) in cases {
             assert_eq!(debt_of(settlements, cost, is_shared), expected, "{claim}");
@@ -547,7 +626,7 @@ mod tests {
 
     #[test]
     fn a_debt_counts_unless_the_last_was_decided_by_a_leader_that_was_deposed() {
-        let taken = |sent| Taken { sent, received: sent + 1, units: 1, returned: None };
+        let taken = |sent| Taken { sent, received: sent + 1, units: 1, returned: None, reset_after: 0 };
         let debt = |is_shared| Debt { sent: 10, received: 20, units: 9, is_shared };
         let changed = |at| {
             let mut leaders = Leaders::default();

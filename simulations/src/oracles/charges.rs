@@ -19,7 +19,7 @@ const HELD_IN_CALM: Ms = 100;
 pub(super) const DEPOSED_KNOWS: Ms = 3_000;
 
 /// From when on all is well.
-const CALM: Ms = FAULTS_UNTIL + 2_000;
+pub(super) const CALM: Ms = FAULTS_UNTIL + 2_000;
 
 /// Time from the sending of a request that was not answered in which it may still be decided, beside its patience.
 const LATE: Ms = 5_000;
@@ -162,7 +162,7 @@ fn debts(history: &History, operations: &[(usize, &Operation)]) -> BTreeMap<usiz
         let Ask::Settle { acquired, actual } = operation.ask else { continue };
         let Some(cost) = costs.get(&acquired) else { continue };
         let until = match operation.answered {
-            Some((received, Answer::Settled | Answer::SettledBefore)) => received,
+            Some((received, Answer::Settled { .. } | Answer::SettledBefore)) => received,
             _ => operation.sent + LATE,
         };
 

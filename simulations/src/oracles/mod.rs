@@ -5,6 +5,7 @@ mod admission;
 mod alerts;
 mod alone;
 mod batches;
+mod calendars;
 mod charges;
 mod groups;
 mod jobs;
@@ -13,9 +14,12 @@ mod members;
 mod price;
 mod promises;
 mod providers;
+mod queues;
 mod registers;
 mod replicas;
+mod restores;
 mod retries;
+mod settlements;
 mod slices;
 
 use std::fmt;
@@ -78,7 +82,11 @@ impl<'a> Oracles<'a> {
     }
 
     /// A node told of something.
-    pub(crate) fn hear(&mut self, node: NodeId, event: &Event, now: Ms) {
+    pub(crate) fn hear(&mut self, node: NodeId, event: &Event, world: &World) {
+        if world.machines[&node].replaced.is_some() {
+            return self.seen.extend(restores::hear(node, event));
+        }
+        let now = world.now;
         self.leaders.hear(event, now);
         self.alerts.hear(node, event, now);
         self.seen.extend(self.replicas.hear(node, event));
@@ -89,6 +97,7 @@ impl<'a> Oracles<'a> {
     pub(crate) fn look(&mut self, world: &World) {
         self.seen.extend(self.replicas.look(world));
         self.seen.extend(self.groups.look(world));
+        self.seen.extend(restores::look(world));
         self.alerts.look(world);
     }
 
@@ -117,20 +126,33 @@ impl<'a> Oracles<'a> {
         }
 
         let mut judged = self.seen;
-        judged.extend(admission::judge(self.scenario, history, &self.leaders));
+        judged.extend(admission::judge(
+            self.scenario,
+            &admission::before_freezes(history, &chaos.freezes),
+            &self.leaders,
+        ));
+        judged.extend(promises::judge(history));
+        judged.extend(settlements::judge(self.scenario, history));
+        judged.extend(liveness::judge(world, history, chaos));
+
+        // The other promises rest on leases and timeouts, and so on clocks that run.
+        if !chaos.freezes.is_empty() {
+            return judged;
+        }
+        judged.extend(calendars::judge(self.scenario, world, history));
         judged.extend(alone::judge(self.scenario, history, chaos.fewest_nodes(self.scenario.nodes)));
         judged.extend(access::judge(access));
         judged.extend(providers::judge(providers, &self.leaders));
         judged.extend(slices::judge(slices, &self.leaders));
         judged.extend(jobs::judge(world, jobs, chaos));
-        judged.extend(promises::judge(history));
         judged.extend(batches::judge(self.scenario, world, batches, &self.leaders));
         let buckets = charges::buckets(self.scenario, history, &self.leaders);
         judged.extend(price::judge(self.scenario, &buckets, &self.leaders));
         judged.extend(retries::judge(&buckets, &self.leaders));
+        judged
+            .extend(queues::judge(history, &buckets, &self.leaders, |operation| !chaos.may_be_removed(operation.node)));
         judged.extend(members::judge(self.scenario.nodes, history));
         judged.extend(registers::judge(history));
-        judged.extend(liveness::judge(world, history, chaos));
         judged.extend(self.alerts.judge(world, &world.settings.receivers.arrivals(), troubles));
         judged
     }

@@ -11,12 +11,15 @@ use super::Violation;
 use super::charges::{Bucket, Charge, Leaders};
 use crate::history::{Ask, Operation};
 use crate::kernel::{MS_NS, Ms};
-use crate::scenario::{Scenario, has_constant_figures, units};
+use crate::scenario::{Profile, Scenario, has_constant_figures, units};
 use crate::swarm::MAX_DRIFT;
 
 /// Commits that a ceiling is granted ahead for, and the longest time of a commit that counts.
 const COMMITS_PER_GRANT: i64 = 20;
 const MAX_COMMIT_NS: i64 = 100 * MS_NS;
+
+/// All that a handover costs in fair weather: the time that its last entry travels.
+const HANDOVER_NS: i64 = 3 * MS_NS;
 
 /// Everything that was lost for nothing.
 pub(super) fn judge(scenario: &Scenario, buckets: &[Bucket<'_>], leaders: &Leaders) -> Vec<Violation> {
@@ -31,6 +34,12 @@ fn judge_bucket(scenario: &Scenario, bucket: &Bucket<'_>, pace: Pace, leaders: &
         burst: pace.burst() as i64,
         ahead_ns: scenario.horizon_lead.as_nanos() as i64 + COMMITS_PER_GRANT * leaders.commit_ns.min(MAX_COMMIT_NS),
         spare: (pace.burst() / 10).max(1) as i64,
+        late_ns: 0,
+    };
+    let price = if scenario.profile == Profile::Drains {
+        Price { ahead_ns: 0, spare: 0, late_ns: HANDOVER_NS, ..price }
+    } else {
+        price
     };
 
     let losses = Losses::new(price, &bucket.charges, leaders);
@@ -53,6 +62,8 @@ struct Price {
     /// A leader that begins counts as spent what another could have: so far ahead of its time, and so many units of a ceiling.
     ahead_ns: i64,
     spare: i64,
+    /// Time by which its clock is behind that of the leader before.
+    late_ns: i64,
 }
 
 impl Price {
@@ -61,7 +72,7 @@ impl Price {
     }
 
     fn failed_over(&self, arrival_ns: i64, at: Ms) -> i64 {
-        arrival_ns.max(at as i64 * MS_NS + self.ahead_ns) + self.spare * self.interval_ns
+        arrival_ns.max(at as i64 * MS_NS + self.ahead_ns) + self.spare * self.interval_ns + self.late_ns
     }
 }
 

@@ -14,7 +14,8 @@ pub(super) fn judge(history: &History) -> Vec<Violation> {
     let is_exact = |acquired: usize| history.operations[acquired].verdict().is_some_and(|(_, told)| !told.degraded);
     let mut settled: BTreeMap<usize, Vec<(Ms, Ms)>> = BTreeMap::new();
     for operation in &history.operations {
-        if let (Ask::Settle { acquired, .. }, Some((received, Answer::Settled))) = (&operation.ask, &operation.answered)
+        if let (Ask::Settle { acquired, .. }, Some((received, Answer::Settled { .. }))) =
+            (&operation.ask, &operation.answered)
         {
             settled.entry(*acquired).or_default().push((operation.sent, *received));
         }

@@ -212,6 +212,7 @@ mod tests {
     /// A request of user 0 that was denied, and told to wait for so many milliseconds.
     fn denied(sent: Ms, cost: u64, wait: i64) -> Operation {
         let limit = ToldOfLimit {
+            reset_after_ns: 0,
             name: "slow".to_owned(),
             capacity: 5,
             allowed: false,
