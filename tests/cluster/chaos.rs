@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, places};
+use crate::cluster::{Cluster, Place, places};
 use crate::disks;
 use crate::history::now_ns;
 use crate::load::Load;
@@ -33,6 +33,10 @@ const HANDED_OVER: Duration = Duration::from_secs(10);
 /// The size of a disk that fills up.
 const DISK_BYTES: u64 = 64 << 20;
 
+/// Becomes the program that follows, whose syncs are delayed.
+const SLOW_SYNCS: &str =
+    "strace -D -f --seccomp-bpf -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=20000";
+
 /// Buckets of the limit `saved`, of one unit a day, and what is spent of each before the fault.
 const SAVED: usize = 64;
 const SAVED_BURST: u64 = 100;
@@ -50,12 +54,15 @@ enum Fault {
     Deaf,
     Flapping,
     FullDisk,
+    SlowDisk,
+    Suspend,
+    Clone,
     WallClocks,
     Drain,
     RollingRestart,
 }
 
-const FAULTS: [Fault; 14] = [
+const FAULTS: [Fault; 17] = [
     Fault::Nothing,
     Fault::KillLeader,
     Fault::KillTwo,
@@ -67,6 +74,9 @@ const FAULTS: [Fault; 14] = [
     Fault::Deaf,
     Fault::Flapping,
     Fault::FullDisk,
+    Fault::SlowDisk,
+    Fault::Suspend,
+    Fault::Clone,
     Fault::WallClocks,
     Fault::Drain,
     Fault::RollingRestart,
@@ -87,13 +97,16 @@ impl Fault {
             Self::Flapping => "its links come and go, ten times in 6 s",
             Self::FullDisk => "the disk of one node is full for 5 s",
             Self::WallClocks => "wall clocks step by ±1 h, and the leader is killed and boots anew",
+            Self::SlowDisk => "each sync of one node takes 20 ms longer",
+            Self::Suspend => "the node that leads most stands still for 5 s with its links down, as in a suspend",
+            Self::Clone => "a clone of it is started beside it, then in its place",
             Self::Drain => "a drain",
             Self::RollingRestart => "a rolling restart (SIGTERM)",
         }
     }
 
     fn needs_namespaces(self) -> bool {
-        matches!(self, Self::CutLeader { .. } | Self::Unheard | Self::Deaf | Self::Flapping)
+        matches!(self, Self::CutLeader { .. } | Self::Unheard | Self::Deaf | Self::Flapping | Self::Suspend)
     }
 }
 
@@ -136,6 +149,9 @@ impl Arena {
             places[0].data = Some(mounted.path().join("data"));
             disk = Some(mounted);
         }
+        if matches!(fault, Fault::SlowDisk) {
+            places[0].prefix = SLOW_SYNCS.split(' ').map(str::to_owned).collect();
+        }
         let cluster = Cluster::of(&places).await;
         let saved = json!({"match": {"endpoint": "saved"}, "by": ["user"], "rate": 1, "per": "24h",
             "burst_limit": SAVED_BURST, "on_unavailable": "deny"});
@@ -156,7 +172,9 @@ impl Arena {
         let leader = self.cluster.busiest().await;
         let others = namespaces::others(leader);
         match fault {
-            Fault::Nothing => sleep(FAULT).await,
+            Fault::Nothing | Fault::SlowDisk => sleep(FAULT).await,
+            Fault::Suspend => self.suspend(leader).await,
+            Fault::Clone => self.clone_node(leader).await,
             Fault::KillLeader => {
                 self.cluster.kill(leader);
                 sleep(FAULT).await;
@@ -206,6 +224,32 @@ impl Arena {
             }
         }
         begun
+    }
+
+    /// The node runs again before its links do.
+    async fn suspend(&mut self, node: usize) {
+        let network = self.network.as_ref().expect("this fault has one");
+        self.probes.ask_only(&namespaces::others(node));
+        self.cluster.pause(node);
+        network.cut(node);
+        sleep(FAULT).await;
+        self.cluster.resume(node);
+        sleep(CALM).await;
+        network.mend(node);
+    }
+
+    /// The clone is kept out while the original runs, and is found to be an old copy once that is gone.
+    async fn clone_node(&mut self, node: usize) {
+        self.probes.ask_only(&namespaces::others(node));
+        self.cluster.pause(node);
+        let place = Place { data: Some(self.cluster.copy_data(node)), ..places(1).remove(0) };
+        self.cluster.resume(node);
+        let clone = self.cluster.add(&place, &["--node", &node.to_string()]);
+        self.cluster.start(clone);
+        sleep(FAULT).await;
+        self.cluster.kill(node);
+        assert_eq!(self.cluster.ended(clone, HANDED_OVER).await, Some(2));
+        self.restart(&[node]).await;
     }
 
     async fn kill_and_restart(&mut self, nodes: &[usize]) -> u64 {

@@ -7,7 +7,6 @@ mod components;
 mod fuzz;
 mod http;
 mod measure;
-mod memory;
 mod prepare;
 mod python_package;
 mod sim;
@@ -103,7 +102,9 @@ enum Bench {
     /// Decisions a second of the clients with and without slices, beside Python's limiters on Redis in the same run.
     Client(bench::ClientArgs),
     /// Bytes a bucket, at a million buckets.
-    Memory(memory::MemoryArgs),
+    Memory(bench::MemoryArgs),
+    /// Time and disk writes of a change of one limit among 10 and among 10,000.
+    Limits,
     /// CPU time at fixed rates, and memory and disk for buckets, of three nodes: the figures of the operations guide.
     Sizing(bench::SizingArgs),
     /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
@@ -138,7 +139,8 @@ fn main() -> Result<()> {
         Task::Bench(Bench::Jobs(args)) => bench::jobs(&args),
         Task::Bench(Bench::Client(args)) => bench::client(&args),
         Task::Bench(Bench::RustClient(args)) => bench::rust_client(&args),
-        Task::Bench(Bench::Memory(args)) => memory::memory(&args),
+        Task::Bench(Bench::Memory(args)) => bench::memory(&args),
+        Task::Bench(Bench::Limits) => bench::limits(),
         Task::Bench(Bench::Sizing(args)) => bench::sizing(&args),
         Task::Bench(Bench::Alerts) => table("alerts", HANGING),
         Task::Bench(Bench::BareAxum) => bench::bare_axum(),

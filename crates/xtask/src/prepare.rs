@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::command::{cargo, run};
 
 /// Packages that the tests use, each with a program, or what else it is known by.
-const PACKAGES: [(&str, &str); 11] = [
+const PACKAGES: [(&str, &str); 12] = [
     ("curl", "curl"),
     ("iproute2", "ip"),
     ("libfaketime", "libfaketime"),
@@ -20,6 +20,7 @@ const PACKAGES: [(&str, &str); 11] = [
     ("python3", "python3"),
     ("python3-venv", "python3-venv"),
     ("redis-server", "redis-server"),
+    ("strace", "strace"),
     ("xz-utils", "xz"),
 ];
 

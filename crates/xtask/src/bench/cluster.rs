@@ -144,6 +144,11 @@ impl Cluster {
         self.servers.iter().map(Server::cpu_micros).sum()
     }
 
+    /// The largest of a figure among the nodes.
+    pub(super) fn largest(&self, read: fn(&Server) -> Result<u64>) -> Result<u64> {
+        self.servers.iter().try_fold(0, |most, server| Ok(read(server)?.max(most)))
+    }
+
     /// Where the nodes listen.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         self.servers.iter().map(Server::address).collect()

@@ -37,6 +37,22 @@ impl Server {
         Ok(allocated_bytes(self.data.as_ref().context("the server has no data")?.path()))
     }
 
+    /// Number of its open files and sockets.
+    pub(crate) fn descriptors(&self) -> Result<u64> {
+        Ok(std::fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count() as u64)
+    }
+
+    /// Number of its threads.
+    pub(crate) fn threads(&self) -> Result<u64> {
+        Ok(stat(&self.child)?.get(17).context("no number of threads")?.parse()?)
+    }
+
+    /// Bytes that it has written to files and sockets.
+    pub(crate) fn written_bytes(&self) -> Result<u64> {
+        let io = std::fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
+        Ok(io.lines().find_map(|line| line.strip_prefix("wchar: ")).context("no count of writes")?.parse()?)
+    }
+
     /// Memory that it holds, in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
         let pages =

@@ -115,8 +115,7 @@ impl Traffic {
 
 fn bytes(cluster: &Cluster) -> Result<()> {
     let largest = |read: fn(&Server) -> Result<u64>| -> Result<String> {
-        let most = cluster.servers.iter().try_fold(0, |most, server| read(server).map(|bytes| bytes.max(most)))?;
-        Ok(format!("{:.0}", most as f64 / f64::from(1 << 20)))
+        Ok(format!("{:.0}", cluster.largest(read)? as f64 / f64::from(1 << 20)))
     };
 
     let (mut rows, mut made) = (Vec::new(), 0);

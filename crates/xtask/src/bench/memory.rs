@@ -1,14 +1,14 @@
 //! `cargo xtask bench memory`: what a bucket costs in a whole node.
 
-use std::process::Command;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
 
-use crate::bench::Server;
+use super::node_server;
+use super::soak::soak;
 use crate::command::build_release;
 use crate::http;
-use crate::prepare::target;
 
 /// Requests in one call.
 const BATCH: u64 = 1_000;
@@ -19,23 +19,34 @@ pub(crate) struct MemoryArgs {
     /// Buckets to make.
     #[arg(long, default_value_t = 1_000_000)]
     buckets: u64,
+    /// Instead, keep three nodes under a steady load for so many minutes, and follow their memory, disk, descriptors and threads.
+    #[arg(long, value_name = "MINUTES", num_args = 0..=1, default_missing_value = "30", value_parser = clap::value_parser!(u64).range(1..))]
+    soak: Option<u64>,
+    /// File to write a plot of the soak to, as SVG.
+    #[arg(long, requires = "soak")]
+    svg: Option<PathBuf>,
 }
 
-/// A limit whose buckets are spent within the horizon, and one whose buckets each need a grant of their own.
-const LIMITS: [(&str, &str); 2] = [
+/// A limit whose buckets are spent within the horizon, one whose buckets each need a grant of their own, and windows of a day.
+const LIMITS: [(&str, &str); 4] = [
     ("within the horizon", r#"{"by":["user"],"rate":1,"per":"1s","burst_limit":1000,"match":{"endpoint":"e"}}"#),
     ("each with a grant", r#"{"by":["user"],"rate":1,"per":"1h","burst_limit":10,"match":{"endpoint":"e"}}"#),
+    ("fixed windows", r#"{"by":["user"],"rate":1000,"per":"1d","algorithm":"fixed_window","match":{"endpoint":"e"}}"#),
+    (
+        "sliding windows",
+        r#"{"by":["user"],"rate":1000,"per":"1d","algorithm":"sliding_window","match":{"endpoint":"e"}}"#,
+    ),
 ];
 
 /// Fills a node with buckets of 14-byte users and measures what its memory grew by.
 pub(crate) fn memory(args: &MemoryArgs) -> Result<()> {
     build_release(&["tollgate"])?;
+    if let Some(minutes) = args.soak {
+        return soak(minutes, args.svg.as_deref());
+    }
     println!("{:<22}{:>12}{:>14}{:>14}{:>16}", "buckets", "count", "before MiB", "after MiB", "bytes/bucket");
     for (name, limit) in LIMITS {
-        let data = tempfile::tempdir_in(target())?;
-        let mut command = Command::new(target().join("release/tollgate"));
-        command.args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(data.path());
-        let server = Server::start(command, Some(data))?;
+        let server = node_server(&[])?;
         http::ask(server.address(), "PUT", "/v1/limits/memory", limit)?;
 
         // Measured after the limit exists, so the difference is buckets alone.
