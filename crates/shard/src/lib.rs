@@ -620,8 +620,9 @@ impl<W: Waiter> Shard<W> {
         self.holds.units(bucket).saturating_add(self.waiting.uncertain_units(bucket))
     }
 
-    fn decide(&mut self, leading: &mut Leading<'_>, pending: Pending<W>) {
+    fn decide(&mut self, leading: &mut Leading<'_>, mut pending: Pending<W>) {
         let place = self.waiting.next_place(&pending);
+        pending.is_behind_queue = self.waiting.queues.next_place(pending.acquire.bucket) != Place::HEAD;
         let enqueue = if Planted::QueueIsAStack.is_made() { Queues::rejoin } else { Queues::join };
         self.decide_at(leading, pending, place, enqueue);
     }
@@ -666,7 +667,7 @@ impl<W: Waiter> Shard<W> {
                 let until = pending.patient_until;
 
                 // Should it wait for a grant when its turn comes, that is another wait.
-                let pending = Pending { grant_until: None, ..pending };
+                let pending = Pending { grant_until: None, is_behind_queue: false, ..pending };
                 enqueue(&mut self.waiting.queues, Turn { bucket, units, until, request: pending }, turn);
             }
             Decision::Denied(status) if self.fits_behind_grants(&pending, &status) => {
@@ -746,17 +747,23 @@ impl<W: Waiter> Shard<W> {
         self.waiting.wait_for_grant(pending);
     }
 
-    /// Decides again what waited for the grant that is committed now. All of it came before whoever is in a queue, and stays in
-    /// its order where it has to wait once more.
+    /// Decides again what waited for the grant that is committed now. It stays in its order where it has to wait once more.
     fn decide_granted(&mut self, leading: &mut Leading<'_>) {
         // Requests that are turned away again keep their places in the queue, in front of later ones.
         let mut turned_away = Vec::new();
         let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
+        let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
         for pending in self.waiting.take_for_grant() {
             let bucket = pending.acquire.bucket;
             if pending.waiter.is_gone() {
                 pending.release_permit(leading);
                 self.came_back(bucket, leading.now);
+                continue;
+            }
+
+            // Only a reset or a change of its limit has a request wait here that came after those in the queue.
+            if pending.is_behind_queue || behind_queues.contains_key(&bucket) {
+                behind_queues.entry(bucket).or_default().push(pending);
                 continue;
             }
 
@@ -771,6 +778,11 @@ impl<W: Waiter> Shard<W> {
         }
 
         turned_away.into_iter().rev().for_each(|(turn, at)| self.waiting.queues.rejoin(turn, at));
+        for (bucket, later) in behind_queues {
+            self.waiting.wake_behind(bucket, leading.now);
+            self.decide_queued(leading);
+            later.into_iter().for_each(|pending| self.decide(leading, pending));
+        }
     }
 
     /// Takes requests that wait at a bucket for nobody, and returns the permits that were asked for on their behalf.

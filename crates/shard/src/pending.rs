@@ -22,6 +22,8 @@ pub(crate) struct Pending<W> {
     pub(crate) grant_until: Option<ShardTime>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
     pub(crate) hold_until: Option<ShardTime>,
+    /// True if others were in its bucket's queue when it came, and it is not in that queue itself.
+    pub(crate) is_behind_queue: bool,
     /// Ticks since its requester was heard, if that is on another node. Counted in ticks, so that nobody is dropped because the whole
     /// machine stood still.
     pub(crate) silent_ticks: u32,
@@ -31,7 +33,16 @@ impl<W: Waiter> Pending<W> {
     /// A request that came at `now`.
     pub(crate) fn new(acquire: Acquire, waiter: W, now: ShardTime) -> Self {
         let patient_until = now.plus(acquire.patience_ns);
-        Self { acquire, waiter, permit: None, patient_until, grant_until: None, hold_until: None, silent_ticks: 0 }
+        Self {
+            acquire,
+            waiter,
+            permit: None,
+            patient_until,
+            grant_until: None,
+            hold_until: None,
+            is_behind_queue: false,
+            silent_ticks: 0,
+        }
     }
 
     /// The question for the leader, with so many units of others ahead.
