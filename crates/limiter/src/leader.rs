@@ -658,11 +658,16 @@ impl Leader {
         let budget = &self.options.budget;
         let settlement_bytes = budget.settlement_bytes(state.settlements());
         let mut holding = Holding { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
+
+        // Both are in order, and of thousands of limits most have no buckets here.
+        let mut used = self.limits.iter().filter(|(_, spending)| spending.len() > 0).peekable();
         for (id, granted) in state.limits() {
-            let (asked, in_flight) = self.wanted.new_buckets(id);
+            while used.next_if(|(other, _)| **other < id).is_some() {}
+            let known = used.next_if(|(other, _)| **other == id).map_or(0, |(_, spending)| spending.len());
 
             // The leader has entries for those in flight already.
-            let known = self.limits.get(&id).map_or(0, Spending::len).saturating_sub(in_flight);
+            let (asked, in_flight) = self.wanted.new_buckets(id);
+            let known = known.saturating_sub(in_flight);
             let buckets = granted.buckets().max(known) + asked + in_flight;
             holding = holding.with_buckets(buckets as u64, budget.bucket_bytes(&granted.algorithm));
         }

@@ -73,7 +73,7 @@ impl State {
 
     /// Returns whether buckets still count as spent what an earlier leadership may have spent up to its horizon.
     pub fn is_recovering(&self, now: ShardTime) -> bool {
-        self.limits.values().any(|limit| limit.recovers(self.horizon, now))
+        now < self.horizon && self.limits.values().any(|limit| limit.recovers(self.horizon, now))
     }
 
     /// Returns whether a change to `shapes` would rescale what buckets count as spent only until the horizon of an earlier leadership
@@ -257,7 +257,11 @@ impl State {
             self.deposed.is_none_or(|deposed| deposed <= self.stamp.at),
             "a leader is deposed only after the latest stamp"
         );
-        self.limits.values().for_each(LimitState::assert_consistent);
+
+        // The walk over all limits is not optimised away.
+        if cfg!(debug_assertions) {
+            self.limits.values().for_each(LimitState::assert_consistent);
+        }
     }
 
     fn advance(&mut self, stamp: Stamp) {
