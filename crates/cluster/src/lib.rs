@@ -33,5 +33,5 @@ pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENC
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::request::{Label, Request, ReserveOptions};
 pub use tollgate_router::settler::{SettleReservationError, Settled};
-pub use tollgate_router::time_slice::join_in_turns;
+pub use tollgate_router::time_slice::{TimeSlice, join_in_turns};
 pub use tollgate_router::verdict::{AcquireError, LimitVerdict, Verdict};

@@ -28,12 +28,17 @@ impl ByteBudget {
         Self { left: AtomicUsize::new(bytes) }
     }
 
+    /// A hold of no bytes, which can grow.
+    pub fn nothing(&self) -> HeldBytes<'_> {
+        HeldBytes { budget: self, bytes: 0 }
+    }
+
     /// Takes so many bytes.
     ///
     /// # Errors
     /// Fewer are left.
     pub fn hold(&self, bytes: usize) -> Result<HeldBytes<'_>, BudgetExhausted> {
-        let mut held = HeldBytes { budget: self, bytes: 0 };
+        let mut held = self.nothing();
         held.grow_to(bytes).map(|()| held)
     }
 }

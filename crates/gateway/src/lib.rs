@@ -20,7 +20,7 @@ use shared::Counted;
 use tokio::time::Instant;
 use tollgate_analytics::Analytics;
 use tollgate_api::{AcquireRequest, FieldError};
-use tollgate_cluster::{AcquireError, ChangeError, Node, Request, ReserveOptions, Verdict};
+use tollgate_cluster::{AcquireError, ChangeError, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_lanes::Lanes;
 use tollgate_limiter::{Costs, Limit, LimitId};
 use tollgate_rules::{DEFAULT_INLINE_LIMITS, inline_limit_from_document};
@@ -36,6 +36,13 @@ pub use observer::{Decided, DecisionObserver};
 pub use providers::ProviderError;
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
+
+/// Memory of one request of a list while it waits for its decision, and of each limit that it meets beyond the first. Both are measured.
+const REQUEST_BYTES: usize = 2 << 10;
+const FURTHER_LIMIT_BYTES: usize = 1_280;
+
+/// Up to so many limits, a list is not matched a second time to count its memory.
+const FEW_LIMITS: usize = 4;
 
 /// Decides requests, whatever protocol they came by.
 pub struct Gateway {
@@ -145,6 +152,26 @@ impl Gateway {
     /// Memory that requests may hold until they are answered.
     pub fn in_flight(&self) -> &ByteBudget {
         &self.in_flight
+    }
+
+    /// Holds the memory that a list of requests takes until it is answered, which grows with the limits that each meets.
+    ///
+    /// # Errors
+    /// The budget of requests in flight is used up.
+    pub async fn hold_memory(&self, requests: &[AcquireRequest<'_>]) -> Result<HeldBytes<'_>, BudgetExhausted> {
+        let mut bytes = requests.len() * REQUEST_BYTES;
+        let (mut held, limits) = (self.in_flight.hold(bytes)?, self.node.limits());
+        if limits.len() <= FEW_LIMITS {
+            return Ok(held);
+        }
+
+        let mut slice = TimeSlice::default();
+        for request in requests.iter().filter(|request| request.validate().is_ok()) {
+            slice.take_turn().await;
+            bytes += to_decide(request, None, None).matching(&limits).skip(1).count() * FURTHER_LIMIT_BYTES;
+            held.grow_to(bytes)?;
+        }
+        Ok(held)
     }
 
     /// Keys of AI providers.

@@ -16,9 +16,6 @@ use super::body::Raw;
 use super::respond::{ANSWER_BYTES, FullResponse, acquire_problem, answer, millis, over_budget, verdict_response};
 use tollgate_gateway::{Gateway, Grant, costs_of, in_order};
 
-/// Memory of one request of a list while it waits for its decision.
-const REQUEST_BYTES: usize = 2 << 10;
-
 /// The answer to a verdict; it names a reservation where a permit was given, since only settling that returns it.
 fn answer_to(gateway: &Gateway, request: &AcquireRequest<'_>, verdict: &Verdict) -> AcquireAnswer {
     let answer = answer(verdict);
@@ -181,13 +178,14 @@ pub(super) async fn answer_all(
     gateway: &Gateway,
     requests: &[AcquireRequest<'_>],
 ) -> impl ExactSizeIterator<Item = Result<AcquireAnswer, Problem>> {
-    let mut verdicts = match gateway.in_flight().hold(requests.len() * REQUEST_BYTES) {
-        Ok(_held) => Ok(gateway.acquire_many(requests).await.into_iter()),
+    // The memory is held until the last answer is written.
+    let mut decided = match gateway.hold_memory(requests).await {
+        Ok(held) => Ok((gateway.acquire_many(requests).await.into_iter(), held)),
         Err(error) => Err(error),
     };
     requests.iter().map(move |request| {
-        let verdict =
-            verdicts.as_mut().map_err(|error| over_budget(*error))?.next().expect("each request has a verdict");
+        let (verdicts, _held) = decided.as_mut().map_err(|error| over_budget(*error))?;
+        let verdict = verdicts.next().expect("each request has a verdict");
         verdict.map(|verdict| answer_to(gateway, request, &verdict)).map_err(acquire_problem)
     })
 }

@@ -13,6 +13,7 @@ use bytes::{Buf, BytesMut};
 use httparse::{Request, Status};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tollgate_api::Problem;
+use tollgate_gateway::HeldBytes;
 
 use crate::respond::problem;
 
@@ -76,23 +77,25 @@ type Cleared = (u64, Part);
 const THE_REST: Cleared = (u64::MAX, Part::Head);
 
 /// The reading side of a connection.
-pub(crate) struct CheckedHeads<R> {
+pub(crate) struct CheckedHeads<'a, R> {
     reader: R,
     received: BytesMut,
+    /// The budget of what was received before hyper took over, until hyper has read that.
+    held: Option<HeldBytes<'a>>,
     cleared: Cleared,
     /// Bytes of the next part that were found to be incomplete.
     seen: usize,
 }
 
-impl<R> CheckedHeads<R> {
+impl<'a, R> CheckedHeads<'a, R> {
     /// Continues a connection of which the beginning of a request was `received`.
-    pub(crate) fn new(received: BytesMut, reader: R) -> Self {
-        Self { reader, received, cleared: (0, Part::Head), seen: 0 }
+    pub(crate) fn new(received: BytesMut, held: Option<HeldBytes<'a>>, reader: R) -> Self {
+        Self { reader, received, held, cleared: (0, Part::Head), seen: 0 }
     }
 
     /// A connection by HTTP/2, which has no such heads.
     pub(crate) fn unchecked(reader: R) -> Self {
-        Self { reader, received: BytesMut::new(), cleared: THE_REST, seen: 0 }
+        Self { reader, received: BytesMut::new(), held: None, cleared: THE_REST, seen: 0 }
     }
 
     /// Checks the next part; `None` if it has not all come.
@@ -117,10 +120,14 @@ impl<R> CheckedHeads<R> {
                 Err(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the size of a chunk is malformed")),
             },
             Part::Trailers => {
-                let end = self.received.windows(2).position(|pair| pair == b"\r\n");
-                end.map(|end| (end as u64 + 2, if end == 0 { Part::Head } else { Part::Trailers }))
+                let end = memchr::memchr(b'\n', &self.received);
+                end.map(|end| (end as u64 + 1, if end == 1 { Part::Head } else { Part::Trailers }))
             }
         };
+        let line_end = memchr::memchr(b'\n', &self.received).filter(|_| !matches!(self.cleared.1, Part::Head));
+        if line_end.is_some_and(|end| has_bare_line_feed(&self.received[..=end])) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a line of a chunked body ends with a bare LF"));
+        }
         if checked.is_none() && is_too_long {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a line of a chunked body is too long"));
         }
@@ -128,7 +135,7 @@ impl<R> CheckedHeads<R> {
     }
 }
 
-impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<R> {
+impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<'_, R> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
@@ -146,7 +153,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<R> {
 
                 // A large body leaves no large buffer behind.
                 if this.received.is_empty() {
-                    this.received = BytesMut::new();
+                    (this.received, this.held) = (BytesMut::new(), None);
                 }
                 return Poll::Ready(Ok(()));
             }
@@ -200,7 +207,7 @@ fn body(request: &Request<'_, '_>) -> Option<Cleared> {
         (Some(length), None) if length.iter().all(u8::is_ascii_digit) && lengths.all(|other| other == length) => {
             Some((str::from_utf8(length).ok()?.parse::<i64>().ok()?.unsigned_abs(), Part::Head))
         }
-        (None, Some(codings)) if request.version == Some(1) => {
+        (None, Some(codings)) if request.version == Some(1) && codings.is_ascii() => {
             let last = codings.rsplit(|byte| *byte == b',').next()?;
             last.trim_ascii().eq_ignore_ascii_case(b"chunked").then_some((0, Part::Chunk))
         }
@@ -218,9 +225,13 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_read_behind_a_chunk_that_hyper_might_count_otherwise() {
-        for size in ["00000000000000001".to_owned(), format!("1{}", " ".repeat(3 * BUFFER_BYTES))] {
-            let sent = format!("PUT / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n{size}\r\na\r\n0\r\n\r\n");
-            assert!(CheckedHeads::new(BytesMut::new(), sent.as_bytes()).read_to_end(&mut Vec::new()).await.is_err());
+        let long = format!("1{}", " ".repeat(3 * BUFFER_BYTES));
+        for (size, trailer) in [("00000000000000001", ""), (&long, ""), ("1;a\n", ""), ("1", "\n\r\n"), ("1", "a: b\n")]
+        {
+            let sent = format!("PUT / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n{size}\r\na\r\n0\r\n{trailer}\r\n");
+            assert!(
+                CheckedHeads::new(BytesMut::new(), None, sent.as_bytes()).read_to_end(&mut Vec::new()).await.is_err()
+            );
         }
     }
 
@@ -234,6 +245,7 @@ mod tests {
             ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ncontent-length: 2".to_owned(), Defect::Length),
             ("PUT / HTTP/1.1\r\ncontent-length: 1\r\ntransfer-encoding: chunked".to_owned(), Defect::Length),
             ("PUT / HTTP/1.1\r\ntransfer-encoding: chunked, gzip".to_owned(), Defect::Length),
+            ("PUT / HTTP/1.1\r\ntransfer-encoding: \u{ff}, chunked".to_owned(), Defect::Length),
             ("PUT / HTTP/1.0\r\ntransfer-encoding: chunked".to_owned(), Defect::Length),
             (format!("GET / HTTP/1.1{}", "\r\na: b".repeat(101)), Defect::LargeHead),
         ] {
@@ -241,7 +253,10 @@ mod tests {
             for cut in 0..sent.len() {
                 let (first, rest) = sent.as_bytes().split_at(cut);
                 let mut read = String::new();
-                CheckedHeads::new(first.into(), rest).read_to_string(&mut read).await.expect("memory can be read");
+                CheckedHeads::new(first.into(), None, rest)
+                    .read_to_string(&mut read)
+                    .await
+                    .expect("memory can be read");
                 let expected = format!("{SOUND}GET / HTTP/1.1\r\n{DEFECT_HEADER}: {}\r\n", defect as u8);
                 assert!(read.starts_with(&expected), "{head:?} cut at {cut}: {read:?}");
             }

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_access::Scope;
-use tollgate_gateway::{Caller, Gateway, Grant};
+use tollgate_gateway::{Caller, Gateway, Grant, HeldBytes};
 
 use crate::access::{credential_among, refusal};
 use crate::acquire::{answer_acquire, answer_acquire_many};
@@ -156,19 +156,20 @@ fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Op
 }
 
 /// Answers calls until the client has gone or the node stops, which gives `None`, or until there is another request: then, what was read
-/// of it.
+/// of it, which still counts against the budget.
 ///
 /// # Errors
 /// The connection broke off.
-pub(super) async fn serve(
-    gateway: &Gateway,
+pub(super) async fn serve<'a>(
+    gateway: &'a Gateway,
     (pages, proxies): (&Pages, &TrustedProxies),
     stream: &SharedStream,
     stopping: &watch::Receiver<bool>,
-) -> io::Result<Option<BytesMut>> {
+) -> io::Result<Option<(BytesMut, HeldBytes<'a>)>> {
     let mut connection = stream.clone();
     let (mut received, mut head) = (BytesMut::new(), Vec::new());
-    let (mut date, mut body_until, mut held) = (Date::default(), None, None);
+    let (mut date, mut body_until, mut in_use) = (Date::default(), None, None);
+    let mut held = gateway.in_flight().nothing();
     loop {
         // A head is waited for by the rules of all connections, and a body for a moment.
         let rules = Rules { pages, is_open: !gateway.open_scopes().is_empty() };
@@ -177,8 +178,10 @@ pub(super) async fn serve(
                 let text = |place: Option<Range<usize>>| str::from_utf8(&received[place?]).ok();
                 let address = proxies.client(stream.client_address(), text(forwarded));
                 let caller = Caller::Client { credential: text(credential), address };
-                drop(held.take());
-                let Ok(_bytes) = gateway.in_flight().hold(body.len()) else { return Ok(Some(received)) };
+                drop(in_use.take());
+                if held.grow_to(body.len()).is_err() {
+                    return Ok(Some((received, held)));
+                }
                 let answer = async {
                     let grant = match gateway.authorize(caller, Scope::Acquire) {
                         Ok(grant) => grant,
@@ -205,7 +208,7 @@ pub(super) async fn serve(
                 stream.end_answer();
 
                 received.advance(body.end);
-                body_until = None;
+                (body_until, held) = (None, gateway.in_flight().nothing());
                 if body.end > KEPT_BYTES {
                     received = BytesMut::from(&received[..]);
                 }
@@ -214,15 +217,14 @@ pub(super) async fn serve(
             Received::Call(Head { body, credential, .. }) => {
                 // Hyper refuses by the head: nothing more is read of those who may not ask, or for whom there is no memory.
                 let credential = credential.and_then(|place| str::from_utf8(&received[place]).ok());
-                drop(held.take());
-                held = gateway.in_flight().hold(received.len()).ok().map(|bytes| (bytes, stream.in_use()));
-                if held.is_none() || !gateway.may_open(credential, Scope::Acquire) {
-                    return Ok(Some(received));
+                in_use.get_or_insert_with(|| stream.in_use());
+                if held.grow_to(received.len()).is_err() || !gateway.may_open(credential, Scope::Acquire) {
+                    return Ok(Some((received, held)));
                 }
                 Some(body.end - received.len())
             }
             Received::Partial => None,
-            Received::Other => return Ok(Some(received)),
+            Received::Other => return Ok(Some((received, held))),
         };
 
         received.reserve(missing_bytes.unwrap_or(READ_BYTES).min(received.len().max(KEPT_BYTES)));
@@ -234,7 +236,7 @@ pub(super) async fn serve(
 
         match read {
             Ok(Ok(0)) if received.is_empty() => return Ok(None),
-            Ok(Ok(0)) | Err(_) => return Ok(Some(received)),
+            Ok(Ok(0)) | Err(_) => return Ok(Some((received, held))),
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(error),
         }

@@ -165,7 +165,7 @@ impl Connection {
     }
 
     async fn answer(mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let mut received = BytesMut::new();
+        let (mut received, mut held) = (BytesMut::new(), None);
         if let Some(gateway) = &self.api.gateway
             && self.admission == Admission::Regular
         {
@@ -176,13 +176,14 @@ impl Connection {
             };
 
             match other {
-                Some(request) => received = request,
+                Some((request, bytes)) => (received, held) = (request, Some(bytes)),
                 None => return Ok(()),
             }
         }
 
         // Whatever else a client asks for is answered by hyper from here on.
-        let connection = hyper_connection(received, self.stream, &self.api.router, self.admission);
+        let reader = CheckedHeads::new(received, held, self.stream.clone());
+        let connection = hyper_connection(reader, self.stream, &self.api.router, self.admission);
         tokio::pin!(connection);
         tokio::select! {
             // It looks at what was read before it is told to end: else it would count as idle.
@@ -210,15 +211,15 @@ fn shared(stream: TcpStream) -> SharedStream {
 }
 
 /// A connection's stream as hyper takes it: what was read already comes first.
-type Io = TokioIo<Join<CheckedHeads<SharedStream>, SharedStream>>;
+type Io<'a> = TokioIo<Join<CheckedHeads<'a, SharedStream>, SharedStream>>;
 
-fn hyper_connection(
-    received: BytesMut,
+fn hyper_connection<'a>(
+    reader: CheckedHeads<'a, SharedStream>,
     stream: SharedStream,
     router: &Router,
     admission: Admission,
-) -> http1::Connection<Io, Attended> {
-    let io = tokio::io::join(CheckedHeads::new(received, stream.clone()), stream.clone());
+) -> http1::Connection<Io<'a>, Attended> {
+    let io = tokio::io::join(reader, stream.clone());
     http1::Builder::new()
         .max_buf_size(BUFFER_BYTES)
         // Else hyper drops a request as soon as its client closes its side, if nothing is to be read before that; `Attended` sees it in

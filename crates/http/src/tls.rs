@@ -80,8 +80,11 @@ impl Tls {
 
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let (reader, writer) = tokio::io::split(stream);
-        let reader =
-            if is_http2 { CheckedHeads::unchecked(reader) } else { CheckedHeads::new(Default::default(), reader) };
+        let reader = if is_http2 {
+            CheckedHeads::unchecked(reader)
+        } else {
+            CheckedHeads::new(Default::default(), None, reader)
+        };
         let stream = tokio::io::join(reader, writer);
 
         let api = apis.borrow_and_update().clone();
