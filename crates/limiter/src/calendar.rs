@@ -12,8 +12,8 @@ pub(crate) const DAY_NS: i64 = 86_400_000_000_000;
 /// Largest difference between a calendar and the wall clock that is not corrected, in nanoseconds.
 const TOLERANCE_NS: u64 = 5_000_000_000;
 
-/// A window that is over by the wall clock is left to end by itself if that takes less than this, in nanoseconds.
-const ENDS_SOON_NS: i64 = DAY_NS / 24;
+/// A window that is over by the wall clock is left to end by itself if the calendar is late by less than this, in nanoseconds.
+const A_LITTLE_LATE_NS: i64 = DAY_NS / 24;
 
 /// Windows that begin where the calendar of a zone says, not at a multiple of their length.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -105,7 +105,7 @@ impl Calendar {
 
         // What was spent is carried into the corrected window. A shard that is a little late must not carry a whole month into the next.
         let (start, end) = kept.wall_window(now.plus(kept.correction.offset_ns));
-        if before.is_some() && wall >= end && kept.window(now).1.since(now) < ENDS_SOON_NS {
+        if before.is_some() && wall >= end && offset_ns.saturating_sub(kept.correction.offset_ns) < A_LITTLE_LATE_NS {
             return kept;
         }
 
@@ -114,6 +114,11 @@ impl Calendar {
         let is_repeated = before.is_some() && self.wall_window(wall).1 == begun && !Planted::DayBeginsTwice.is_made();
         let begun = if is_repeated { begun } else { ShardTime::MIN };
         Self { correction: Correction { offset_ns, begun }, ..self }
+    }
+
+    /// The Unix time, in nanoseconds, by which it was corrected in a shard whose clock shows `now`; `None` if it never was.
+    pub fn corrected_wall_ns(self, now: ShardTime) -> Option<i64> {
+        (self.correction != Correction::NONE).then(|| now.plus(self.correction.offset_ns).nanos())
     }
 
     /// The window that holds `at`: its first instant, and the first instant after it.
@@ -277,10 +282,23 @@ mod tests {
         }
         assert_eq!(day.corrected(Some(day), now, Some(now.nanos() + 5_000_000_000)), day);
         let eve = midnight(20_000).plus(-HOUR_NS / 2);
-        assert_eq!(day.corrected(Some(day), eve, Some(now.nanos())), day, "the old day is about to end");
-        assert_ne!(day.corrected(Some(day), eve, Some(eve.nanos() + HOUR_NS / 4)), day);
+        for (claim, late_minutes, left_minutes) in [
+            ("within the day", 15, 15),
+            ("a little late, so the old day ends by itself", 45, 30),
+            ("an hour late", 60, 23 * 60 + 30),
+            ("wrong by most of a day, which is not to be admitted twice", 20 * 60, 4 * 60 + 30),
+        ] {
+            let calendar = day.corrected(Some(day), eve, Some(eve.nanos() + late_minutes * HOUR_NS / 60));
+            assert_eq!(calendar.window(eve).1.since(eve), left_minutes * HOUR_NS / 60, "{claim}");
+        }
         let new = day.corrected(None, now, Some(now.nanos() - 3 * HOUR_NS));
         assert_eq!(new.window(now).1, now.plus(HOUR_NS), "no window of a new limit has begun");
+    }
+
+    #[test]
+    fn units_last_a_day_a_week_and_the_longest_month() {
+        let days = [CalendarUnit::Day, CalendarUnit::Week, CalendarUnit::Month].map(|unit| unit.longest_ns() / DAY_NS);
+        assert_eq!(days, [1, 7, 31]);
     }
 
     #[test]

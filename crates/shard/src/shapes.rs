@@ -45,6 +45,13 @@ impl Leading<'_> {
         // A deposed leader would go on spending in a window that has ended.
         let lead_ns = agreement.wall_lead_ns.filter(|_| agreement.has_extensions && !state.has_deposed(self.now));
         let wall_ns = lead_ns.map(|lead_ns| clocks.mono_ns.saturating_add(lead_ns));
+
+        // While a node is down, a new calendar begins with what the shard knows of its clock.
+        let known_ns = |(_, other)| match other {
+            Algorithm::FixedWindow(_, Some(other)) => other.corrected_wall_ns(self.now),
+            _ => None,
+        };
+        let wall_ns = wall_ns.or_else(|| before.is_none().then(|| state.calendar_limits().find_map(known_ns))?);
         LimitSpec::new(id, Algorithm::FixedWindow(quota, Some(calendar.corrected(before, self.now, wall_ns))))
     }
 }

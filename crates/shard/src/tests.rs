@@ -363,6 +363,10 @@ impl Runner for Script {
                     Agreement { has_extensions: true, wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?) };
                 Ok(String::new())
             }
+            "lose_node" => {
+                self.agreement = Agreement::default();
+                Ok(String::new())
+            }
             "lose_lease" => {
                 self.has_lease = false;
                 Ok(String::new())
