@@ -5,7 +5,7 @@ use crate::chaos::Chaos;
 use crate::history::{Answer, Ask, History, Operation};
 use crate::kernel::{Ms, World};
 use crate::machine::Start;
-use crate::scenario::LENGTH;
+use crate::scenario::{LENGTH, Scenario};
 
 /// When requests must have been answered exactly: in the last three seconds.
 const LATELY: Ms = 3_000;
@@ -37,7 +37,9 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
     let late = history.operations.iter().enumerate().filter(|(_, operation)| is_late(operation));
     let judged =
         late.filter(|(index, operation)| !chaos.may_be_removed(operation.node) && !is_held_up(history, *index));
-    for (index, operation) in judged {
+    for (index, operation) in
+        judged.filter(|(_, operation)| !is_outwaited(&world.settings.scenario, history, operation))
+    {
         let problem =
             problem(operation).map(|problem| violation(format!("#{index}, of {}, {problem}", operation.sent)));
         violations.extend(problem);
@@ -55,6 +57,20 @@ fn is_held_up(history: &History, index: usize) -> bool {
     };
 
     history.operations[index].answered.is_none() && history.of_call(index).iter().any(may_wait)
+}
+
+/// True if a request was refused as contended while one of several limits took longer than half the deadline, which is all that a hold is
+/// waited for. That happens with the shortest deadline, also when all is well.
+fn is_outwaited(scenario: &Scenario, history: &History, operation: &Operation) -> bool {
+    let Some((refused, Answer::Failed(reason))) = &operation.answered else { return false };
+    let holds_long = |other: &Operation| match (&other.ask, other.verdict()) {
+        (Ask::Acquire { endpoint, .. }, Some((received, _))) => {
+            let overlap = received.min(*refused).saturating_sub(other.sent.max(operation.sent));
+            scenario.limits_of(endpoint).count() > 1 && u128::from(overlap) >= scenario.deadline.as_millis() / 2
+        }
+        _ => false,
+    };
+    reason.starts_with("contended") && history.operations.iter().any(holds_long)
 }
 
 /// Why an answer is not what it has to be when all is well.
