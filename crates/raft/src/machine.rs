@@ -45,3 +45,21 @@ pub trait StoredMachine: Send + Sync + 'static {
     /// Records that cannot be read or written. The replica ends.
     fn apply(store: &mut dyn Store, index: u64, command: &Self::Command) -> Result<Self::Applied, StoreError>;
 }
+
+/// A state that holds nothing, for tests of what lies around a state.
+#[cfg(test)]
+#[derive(Clone, Default, serde::Deserialize, Serialize)]
+pub(crate) struct Nothing;
+
+#[cfg(test)]
+impl Machine for Nothing {
+    type Command = ();
+    type Applied = ();
+    type Reading = ();
+
+    fn apply(&mut self, (): &()) {}
+
+    fn encoded_bytes(&self) -> usize {
+        0
+    }
+}

@@ -113,30 +113,14 @@ fn refused(error: impl std::fmt::Display) -> RaftRefusal {
 #[cfg(test)]
 mod tests {
     use futures::future::join_all;
-    use serde::{Deserialize, Serialize};
     use tokio::time::sleep;
     use tollgate_storage::MemoryStorage;
 
     use super::*;
     use crate::arrivals::Arrivals;
-    use crate::machine::Machine;
+    use crate::machine::Nothing;
     use crate::replicated::Replicated;
     use crate::state_machine::SnapshottedState;
-
-    #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-    struct Nothing;
-
-    impl Machine for Nothing {
-        type Command = ();
-        type Applied = ();
-        type Reading = ();
-
-        fn apply(&mut self, (): &()) {}
-
-        fn encoded_bytes(&self) -> usize {
-            0
-        }
-    }
 
     /// Sends one byte of a snapshot; `Ok(true)` if that makes it whole.
     async fn send(to: &Receiving, turns: &Turns, offset: u64, is_last: bool) -> Result<bool, RaftRefusal> {

@@ -201,30 +201,13 @@ mod tests {
 
     use tollgate_storage::{Completion, LogBatch, MemoryStorage, MetadataKey, StorageHealth};
 
-    use serde::{Deserialize, Serialize};
-
     use super::*;
     use crate::arrivals::Arrivals;
-    use crate::machine::Machine;
+    use crate::machine::Nothing;
     use crate::replicated::Replicated;
     use crate::types::leadership;
 
     const GROUP: GroupId = GroupId(1);
-
-    #[derive(Clone, Default, Deserialize, Serialize)]
-    struct Nothing;
-
-    impl Machine for Nothing {
-        type Command = ();
-        type Applied = ();
-        type Reading = ();
-
-        fn apply(&mut self, (): &()) {}
-
-        fn encoded_bytes(&self) -> usize {
-            0
-        }
-    }
 
     struct Unheard;
 
