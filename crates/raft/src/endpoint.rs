@@ -16,7 +16,7 @@ use crate::heartbeats::HeartbeatAnswer;
 use crate::plausible::{is_append_plausible, is_plausible};
 use crate::receiving::{self, Turns};
 use crate::replica::Replica;
-use crate::types::{AppendEntries, NodeId, SnapshotData, TypeConfig};
+use crate::types::{AppendEntries, LogId, NodeId, SnapshotData, TypeConfig};
 
 /// The replicas hosted by this node, by the numbers of their groups.
 #[derive(Default)]
@@ -133,10 +133,84 @@ async fn receive(
     let Some((meta, snapshot)) = receiving::take(&mut incoming, part, state, turns).await? else {
         return Ok(SnapshotResponse::new(vote));
     };
+
+    // Entries whose answers were late may lead beyond the snapshot. Then it only says what is committed (Ongaro and Ousterhout, 2014,
+    // figure 13, step 6): to install it would take openraft's record of what it has written back.
+    if let Some(last) = meta.last_log_id
+        && is_within_uncommitted_log(group, last).await?
+    {
+        let commit = AppendEntries { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit: Some(last) };
+        return match append(group, commit).await? {
+            AppendEntriesResponse::Success => {
+                group.synced().await.map(|()| SnapshotResponse::new(vote)).map_err(stopped)
+            }
+            AppendEntriesResponse::HigherVote(higher) => Ok(SnapshotResponse::new(higher)),
+            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => Err(RaftRefusal::PartMissing),
+        };
+    }
+
     let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
     let installed = group.raft().install_full_snapshot(vote, snapshot).await;
     let answer = installed.map_err(stopped)?;
     // Openraft installs nothing where the log has it all, and does not wait until that log is durable. The leader would count on it.
     group.synced().await.map_err(stopped)?;
     Ok(answer)
+}
+
+/// True if the log has this entry and later ones, and it is not known to be committed. Calls that came before are taken into account.
+async fn is_within_uncommitted_log(group: &Replica, entry: LogId) -> Result<bool, RaftRefusal> {
+    let is_within = group.raft().with_raft_state(move |state| {
+        let log = &state.log_ids;
+        state.local_committed() < Some(&entry) && log.get(entry.index) == Some(entry) && log.last() > Some(&entry)
+    });
+    is_within.await.map_err(stopped)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use openraft::entry::RaftEntry;
+    use tollgate_storage::{GroupId, MemoryStorage};
+
+    use super::*;
+    use crate::machine::Nothing;
+    use crate::test_storage::Unheard;
+    use crate::types::{Entry, SnapshotMeta, StoredMembership, Vote, leadership};
+    use crate::{CallFailure, Calls, Founding, Host, HostOptions};
+
+    struct Nobody;
+
+    impl Calls for Nobody {
+        fn call(&self, _: NodeId, _: RaftCall, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
+            std::future::pending().boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_brings_a_replica_to_its_end_and_leaves_it_the_entries_behind() {
+        let (vote, log_id) = (Vote::new_committed(1, 1), |index| LogId::new(leadership(1, 1), index));
+        for (appended, kept) in [(1, 3), (3, 3), (5, 5)] {
+            let host = Host::new(HostOptions {
+                node: 2,
+                storage: Arc::new(MemoryStorage::new()),
+                calls: Arc::new(Nobody),
+                hosted: Arc::default(),
+                events: Arc::new(Unheard),
+                snapshot_log_bytes: 1 << 20,
+            });
+            let group = host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+            let entries = (0..=appended).map(|index| Entry::new_blank(log_id(index))).collect();
+            let request = AppendEntries { vote, prev_log_id: None, entries, leader_commit: None };
+            assert_eq!(append(&group, request).await, Ok(AppendEntriesResponse::Success));
+
+            let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
+            let data = encode(&(Nothing, meta.last_log_id, StoredMembership::default()));
+            let part = SnapshotPart { vote, meta, offset: 0, data, is_last: true };
+            assert_eq!(receive(&group, part, &Turns::default()).await, Ok(SnapshotResponse::new(vote)));
+            let ends =
+                group.raft().with_raft_state(|state| (state.local_committed().copied(), state.log_ids.last().copied()));
+            assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(kept)))), "after entry {appended}");
+        }
+    }
 }

@@ -33,6 +33,8 @@ mod replicated;
 mod snapshot_parts;
 mod state_machine;
 mod stored;
+#[cfg(test)]
+mod test_storage;
 mod types;
 
 pub use arrivals::{Arrival, ReadClock};

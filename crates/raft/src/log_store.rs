@@ -374,3 +374,72 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.storage.write(batch).await.map_err(io::Error::other)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::storage::RaftLogStorageExt;
+
+    use super::*;
+    use crate::arrivals::Arrivals;
+    use crate::test_storage::{TestStorage, Unheard};
+    use crate::types::leadership;
+
+    async fn open(storage: Arc<dyn Storage>) -> LogStore {
+        let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
+        LogStore::open(GroupId(1), storage, Arc::new(Unheard), arrivals).await.expect("memory does not fail")
+    }
+
+    fn log_id(term: u64, index: u64) -> LogId {
+        LogId::new(leadership(term, 1), index)
+    }
+
+    async fn append(log: &mut LogStore, term: u64, indexes: std::ops::Range<u64>) {
+        let entries: Vec<_> = indexes.map(|index| Entry::new_blank(log_id(term, index))).collect();
+        log.blocking_append(entries).await.expect("memory does not fail");
+    }
+
+    /// Asserts the terms of the entries and the end of the log, as it runs and after a loss of power.
+    async fn check(log: &LogStore, storage: &TestStorage, expected: &[(u64, u64)]) {
+        let expected: Vec<_> = expected.iter().map(|(term, index)| log_id(*term, *index)).collect();
+        for mut log in [log.clone(), open(Arc::new(storage.after_power_loss())).await] {
+            let entries = log.try_get_log_entries(..).await.expect("memory does not fail");
+            assert_eq!(entries.iter().map(Entry::log_id).collect::<Vec<_>>(), expected);
+            let state = log.get_log_state().await.expect("memory does not fail");
+            assert_eq!(state.last_log_id, expected.last().copied().or(state.last_purged_log_id));
+        }
+    }
+
+    #[tokio::test]
+    async fn what_was_appended_truncated_or_voted_outlives_a_loss_of_power() {
+        let storage = Arc::new(TestStorage::default());
+        let mut log = open(Arc::clone(&storage) as _).await;
+        append(&mut log, 1, 0..3).await;
+        check(&log, &storage, &[(1, 0), (1, 1), (1, 2)]).await;
+
+        log.truncate_after(Some(log_id(1, 0))).await.expect("memory does not fail");
+        check(&log, &storage, &[(1, 0)]).await;
+
+        append(&mut log, 2, 1..2).await;
+        check(&log, &storage, &[(1, 0), (2, 1)]).await;
+
+        log.save_vote(&Vote::new(3, 2)).await.expect("memory does not fail");
+        let mut restarted = open(Arc::new(storage.after_power_loss())).await;
+        assert_eq!(restarted.read_vote().await.expect("memory does not fail"), Some(Vote::new(3, 2)));
+    }
+
+    #[tokio::test]
+    async fn a_purged_log_remembers_where_it_ended() {
+        let storage = Arc::new(TestStorage::default());
+        let mut log = open(Arc::clone(&storage) as _).await;
+        append(&mut log, 1, 0..3).await;
+
+        // An installed snapshot may lie beyond the log.
+        for (purged, left) in [(log_id(1, 1), &[(1, 2)][..]), (log_id(2, 7), &[])] {
+            log.purge(purged).await.expect("memory does not fail");
+            log.synced().await.expect("memory does not fail");
+            check(&log, &storage, left).await;
+            let mut restarted = open(Arc::new(storage.after_power_loss())).await;
+            assert_eq!(restarted.get_log_state().await.expect("memory does not fail").last_purged_log_id, Some(purged));
+        }
+    }
+}

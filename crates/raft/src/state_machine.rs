@@ -197,68 +197,14 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::ops::{Range, RangeInclusive};
-
-    use tollgate_storage::{Completion, LogBatch, MemoryStorage, MetadataKey, StorageHealth};
-
     use super::*;
     use crate::arrivals::Arrivals;
     use crate::machine::Nothing;
     use crate::replicated::Replicated;
+    use crate::test_storage::{TestStorage, Unheard};
     use crate::types::leadership;
 
     const GROUP: GroupId = GroupId(1);
-
-    struct Unheard;
-
-    impl Events for Unheard {
-        fn on(&self, _group: u32, _event: GroupEvent) {}
-    }
-
-    /// Memory that takes a while to save a snapshot, and saves them in the order in which it is told to.
-    #[derive(Default)]
-    struct SlowStorage(MemoryStorage);
-
-    impl Storage for SlowStorage {
-        fn write(&self, batch: LogBatch) -> Completion {
-            self.0.write(batch)
-        }
-
-        fn sync(&self) -> Completion {
-            self.0.sync()
-        }
-
-        fn entries(&self, group: GroupId, range: Range<u64>) -> Completion<Vec<(u64, Vec<u8>)>> {
-            self.0.entries(group, range)
-        }
-
-        fn log_bounds(&self, group: GroupId) -> Option<RangeInclusive<u64>> {
-            self.0.log_bounds(group)
-        }
-
-        fn metadata(&self, group: GroupId, key: MetadataKey) -> Option<Vec<u8>> {
-            self.0.metadata(group, key)
-        }
-
-        fn save_snapshot(&self, group: GroupId, snapshot: Snapshot) -> Completion {
-            let (promise, completion) = Completion::pending();
-            let memory = self.0.clone();
-            tokio::spawn(async move { promise.resolve(memory.save_snapshot(group, snapshot).await) });
-            completion
-        }
-
-        fn load_snapshot(&self, group: GroupId) -> Completion<Option<Snapshot>> {
-            self.0.load_snapshot(group)
-        }
-
-        fn groups_to_purge(&self) -> Vec<GroupId> {
-            self.0.groups_to_purge()
-        }
-
-        fn health(&self) -> StorageHealth {
-            self.0.health()
-        }
-    }
 
     fn log_id(index: u64) -> LogId {
         LogId::new(leadership(1, 1), index)
@@ -273,7 +219,7 @@ mod tests {
     fn machine_at(index: u64) -> StateMachine {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
         let state = Replicated::<Nothing>::open(Some(&state_at(index)), arrivals).expect("it was encoded");
-        let storage = Arc::new(SlowStorage::default());
+        let storage = Arc::new(TestStorage::default());
         let state = SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() };
         StateMachine {
             group: GROUP,
