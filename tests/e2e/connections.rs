@@ -237,13 +237,14 @@ async fn stalled_bodies_use_up_the_budget_of_large_requests_and_give_it_back() {
 }
 
 #[tokio::test]
-async fn a_list_counts_against_the_budget_by_the_limits_that_its_requests_meet() {
+async fn a_list_counts_against_the_budget_by_the_limits_that_it_meets_and_is_decided_as_far_as_it_fits() {
     let limit = |number| json!({"name": format!("l{number}"), "match": {"endpoint": "all"}, "rate": 1, "per": "1s"});
     let config = json!({"connections": {"max_in_flight_mb": 32}, "limits": (0..100).map(limit).collect::<Vec<_>>()});
     let node = Home::with_config(&config.to_string()).start();
     for (endpoint, is_shed) in [("all", true), ("none", false)] {
         let many = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": endpoint}); 300]})).await;
-        assert_eq!(many.body["results"][0].to_string().contains("max_in_flight_mb"), is_shed, "{endpoint}");
+        let shed = [0, 299].map(|index| many.body["results"][index].to_string().contains("max_in_flight_mb"));
+        assert_eq!(shed, [false, is_shed], "{endpoint}");
     }
 }
 

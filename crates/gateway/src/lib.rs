@@ -41,7 +41,7 @@ pub use shared::{SharedDecision, SharedLimits, SharedUnits};
 const REQUEST_BYTES: usize = 2 << 10;
 const FURTHER_LIMIT_BYTES: usize = 1_280;
 
-/// Up to so many limits, a list is not matched a second time to count its memory.
+/// Up to so many limits, a list is not matched a second time to count its memory, and may take 3.5 times what is counted.
 const FEW_LIMITS: usize = 4;
 
 /// Decides requests, whatever protocol they came by.
@@ -156,22 +156,30 @@ impl Gateway {
 
     /// Holds the memory that a list of requests takes until it is answered, which grows with the limits that each meets.
     ///
-    /// # Errors
-    /// The budget of requests in flight is used up.
-    pub async fn hold_memory(&self, requests: &[AcquireRequest<'_>]) -> Result<HeldBytes<'_>, BudgetExhausted> {
+    /// Returns the first requests, as many as the budget has room for: a list that exceeds the whole budget is decided part by part.
+    pub async fn hold_memory<'a, 'b>(
+        &self,
+        requests: &'a [AcquireRequest<'b>],
+    ) -> (&'a [AcquireRequest<'b>], HeldBytes<'_>) {
         let mut bytes = requests.len() * REQUEST_BYTES;
-        let (mut held, limits) = (self.in_flight.hold(bytes)?, self.node.limits());
+        let (mut held, limits) = (self.in_flight.nothing(), self.node.limits());
+        if held.grow_to(bytes).is_err() {
+            return (&[], held);
+        }
         if limits.len() <= FEW_LIMITS {
-            return Ok(held);
+            return (requests, held);
         }
 
         let mut slice = TimeSlice::default();
-        for request in requests.iter().filter(|request| request.validate().is_ok()) {
+        for (index, request) in requests.iter().enumerate().filter(|(_, request)| request.validate().is_ok()) {
             slice.take_turn().await;
-            bytes += to_decide(request, None, None).matching(&limits).skip(1).count() * FURTHER_LIMIT_BYTES;
-            held.grow_to(bytes)?;
+            let met = to_decide(request, None, None).matching(&limits).count() + usize::from(request.limit.is_some());
+            bytes += met.saturating_sub(1) * FURTHER_LIMIT_BYTES;
+            if held.grow_to(bytes).is_err() {
+                return (&requests[..index], held);
+            }
         }
-        Ok(held)
+        (requests, held)
     }
 
     /// Keys of AI providers.

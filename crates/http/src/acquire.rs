@@ -14,7 +14,7 @@ use tollgate_cluster::{Slice, Verdict};
 use super::access::refusal;
 use super::body::Raw;
 use super::respond::{ANSWER_BYTES, FullResponse, acquire_problem, answer, millis, over_budget, verdict_response};
-use tollgate_gateway::{Gateway, Grant, costs_of, in_order};
+use tollgate_gateway::{BudgetExhausted, Gateway, Grant, costs_of, in_order};
 
 /// The answer to a verdict; it names a reservation where a permit was given, since only settling that returns it.
 fn answer_to(gateway: &Gateway, request: &AcquireRequest<'_>, verdict: &Verdict) -> AcquireAnswer {
@@ -179,13 +179,11 @@ pub(super) async fn answer_all(
     requests: &[AcquireRequest<'_>],
 ) -> impl ExactSizeIterator<Item = Result<AcquireAnswer, Problem>> {
     // The memory is held until the last answer is written.
-    let mut decided = match gateway.hold_memory(requests).await {
-        Ok(held) => Ok((gateway.acquire_many(requests).await.into_iter(), held)),
-        Err(error) => Err(error),
-    };
+    let (fitting, held) = gateway.hold_memory(requests).await;
+    let mut verdicts = gateway.acquire_many(fitting).await.into_iter();
     requests.iter().map(move |request| {
-        let (verdicts, _held) = decided.as_mut().map_err(|error| over_budget(*error))?;
-        let verdict = verdicts.next().expect("each request has a verdict");
+        let _held = &held;
+        let verdict = verdicts.next().ok_or_else(|| over_budget(BudgetExhausted))?;
         verdict.map(|verdict| answer_to(gateway, request, &verdict)).map_err(acquire_problem)
     })
 }
