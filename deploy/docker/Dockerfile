@@ -18,6 +18,7 @@ RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then \
 
 WORKDIR /src
 COPY Cargo.lock Cargo.toml LICENSE ./
+COPY .cargo .cargo
 COPY crates crates
 COPY simulations simulations
 COPY deploy/dist.sh deploy/

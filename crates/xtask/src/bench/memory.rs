@@ -1,6 +1,8 @@
 //! `cargo xtask bench memory`: what a bucket costs in a whole node.
+#![expect(clippy::disallowed_methods, reason = "it waits in real time, and has no runtime")]
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
@@ -12,6 +14,9 @@ use crate::http;
 
 /// Requests in one call.
 const BATCH: u64 = 1_000;
+
+/// Time after the last request in which the allocator gives freed memory back.
+const SETTLING: Duration = Duration::from_secs(3);
 
 /// Options of `cargo xtask bench memory`.
 #[derive(Args)]
@@ -44,7 +49,10 @@ pub(crate) fn memory(args: &MemoryArgs) -> Result<()> {
     if let Some(minutes) = args.soak {
         return soak(minutes, args.svg.as_deref());
     }
-    println!("{:<22}{:>12}{:>14}{:>14}{:>16}", "buckets", "count", "before MiB", "after MiB", "bytes/bucket");
+    println!(
+        "{:<22}{:>12}{:>14}{:>14}{:>16}{:>16}",
+        "buckets", "count", "before MiB", "after MiB", "bytes/bucket", "under load"
+    );
     for (name, limit) in LIMITS {
         let server = node_server(&[])?;
         http::ask(server.address(), "PUT", "/v1/limits/memory", limit)?;
@@ -55,10 +63,17 @@ pub(crate) fn memory(args: &MemoryArgs) -> Result<()> {
             http::ask(server.address(), "POST", "/v1/acquire_many", &batch(first, args.buckets))?;
         }
 
+        let loaded = server.resident_bytes()?;
+        std::thread::sleep(SETTLING);
         let after = server.resident_bytes()?;
         let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
-        let each = (after - before) as f64 / args.buckets as f64;
-        println!("{name:<22}{:>12}{:>14.1}{:>14.1}{each:>16.1}", args.buckets, mebibytes(before), mebibytes(after));
+        let [each, loaded] = [after, loaded].map(|bytes| bytes.saturating_sub(before) as f64 / args.buckets as f64);
+        println!(
+            "{name:<22}{:>12}{:>14.1}{:>14.1}{each:>16.1}{loaded:>16.1}",
+            args.buckets,
+            mebibytes(before),
+            mebibytes(after)
+        );
     }
 
     Ok(())
