@@ -144,6 +144,11 @@ mod tests {
     }
 
     #[test]
+    fn a_wall_clock_before_1970_shows_no_time() {
+        assert_eq!([-1, 5].map(|wall_ns| reading(9, wall_ns, 1).since_epoch().as_nanos()), [0, 5]);
+    }
+
+    #[test]
     fn resuming_counts_the_time_away_and_never_backwards() {
         let stamp = Stamp { at: ShardTime::from_nanos(1_000), reading: reading(500, 9_000, 1) };
         let cases = [

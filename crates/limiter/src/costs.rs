@@ -107,6 +107,15 @@ mod tests {
         }
         assert_eq!(Costs::new(None, &others).of(&Unit::default()), None);
         assert_eq!(unit("requests"), Unit::default());
+        assert_eq!([unit("tokens").as_str(), Unit::default().as_str()], ["tokens", "requests"]);
+    }
+
+    #[test]
+    fn costs_are_listed_with_that_in_requests_first() {
+        let others = [("tokens".into(), 1_200)];
+        let (both, tokens) = (Costs::new(Some(2), &others), Costs::new(None, &others));
+        assert_eq!((both.requests(), both.iter().collect()), (2, vec![("requests", 2), ("tokens", 1_200)]));
+        assert_eq!((tokens.requests(), tokens.iter().collect()), (0, vec![("tokens", 1_200)]));
     }
 
     #[test]

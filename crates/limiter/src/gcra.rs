@@ -245,6 +245,19 @@ mod tests {
     }
 
     #[test]
+    fn an_interval_is_a_fraction_in_lowest_terms_or_is_rounded_up() {
+        for (rate, per_ns, expected) in [
+            (10, SECOND, (SECOND / 10, 1)),
+            (6, SECOND, (SECOND / 2, 3)),
+            (9 * SECOND, 30 * SECOND, (10, 3)),
+            (MAX_TICKS_PER_NS, MAX_TICKS_PER_NS + 1, (MAX_TICKS_PER_NS + 1, MAX_TICKS_PER_NS)),
+            (MAX_TICKS_PER_NS + 1, MAX_TICKS_PER_NS + 2, (MAX_TICKS_PER_NS + 1, MAX_TICKS_PER_NS)),
+        ] {
+            assert_eq!(interval(rate, per_ns), expected, "{rate} per {per_ns} ns");
+        }
+    }
+
+    #[test]
     fn impossible_paces_are_refused_by_name() {
         let cases = [
             ((0, SECOND, 1), "rate"),

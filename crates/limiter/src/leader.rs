@@ -13,6 +13,7 @@ mod receipt_ends;
 mod resets;
 mod reshaping;
 mod spending;
+mod window_uses;
 mod windowed;
 
 use std::collections::BTreeMap;
@@ -957,9 +958,9 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_is_seldom_used_costs_at_most_128_bytes_and_the_budget_counts_no_less() {
+    fn a_window_that_is_seldom_used_costs_at_most_96_bytes_and_the_budget_counts_no_less() {
         let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
-        for (algorithm, most) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 128)] {
+        for (algorithm, most) in [(Algorithm::FixedWindow(day, None), 64), (Algorithm::SlidingWindow(day), 96)] {
             let (state, mut leader) = used_once(algorithm);
             leader.tick(&state, ShardTime::from_nanos(2 * SECOND), 2 * BUCKETS);
             let bytes = state.bytes() + leader.limits.values().map(Spending::bytes).sum::<usize>();

@@ -215,6 +215,13 @@ impl Algorithm {
         matches!(self, Self::Concurrency { .. })
     }
 
+    /// The algorithm as it is configured: without the correction of its calendar, which each shard makes by itself.
+    #[must_use]
+    pub fn uncorrected(self) -> Self {
+        let Self::FixedWindow(quota, Some(calendar)) = self else { return self };
+        Self::FixedWindow(quota, Some(Calendar::new(calendar.unit, calendar.zone)))
+    }
+
     /// Its pace, if it has one: windows and permits have none.
     pub(crate) fn pace(&self) -> Option<Pace> {
         match self {

@@ -195,6 +195,18 @@ impl WindowUse {
         carried
     }
 
+    /// The instant at which a sliding window's units stop counting, if they are exactly those of its only grant.
+    pub(crate) fn end_of_only(&self, rule: WindowRule, grants: &[SliceGrant]) -> Option<ShardTime> {
+        let (WindowRule::Sliding(_), [used], [grant]) = (rule, self.slices.as_slice(), grants) else { return None };
+        let is_same = (used.start, used.units) == (grant.start, grant.units);
+        (is_same && used.until <= rule.grant_counts_until(grant.end)).then_some(used.until)
+    }
+
+    /// Lets nothing count beyond `end`.
+    pub(crate) fn end_by(&mut self, end: ShardTime) {
+        self.slices.iter_mut().for_each(|slice| slice.until = slice.until.min(end));
+    }
+
     /// Forgets the slices that no longer count.
     pub(crate) fn prune(&mut self, now: ShardTime) {
         self.slices.retain(|slice| slice.until > now);

@@ -46,8 +46,8 @@ use queues::{Place, Queues, Turn};
 use remotely_cached::RemotelyCachedDenials;
 use request::settled_by;
 use tollgate_limiter::{
-    Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Decision, Leader, Planted, Receipt,
-    SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
+    Algorithm, Applied, ArrivalWitness, BucketId, BucketStatus, ClockReading, Command, Decision, Leader, Planted,
+    Receipt, SettleError, Settled, Settlement, ShardClock, ShardTime, SpentAt, Stamp, State,
 };
 use waiting::WaitingRequests;
 
@@ -925,7 +925,7 @@ fn awaits_change(context: &Context<'_>, acquire: &Acquire) -> bool {
         return false;
     }
     let newest = limits.with_id(acquire.bucket.limit).map(|limit| limit.algorithm);
-    acquire.version > limits.version() || state.algorithm(acquire.bucket.limit) != newest
+    acquire.version > limits.version() || state.algorithm(acquire.bucket.limit).map(Algorithm::uncorrected) != newest
 }
 
 /// True if the shard knows nothing yet of a bucket's limit, which is among the newest limits.

@@ -95,7 +95,30 @@ pub fn cluster_of(founders: &BTreeMap<NodeId, String>) -> u128 {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_storage::MemoryStorage;
+
     use super::*;
+
+    struct Bits(u128);
+
+    impl Entropy for Bits {
+        fn bits(&self) -> u128 {
+            self.0
+        }
+    }
+
+    #[tokio::test]
+    async fn data_stays_that_of_its_first_node_until_that_has_left() {
+        let storage = MemoryStorage::new();
+        let of_data = async |node, bits| NodeIdentity::of_data(&storage, node, &Bits(bits)).await;
+        let first = of_data(1, 7).await.expect("new data is anybody's");
+        assert_eq!(first, NodeIdentity { node: 1, instance: 7, cluster: None, left: false });
+        assert_eq!(of_data(1, 8).await.ok(), Some(first));
+        assert!(matches!(of_data(2, 8).await, Err(IdentityError::OtherNode { found: 1, asked: 2 })));
+
+        NodeIdentity { cluster: Some(3), left: true, ..first }.save(&storage).await.expect("memory does not fail");
+        assert!(matches!(of_data(1, 8).await, Err(IdentityError::Left(1))));
+    }
 
     fn list(nodes: &[(NodeId, &str)]) -> BTreeMap<NodeId, String> {
         nodes.iter().map(|(node, address)| (*node, (*address).to_owned())).collect()

@@ -100,3 +100,22 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
     assert!(left.elapsed() >= std::time::Duration::from_millis(1_500), "answered after {:?}", left.elapsed());
 }
+
+#[tokio::test]
+async fn a_change_just_after_the_leader_died_waits_for_the_next_and_leaves_unused_buckets_whole() {
+    let mut cluster = Cluster::start(3, vec![limit("slow", token_bucket(100, SECOND, 1_000))]).await;
+    cluster.until_led().await;
+    for user in 0..8 {
+        assert!(cluster.acquire(1, &format!("before{user}"), 1).await.allowed);
+    }
+    let leader = cluster.nodes[&1].leader().expect("the cluster is ready");
+    cluster.kill(leader).await;
+
+    // By the slower pace, what the dead node may have spent would count for days.
+    let asked = leader % 3 + 1;
+    assert_eq!(cluster.while_time_passes(cluster.nodes[&asked].put_limit(of_burst(1_000))).await, Ok(false));
+    cluster.until_exact(asked).await;
+    for user in 0..8 {
+        assert!(cluster.acquire(asked, &format!("user{user}"), 1_000).await.allowed, "user {user}");
+    }
+}

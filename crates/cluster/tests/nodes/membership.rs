@@ -91,3 +91,11 @@ async fn what_cannot_be_changed_is_refused() {
     assert_eq!(cluster.nodes[&1].remove_node(1).await, Err(ChangeError::LastNode));
     assert_eq!(cluster.nodes[&1].set_draining(9, true).await, Err(ChangeError::UnknownNode));
 }
+
+#[tokio::test]
+async fn a_derived_secret_is_the_same_at_all_nodes_and_serves_one_purpose() {
+    let cluster = Cluster::start(3, Vec::new()).await;
+    let secret = |node, purpose| cluster.nodes[&node].derive_secret(purpose);
+    assert_eq!([secret(2, "a"), secret(3, "a")], [secret(1, "a"); 2]);
+    assert_ne!(secret(1, "a"), secret(1, "b"));
+}

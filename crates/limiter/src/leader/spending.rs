@@ -5,12 +5,13 @@ use super::bucket::Bucket;
 use super::options::LeaderOptions;
 use super::pending_grants::Want;
 use super::receipt_ends::{has_passed, latest_end, named_end, slice_now};
+use super::window_uses::WindowUses;
 use super::{paced, windowed};
 use crate::gcra::Rounding;
 use crate::refunds::{Moved, Refund, Refunds};
 use crate::state::LimitState;
 use crate::window::{SliceGrant, WindowRule, WindowUse};
-use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime, Table};
+use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
 
 /// The buckets of one limit, beside the algorithm that their figures are of. A bucket that is missing stands where
 /// [`LimitState`] says that it starts: at all that was ever granted.
@@ -19,7 +20,7 @@ pub(super) enum Spending {
     /// Each bucket's arrival, and what was given back.
     Paced(Algorithm, Arrivals, Refunds),
     /// Units that each bucket has spent, slice by slice.
-    Windowed(Algorithm, Table<WindowUse>),
+    Windowed(Algorithm, WindowUses),
     /// Permits stand in the replicated state only.
     Permitted,
 }
@@ -31,7 +32,7 @@ impl Spending {
                 Self::Paced(limit.algorithm, Arrivals::default(), Refunds::default())
             }
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => {
-                Self::Windowed(limit.algorithm, Table::default())
+                Self::Windowed(limit.algorithm, WindowUses::default())
             }
             Algorithm::Concurrency { .. } => Self::Permitted,
         }
@@ -53,7 +54,7 @@ impl Spending {
                     return Self::new(limit);
                 };
 
-                Self::Windowed(new, if old.cuts_like(rule) { uses } else { rehomed(&uses, rule, change.at) })
+                Self::Windowed(new, if old.cuts_like(rule) { uses } else { uses.rehomed(rule, change.at) })
             }
             (Self::Paced(..) | Self::Windowed(..), None) | (Self::Permitted, _) => Self::new(limit),
         }
@@ -80,7 +81,7 @@ impl Spending {
     /// Estimate of the bytes that the buckets take outside their table.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
-            Self::Windowed(_, uses) => uses.estimate_sum(WindowUse::heap_bytes),
+            Self::Windowed(_, uses) => uses.heap_bytes(),
             Self::Paced(..) | Self::Permitted => 0,
         }
     }
@@ -117,11 +118,8 @@ impl Spending {
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return 0 };
                 let Some(start) = slice_now(granted, receipt) else { return 0 };
-                let used = uses.get_or_insert_with(receipt.bucket.key, || {
-                    WindowUse::from_grants(rule, granted.slices(receipt.bucket.key))
-                });
-
-                used.give_back(start, units, now)
+                let key = receipt.bucket.key;
+                uses.expand(rule, key, granted.slices(key)).give_back(start, units, now)
             }
             Self::Permitted => 0,
         }
@@ -141,15 +139,14 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return false };
-                let used = uses.get_or_insert_with(key, || WindowUse::from_grants(rule, granted.slices(key)));
-                used.spend(rule, units, now);
+                uses.expand(rule, key, granted.slices(key)).spend(rule, units, now);
                 true
             }
             Self::Permitted => false,
         }
     }
 
-    /// True if this leadership has spent from the bucket, and that has not refilled.
+    /// True if this leadership has spent from the bucket what the state may not know of, and that has not refilled.
     pub(super) fn has_spent(&self, key: Key, now: ShardTime) -> bool {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.rounded_up(key).is_some_and(|arrival| arrival > now),
@@ -174,8 +171,7 @@ impl Spending {
             }
             (Self::Windowed(old, from), Self::Windowed(new, to)) => {
                 let (Some(old), Some(new)) = (WindowRule::of(old), WindowRule::of(new)) else { return false };
-                let mut used =
-                    from.get(key).cloned().unwrap_or_else(|| WindowUse::from_grants(old, granted.slices(key)));
+                let mut used = from.get(key).cloned().unwrap_or_else(|| from.by_grants(old, key, granted.slices(key)));
                 used.prune(now);
                 if used.is_empty() {
                     return false;
@@ -263,14 +259,7 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return trimmable };
-                uses.sweep(keys, |key, used| {
-                    used.prune(now);
-
-                    // Where all that is granted is spent, the state says as much.
-                    let mut by_grants = WindowUse::from_grants(rule, granted.slices(key));
-                    by_grants.prune(now);
-                    *used == by_grants && !is_in_flight(key)
-                });
+                uses.forget(rule, granted, now, keys, is_in_flight);
             }
             Self::Permitted => {}
         }
@@ -363,7 +352,7 @@ impl Spending {
             }
             Self::Windowed(algorithm, uses) => {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
-                let used = uses.get_or_insert_with(id.key, || WindowUse::from_grants(rule, bucket.slices()));
+                let used = uses.expand(rule, id.key, bucket.slices());
                 used.prune(now);
                 let needed = windowed::slices_for(rule, used, want, bucket.slices(), options.commit_ns, now);
                 grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
@@ -376,7 +365,7 @@ impl Spending {
     pub(super) fn exact_grants(&self, grants: &mut Grants, limit: LimitId, granted: &LimitState, now: ShardTime) {
         let keys: Box<dyn Iterator<Item = Key>> = match self {
             Self::Paced(_, arrivals, _) => Box::new(arrivals.iter().map(|(key, _)| key)),
-            Self::Windowed(_, uses) => Box::new(uses.iter().map(|(key, _)| key)),
+            Self::Windowed(_, uses) => Box::new(uses.keys()),
             Self::Permitted => Box::new(std::iter::empty()),
         };
         keys.for_each(|key| self.exact_grant(grants, BucketId::new(limit, key), granted, now));
@@ -415,15 +404,6 @@ pub(super) enum Lowered {
 /// Returns whether the committed ceiling differs from the actual arrival.
 fn is_rounded_up(granted: &LimitState, key: Key, arrival: ShardTime, now: ShardTime) -> bool {
     granted.start(key).max(arrival) > now && granted.ceiling(key) != Some(arrival)
-}
-
-/// The same uses where time is cut in another way.
-fn rehomed(uses: &Table<WindowUse>, new: WindowRule, changed: ShardTime) -> Table<WindowUse> {
-    let mut table = Table::default();
-    for (key, used) in uses.iter() {
-        table.insert(key, used.clone().rehomed(new, changed));
-    }
-    table
 }
 
 /// True if what is left of a bucket's ceiling is less than a unit, and the bucket so slow that nothing is asked for ahead.

@@ -2,8 +2,9 @@
 
 use super::context::DecisionContext;
 use super::pending_grants::Want;
+use super::window_uses::WindowUses;
 use crate::window::{Slice, SliceGrant, WindowRule, WindowUse};
-use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt, Table};
+use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
 
 /// A single grant is sized to last for so many commits at the window's own rate.
 const COMMITS_PER_GRANT: i128 = 20;
@@ -18,12 +19,12 @@ const COMMITS_TO_DECIDE: i64 = 4;
 const MOST_SLICES: usize = 64;
 
 impl DecisionContext<'_> {
-    pub(super) fn decide_windowed(&mut self, rule: WindowRule, uses: &mut Table<WindowUse>) -> Decision {
+    pub(super) fn decide_windowed(&mut self, rule: WindowRule, uses: &mut WindowUses) -> Decision {
         let key = self.ask.bucket.key;
         if let Some(used) = uses.get_mut(key) {
             return self.decide_on(rule, used, false);
         }
-        let mut used = WindowUse::from_grants(rule, self.granted.slices(key));
+        let mut used = uses.by_grants(rule, key, self.granted.slices(key));
         let is_new = used.is_empty();
         let decision = self.decide_on(rule, &mut used, is_new);
         if matches!(decision, Decision::Admitted(..)) && self.ask.cost > 0 {

@@ -1,7 +1,7 @@
 //! Limits that change while leaders come and go.
 
 use proptest::prelude::*;
-use tollgate_limiter::{Algorithm, LimitId, LimitSpec, Pace, Quota, ShardTime};
+use tollgate_limiter::{Algorithm, Command, Key, LimitId, LimitSpec, Pace, Quota, ShardTime};
 
 use crate::cluster::{Cluster, key};
 use crate::history::{Admission, first_violation};
@@ -127,6 +127,30 @@ fn overflow_of_a_bucket(cluster: &Cluster) -> Option<String> {
             overflow(&versions, limit, &events)
         },
     )
+}
+
+#[test]
+fn ceilings_that_a_change_has_no_room_for_go_before_it_and_outlive_a_crash() {
+    const BUCKETS: u128 = 70_000;
+    let pace = |rate, per_ns| Algorithm::TokenBucket(Pace::new(rate, per_ns, 10).expect("a legal pace"));
+    let mut shard = Shard::of(pace(10, 1_000_000_000), at(1_000_000_000));
+    let keys =
+        (1..=BUCKETS).map(|number| Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)));
+    assert!(keys.clone().all(|key| shard.acquire(key, 4).is_ok()));
+    while shard.commit() {}
+
+    let mut entries = Vec::new();
+    while shard.state.limits_version() < 2 {
+        let shapes = vec![LimitSpec::new(LimitId(0), pace(1, 3_600_000_000_000))];
+        let command = shard.leader.reshape(&shard.state, shard.stamp(), 2, shapes);
+        shard.state.apply(&command);
+        shard.leader.sync_with(&shard.state);
+        entries.push(matches!(command, Command::Reshape { .. }));
+        assert!(entries.len() <= 2, "the change is never made");
+    }
+    assert_eq!(entries, [false, true]);
+    shard.crash();
+    assert!(keys.into_iter().all(|key| shard.peek(key).remaining == 6));
 }
 
 /// A bucket that is whole by the old pace need not be so by the new one, which counts from when the change was proposed.

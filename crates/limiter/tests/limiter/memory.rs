@@ -1,7 +1,9 @@
 //! The cap on buckets, and what waits for what.
 
+use proptest::prelude::*;
 use tollgate_limiter::{
-    AcquireInput, Algorithm, BucketId, Budget, Decision, Key, LeaderOptions, LimitId, LimitName, Pace, Quota, Refusal,
+    AcquireInput, Algorithm, BucketId, BucketStatus, Budget, Decision, Key, LeaderOptions, LimitId, LimitName, Pace,
+    Quota, Refusal,
 };
 
 use crate::cluster::key;
@@ -251,4 +253,76 @@ fn the_budget_counts_each_replica_and_each_slice_of_a_busy_window_until_its_lead
     }
     drop(shard);
     assert_eq!((budget.held(), budget.bytes()), (0, 0));
+}
+
+/// Something that happens to a window of 12 units.
+#[derive(Clone, Copy, Debug)]
+enum WindowStep {
+    Acquire(u64),
+    /// The last units that were taken come back.
+    GiveBack,
+    Reset,
+    Pass {
+        ms: i64,
+    },
+    Slide {
+        seconds: i64,
+    },
+    Fix {
+        seconds: i64,
+    },
+}
+
+fn window_steps() -> impl Strategy<Value = Vec<WindowStep>> {
+    let step = prop_oneof![
+        6 => (0..5_u64).prop_map(WindowStep::Acquire),
+        1 => Just(WindowStep::GiveBack),
+        1 => Just(WindowStep::Reset),
+        // Within a slice, to the end of a window, and anywhere.
+        6 => prop_oneof![0..900_i64, 31_500..32_500_i64, 0..70_000_i64].prop_map(|ms| WindowStep::Pass { ms }),
+        2 => prop_oneof![Just(32), Just(64)].prop_map(|seconds| WindowStep::Slide { seconds }),
+    ];
+
+    // A fixed window keeps no instant of use, so it comes last: one that slid again would count for up to a slice longer.
+    let last = prop_oneof![Just(32), Just(64)].prop_map(|seconds| WindowStep::Fix { seconds });
+    (prop::collection::vec(step, 1..30), last).prop_map(|(steps, last)| [steps, vec![last]].concat())
+}
+
+/// The standing of a bucket after each step, at a leader that looks at so many `keys` in between to forget them.
+fn standings(steps: &[WindowStep], keys: usize) -> Vec<BucketStatus> {
+    let quota = |seconds| Quota::new(12, seconds * SECOND).expect("a legal quota");
+    let mut shard = Shard::of(Algorithm::SlidingWindow(quota(32)), at(SECOND));
+    let mut last_receipt = None;
+    let mut standing_after = |step: &WindowStep| {
+        match *step {
+            WindowStep::Acquire(cost) => {
+                if let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost, ..ask(key(0)) }) {
+                    last_receipt = Some(receipt);
+                }
+            }
+            WindowStep::GiveBack => {
+                if let Some(receipt) = last_receipt.take() {
+                    shard.leader.give_back(&shard.state, shard.now, &receipt, receipt.units);
+                }
+            }
+            WindowStep::Reset if shard.state.has_deposed(shard.now) => {}
+            WindowStep::Reset => shard.leader.reset(&shard.state, ask(key(0)).bucket, shard.now),
+            WindowStep::Pass { ms } => shard.now = shard.now.plus(ms * MS),
+            WindowStep::Slide { seconds } => shard.set_limit(LimitId(0), Algorithm::SlidingWindow(quota(seconds))),
+            WindowStep::Fix { seconds } => shard.set_limit(LimitId(0), Algorithm::FixedWindow(quota(seconds), None)),
+        }
+        while shard.commit() {}
+        shard.leader.forget(&shard.state, shard.now, keys);
+        shard.peek(key(0))
+    };
+    steps.iter().map(&mut standing_after).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn what_a_leader_forgets_of_a_window_changes_no_answer(steps in window_steps()) {
+        prop_assert_eq!(standings(&steps, 100), standings(&steps, 0));
+    }
 }

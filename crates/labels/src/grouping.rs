@@ -16,6 +16,7 @@ pub struct Grouping<'a> {
 
 impl<'a> Grouping<'a> {
     /// Reads an entry of `by`.
+    #[inline]
     pub fn new(entry: &'a str) -> Self {
         match entry.strip_prefix("ip/").and_then(|bits| bits.parse().ok()) {
             Some(prefix_bits) => Self { label: IP_LABEL, prefix_bits },
@@ -29,6 +30,7 @@ impl<'a> Grouping<'a> {
     }
 
     /// An address in the form of RFC 5952, with IPv4-mapped ones as IPv4 and the bits after the prefix cleared. Other values stay as they are.
+    #[inline]
     pub fn normalised(self, value: &str) -> Cow<'_, str> {
         // A whole IPv4 address has one spelling.
         if self.label != IP_LABEL || (self.prefix_bits >= Ipv4Addr::BITS && !value.contains(':')) {
