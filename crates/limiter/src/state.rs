@@ -71,19 +71,29 @@ impl State {
         self.limits_version
     }
 
-    /// Returns whether buckets still count as spent what an earlier leadership may have spent up to its horizon.
-    pub fn is_recovering(&self, now: ShardTime) -> bool {
-        now < self.horizon && self.limits.values().any(|limit| limit.recovers(self.horizon, now))
+    /// Returns whether buckets still count as spent what an earlier leadership may have spent up to its horizon. Leaders
+    /// set the horizon `lead_ns` ahead.
+    pub fn is_recovering(&self, now: ShardTime, lead_ns: i64) -> bool {
+        let horizon = self.recovery_horizon(now, lead_ns);
+
+        // The first test spares an idle shard the walk over its limits.
+        now < self.horizon.plus(lead_ns) && self.limits.values().any(|limit| limit.recovers(horizon, now))
     }
 
     /// Returns whether a change to `shapes` would rescale what buckets count as spent only until the horizon of an earlier leadership
     /// has passed: counted by a slower pace, those moments would become hours.
-    pub fn would_prolong_recovery(&self, shapes: &[LimitSpec], now: ShardTime) -> bool {
+    pub fn would_prolong_recovery(&self, shapes: &[LimitSpec], now: ShardTime, lead_ns: i64) -> bool {
+        let horizon = self.recovery_horizon(now, lead_ns);
         let is_prolonged = |shape: &LimitSpec| {
-            let limit = self.limits.get(&shape.id).filter(|limit| limit.recovers(self.horizon, now));
+            let limit = self.limits.get(&shape.id).filter(|limit| limit.recovers(horizon, now));
             limit.is_some_and(|limit| limit.algorithm != shape.algorithm && limit.counts_like(&shape.algorithm))
         };
         shapes.iter().any(is_prolonged)
+    }
+
+    /// The latest horizon that an earlier leadership can have had: a handover takes the horizon back, but does not end a recovery.
+    fn recovery_horizon(&self, now: ShardTime, lead_ns: i64) -> ShardTime {
+        self.horizon.max(now.plus(lead_ns))
     }
 
     /// True if receipts of a leadership still count: it is the present one, or all since were handed over without a loss.

@@ -347,7 +347,7 @@ impl<W: Waiter> Shard<W> {
     fn due(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
         let Context { state, limits, .. } = *leading.context;
         if limits.version() > state.limits_version() {
-            return leading.follow_limits(stamp);
+            return leading.follow_limits(stamp, self.options.leader.horizon_lead_ns);
         }
 
         if self.calendars == Calendars::Due {

@@ -1,7 +1,5 @@
 //! The commands by which a shard follows the cluster's limits, and its calendars follow the wall clock.
 
-use std::cell::OnceCell;
-
 use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp, State};
 
 use crate::leading::{Context, Leading};
@@ -10,8 +8,8 @@ use crate::leading::{Context, Leading};
 const MAX_LISTED: usize = 64;
 
 impl<'a> Leading<'a> {
-    /// The command that has the shard count by the newest limits; `None` if it has to wait, for less than the time by which leaders spend ahead.
-    pub(crate) fn follow_limits(&mut self, stamp: Stamp) -> Option<Command> {
+    /// The command that has the shard count by the newest limits; `None` if it has to wait, for less than the horizon's `lead_ns`.
+    pub(crate) fn follow_limits(&mut self, stamp: Stamp, lead_ns: i64) -> Option<Command> {
         let Context { state, limits, agreement, .. } = *self.context;
         let may_amend = agreement.has_extensions && limits.len() > MAX_LISTED;
         let changed = limits.changed_since(state.limits_version()).filter(|_| may_amend);
@@ -20,7 +18,7 @@ impl<'a> Leading<'a> {
             Some(changed) => changed.iter().filter_map(|(id, limit)| Some(shape(*id, (*limit)?.algorithm))).collect(),
             None => limits.iter().map(|(id, limit)| shape(id, limit.algorithm)).collect(),
         };
-        if state.would_prolong_recovery(&shapes, stamp.at) {
+        if state.would_prolong_recovery(&shapes, stamp.at, lead_ns) {
             return None;
         }
 
@@ -45,15 +43,12 @@ impl<'a> Leading<'a> {
         let lead_ns = agreement.wall_lead_ns.filter(|_| agreement.has_extensions && !state.has_deposed(now));
         let wall_ns = lead_ns.map(|lead_ns| clocks.mono_ns.saturating_add(lead_ns));
 
-        // Finding it walks over all limits, so that is done once at most.
-        let known_ns = OnceCell::new();
+        // While a node is down, a new calendar begins with what the shard knows of its clock.
+        let known_ns = wall_ns.or_else(|| corrected_wall_ns(state, now));
         move |id, algorithm| {
             let Algorithm::FixedWindow(quota, Some(calendar)) = algorithm else { return LimitSpec::new(id, algorithm) };
             let before = if let Some(Algorithm::FixedWindow(_, before)) = state.algorithm(id) { before } else { None };
-
-            // While a node is down, a new calendar begins with what the shard knows of its clock.
-            let known_ns = || *known_ns.get_or_init(|| corrected_wall_ns(state, now));
-            let wall_ns = wall_ns.or_else(|| before.is_none().then(known_ns)?);
+            let wall_ns = if before.is_some() { wall_ns } else { known_ns };
             LimitSpec::new(id, Algorithm::FixedWindow(quota, Some(calendar.corrected(before, now, wall_ns))))
         }
     }

@@ -276,8 +276,8 @@ impl Leaderships {
             let group = self.group(*shard).filter(|_| !leading.leaves)?;
             let (term, members) = (term_of(leading.leadership), group.members().into_iter().collect());
             let recovering = group.shard().is_some_and(|group| {
-                let now = known_time(group, clock);
-                now.is_some_and(|now| group.state().read(|state| state.is_recovering(now)))
+                let (now, lead_ns) = (known_time(group, clock), self.args.settings.leader.horizon_lead_ns);
+                now.is_some_and(|now| group.state().read(|state| state.is_recovering(now, lead_ns)))
             });
             Some(LeadershipInfo { shard: *shard, term, members, settled: group.is_settled(), recovering })
         };

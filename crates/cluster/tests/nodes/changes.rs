@@ -116,6 +116,7 @@ async fn a_change_just_after_the_leader_died_waits_for_the_next_and_leaves_unuse
     assert_eq!(cluster.while_time_passes(cluster.nodes[&asked].put_limit(of_burst(1_000))).await, Ok(false));
     cluster.until_exact(asked).await;
     for user in 0..8 {
-        assert!(cluster.acquire(asked, &format!("user{user}"), 1_000).await.allowed, "user {user}");
+        let verdict = cluster.acquire(asked, &format!("user{user}"), 1_000).await;
+        assert!(verdict.allowed, "user {user}: {verdict:?}");
     }
 }

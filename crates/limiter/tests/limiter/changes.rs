@@ -204,7 +204,11 @@ fn a_change_waits_while_it_would_prolong_a_recovery() {
         shard.acquire(key(1), 1).expect("it is whole");
         shard.restart();
         let now = at(ms * 1_000_000);
-        assert_eq!(shard.state.would_prolong_recovery(&[LimitSpec::new(LimitId(0), new)], now), expected, "{claim}");
+        let (shapes, lead_ns) = ([LimitSpec::new(LimitId(0), new)], shard.options.horizon_lead_ns);
+        assert_eq!(shard.state.would_prolong_recovery(&shapes, now, lead_ns), expected, "{claim}");
+        shard.hand_over();
+        assert_eq!(shard.state.would_prolong_recovery(&shapes, now, lead_ns), expected, "{claim}, after a handover");
+        assert_eq!(shard.state.is_recovering(now, lead_ns), ms < 1_000, "{claim}, after a handover");
     }
 
     // A change that does not wait makes a bucket that was never used count as spent for hours.

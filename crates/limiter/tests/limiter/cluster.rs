@@ -225,7 +225,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         let Some(leader) = node.leader.as_mut().filter(|_| node.in_flight.is_none()) else { return };
         let shapes: Vec<_> = limits.iter().map(|(id, algorithm)| LimitSpec::new(*id, *algorithm)).collect();
-        if node.state.would_prolong_recovery(&shapes, stamp.at) {
+        if node.state.would_prolong_recovery(&shapes, stamp.at, HORIZON_LEAD_NS) {
             return;
         }
         let command = leader.reshape(&node.state, stamp, node.state.limits_version() + 1, shapes);
