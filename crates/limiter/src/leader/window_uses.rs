@@ -73,7 +73,15 @@ impl WindowUses {
         keys: usize,
         is_in_flight: impl Fn(Key) -> bool,
     ) {
-        self.ends.sweep(keys, |key, end| *end <= now && !granted.is_live(key, now));
+        // A grant outlasts its units by up to a slice. Until then a full entry says that they are free, also to the next leader.
+        self.ends.sweep(keys, |key, end| {
+            debug_assert!(self.full.get(key).is_none(), "{key:?} stands in both tables");
+            let has_ended = *end <= now;
+            if has_ended && granted.is_live(key, now) {
+                self.full.insert(key, WindowUse::default());
+            }
+            has_ended
+        });
         self.full.sweep(keys, |key, used| {
             used.prune(now);
             if is_in_flight(key) {
@@ -88,8 +96,9 @@ impl WindowUses {
                 return true;
             }
 
-            let end = used.end_of_only(rule, grants);
-            end.map(|end| self.ends.insert(key, end)).is_some()
+            let Some(end) = used.end_of_only(rule, grants) else { return false };
+            self.ends.insert(key, end);
+            true
         });
     }
 

@@ -326,3 +326,19 @@ proptest! {
         prop_assert_eq!(standings(&steps, 100), standings(&steps, 0));
     }
 }
+
+#[test]
+fn units_that_have_left_a_sliding_window_stay_free_after_a_handover() {
+    let once_in_32_s = Algorithm::SlidingWindow(Quota::new(1, 32 * SECOND).expect("a legal quota"));
+    let mut shard = Shard::of(once_in_32_s, at(SECOND));
+    shard.acquire(key(0), 1).expect("it is whole");
+
+    // The grant is for a slice of a second, and counts for that much longer than its unit.
+    for now in [2 * SECOND, 33 * SECOND + MS] {
+        shard.now = at(now);
+        while shard.commit() {}
+        shard.leader.forget(&shard.state, shard.now, 100);
+    }
+    shard.hand_over();
+    assert_eq!(shard.peek(key(0)).remaining, 1);
+}
