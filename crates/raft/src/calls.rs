@@ -92,7 +92,7 @@ pub enum RaftRefusal {
     /// No replica sends this: a term or a log position that cannot be, or in the name of another node.
     #[error("the call holds what no replica sends")]
     Implausible,
-    /// Parts of a snapshot got lost: it is to be sent again from its beginning.
+    /// Parts of a snapshot got lost, or the log no longer has its last entry: it is to be sent again from its beginning.
     #[error("a part of the snapshot is missing")]
     PartMissing,
 }

@@ -78,6 +78,10 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     if group.takes_nothing() {
         return Err(RaftRefusal::DiskFull);
     }
+
+    // A heartbeat does not wait for a snapshot: it is answered together with those of other groups.
+    let (incoming, _) = group.receiving();
+    let _no_installation = if request.entries.is_empty() { None } else { Some(incoming.read().await) };
     let appended = group.raft().append_entries(request).await;
     let answer = appended.map_err(stopped)?;
     if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
@@ -129,29 +133,29 @@ async fn receive(
 ) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
     let vote = part.vote;
     let (incoming, state) = group.receiving();
-    let mut incoming = incoming.lock().await;
+    let mut incoming = incoming.write().await;
     let Some((meta, snapshot)) = receiving::take(&mut incoming, part, state, turns).await? else {
         return Ok(SnapshotResponse::new(vote));
     };
 
     // Entries whose answers were late may lead beyond the snapshot. Then it only says what is committed (Ongaro and Ousterhout, 2014,
-    // figure 13, step 6): to install it would take openraft's record of what it has written back.
-    if let Some(last) = meta.last_log_id
+    // figure 13, step 6): installing it would move openraft's I/O progress backwards and fail its assertion.
+    let answer = if let Some(last) = meta.last_log_id
         && is_within_uncommitted_log(group, last).await?
     {
         let commit = AppendEntries { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit: Some(last) };
-        return match append(group, commit).await? {
-            AppendEntriesResponse::Success => {
-                group.synced().await.map(|()| SnapshotResponse::new(vote)).map_err(stopped)
+        match append(group, commit).await? {
+            AppendEntriesResponse::Success => SnapshotResponse::new(vote),
+            AppendEntriesResponse::HigherVote(higher) => SnapshotResponse::new(higher),
+            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
+                return Err(RaftRefusal::PartMissing);
             }
-            AppendEntriesResponse::HigherVote(higher) => Ok(SnapshotResponse::new(higher)),
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => Err(RaftRefusal::PartMissing),
-        };
-    }
+        }
+    } else {
+        let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
+        group.raft().install_full_snapshot(vote, snapshot).await.map_err(stopped)?
+    };
 
-    let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
-    let installed = group.raft().install_full_snapshot(vote, snapshot).await;
-    let answer = installed.map_err(stopped)?;
     // Openraft installs nothing where the log has it all, and does not wait until that log is durable. The leader would count on it.
     group.synced().await.map_err(stopped)?;
     Ok(answer)
@@ -187,10 +191,25 @@ mod tests {
         }
     }
 
+    fn vote() -> Vote {
+        Vote::new_committed(1, 1)
+    }
+
+    fn log_id(index: u64) -> LogId {
+        LogId::new(leadership(1, 1), index)
+    }
+
+    /// Appends the entries from the first up to `last`.
+    async fn append_until(group: &Replica, last: u64) {
+        let entries = (0..=last).map(|index| Entry::new_blank(log_id(index))).collect();
+        let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: None };
+        assert_eq!(append(group, request).await, Ok(AppendEntriesResponse::Success));
+    }
+
     #[tokio::test]
     async fn a_snapshot_brings_a_replica_to_its_end_and_leaves_it_the_entries_behind() {
-        let (vote, log_id) = (Vote::new_committed(1, 1), |index| LogId::new(leadership(1, 1), index));
-        for (appended, kept) in [(1, 3), (3, 3), (5, 5)] {
+        // The last entry that came before the snapshot, the last of an append that comes with it, and the end of the log.
+        for (before, late, kept) in [(1, 1, 3), (3, 3, 3), (5, 5, 5), (1, 5, 5), (3, 5, 5)] {
             let host = Host::new(HostOptions {
                 node: 2,
                 storage: Arc::new(MemoryStorage::new()),
@@ -200,17 +219,16 @@ mod tests {
                 snapshot_log_bytes: 1 << 20,
             });
             let group = host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
-            let entries = (0..=appended).map(|index| Entry::new_blank(log_id(index))).collect();
-            let request = AppendEntries { vote, prev_log_id: None, entries, leader_commit: None };
-            assert_eq!(append(&group, request).await, Ok(AppendEntriesResponse::Success));
+            append_until(&group, before).await;
 
             let meta = SnapshotMeta { last_log_id: Some(log_id(3)), ..SnapshotMeta::default() };
             let data = encode(&(Nothing, meta.last_log_id, StoredMembership::default()));
-            let part = SnapshotPart { vote, meta, offset: 0, data, is_last: true };
-            assert_eq!(receive(&group, part, &Turns::default()).await, Ok(SnapshotResponse::new(vote)));
+            let (part, turns) = (SnapshotPart { vote: vote(), meta, offset: 0, data, is_last: true }, Turns::default());
+            let (received, ()) = futures::future::join(receive(&group, part, &turns), append_until(&group, late)).await;
+            assert_eq!(received, Ok(SnapshotResponse::new(vote())), "after entries {before} and {late}");
             let ends =
                 group.raft().with_raft_state(|state| (state.local_committed().copied(), state.log_ids.last().copied()));
-            assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(kept)))), "after entry {appended}");
+            assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(kept)))), "after entries {before} and {late}");
         }
     }
 }

@@ -37,7 +37,8 @@ impl Turns {
 }
 
 /// The snapshot that comes in, part by part. Locked until it is installed, so that none that begins meanwhile takes its place.
-pub(crate) type Receiving = tokio::sync::Mutex<Option<Incoming>>;
+/// Appends of entries hold the read lock, so that the log does not grow between a look at it and the installation.
+pub(crate) type Receiving = tokio::sync::RwLock<Option<Incoming>>;
 
 /// A snapshot of which parts are here.
 pub(crate) struct Incoming {
@@ -53,7 +54,7 @@ pub(crate) struct Incoming {
 
 /// Frees a snapshot of which no more parts come: its leader has given up by now.
 pub(crate) fn drop_abandoned(receiving: &Receiving) {
-    if let Ok(mut incoming) = receiving.try_lock() {
+    if let Ok(mut incoming) = receiving.try_write() {
         incoming.take_if(|incoming| incoming.last_part.elapsed() > SNAPSHOT_PART_DEADLINE);
     }
 }
@@ -129,7 +130,7 @@ mod tests {
         let state = State::InMemory(SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() });
         let part =
             SnapshotPart { vote: Vote::new(1, 1), meta: SnapshotMeta::default(), offset, data: vec![0], is_last };
-        Ok(take(&mut *to.lock().await, part, &state, turns).await?.is_some())
+        Ok(take(&mut *to.write().await, part, &state, turns).await?.is_some())
     }
 
     #[tokio::test(start_paused = true)]
