@@ -24,6 +24,7 @@ use tollgate_mesh::peers::wire::Notice;
 use tollgate_meta::view::View;
 use tollgate_raft::{LeaderId, NodeId};
 
+use crate::alerts::attempts::Attempts;
 use crate::alerts::delivering::{ATTEMPT_ENDED_MS, Delivering};
 use crate::alerts::ledger::{LedgerClock, write};
 use crate::alerts::samples::{Samples, Taken};
@@ -58,6 +59,7 @@ pub(crate) struct AlertArgs {
     pub(crate) peers: Arc<Peers>,
     pub(crate) view: Arc<ArcSwap<View>>,
     pub(crate) samples: Arc<Samples>,
+    pub(crate) attempts: Attempts,
     pub(crate) options: watch::Receiver<AlertOptions>,
     pub(crate) environment: Environment,
 }
@@ -334,6 +336,7 @@ impl AlertState {
         });
 
         for (receiver, (number, waiting)) in due {
+            let Some(under_way) = self.args.attempts.begin() else { return };
             let is_first = self.busy_receivers.insert(receiver.clone());
             debug_assert!(is_first, "{receiver} is sent two messages at once");
             let delivering = Delivering {
@@ -351,6 +354,7 @@ impl AlertState {
             tokio::spawn(async move {
                 // In a task of its own, so that whatever becomes of it, the receiver gets the next.
                 drop(tokio::spawn(delivering.attempt()).await);
+                drop(under_way);
                 sleep(PAUSE).await;
                 drop(myself.cast(AlertMsg::Attempted(receiver)));
             });

@@ -1,6 +1,7 @@
 //! Alerts: evaluated and delivered where group 0 is led.
 
 pub(crate) mod actor;
+pub(crate) mod attempts;
 pub(crate) mod delivering;
 pub(crate) mod ledger;
 pub(crate) mod receiver_tests;

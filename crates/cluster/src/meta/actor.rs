@@ -27,6 +27,7 @@ use tollgate_meta::view::View;
 use tollgate_raft::NodeId;
 use tollgate_router::denial_cache::DenialCache;
 
+use crate::alerts::attempts::Attempts;
 use crate::meta::given_leases::GivenLeases;
 use crate::meta::mover;
 use crate::meta::msg::{ChangeReply, MetaMsg};
@@ -59,6 +60,7 @@ pub(crate) struct MetaArgs {
     pub(crate) publisher: LimitPublisher,
     pub(crate) lease: Arc<Lease>,
     pub(crate) routes: Arc<Routes>,
+    pub(crate) attempts: Attempts,
     pub(crate) environment: Environment,
 }
 
@@ -87,6 +89,7 @@ pub(crate) struct MetaState {
     publisher: LimitPublisher,
     lease: Arc<Lease>,
     routes: Arc<Routes>,
+    attempts: Attempts,
     environment: Environment,
     myself: ActorRef<MetaMsg>,
     /// The version of the limits and tokens that this node decides by, and whether it is about to decide by another.
@@ -158,7 +161,7 @@ impl Actor for MetaActor {
 
 impl MetaState {
     fn new(myself: ActorRef<MetaMsg>, args: MetaArgs) -> Self {
-        let MetaArgs { me, group, peers, supervisor, publisher, lease, routes, environment } = args;
+        let MetaArgs { me, group, peers, supervisor, publisher, lease, routes, attempts, environment } = args;
         Self {
             suspends: SuspendWatch::new(Instant::now(), environment.clock.mono_ns()),
             me,
@@ -168,6 +171,7 @@ impl MetaState {
             publisher,
             lease,
             routes,
+            attempts,
             environment,
             myself,
             in_force: 0,
@@ -387,10 +391,10 @@ impl MetaState {
         // One step at a time: the next follows from what this one leaves.
         self.moving = true;
         let (group, peers, supervisor) = (Arc::clone(&self.group), Arc::clone(&self.peers), self.supervisor.clone());
-        let myself = self.myself.clone();
+        let (attempts, myself) = (self.attempts.clone(), self.myself.clone());
         tokio::spawn(async move {
             tracing::info!(%step, "the cluster changes");
-            let is_done = mover::take(step.clone(), &group, &peers, &supervisor).await;
+            let is_done = mover::take(step.clone(), &group, &peers, &supervisor, &attempts).await;
             drop(myself.cast(MetaMsg::Moved { failed: (!is_done).then_some(step) }));
         });
     }

@@ -15,6 +15,7 @@ use tollgate_meta::state::Command;
 use tollgate_meta::view::View;
 use tollgate_raft::{MembershipError, NodeId};
 
+use crate::alerts::attempts::Attempts;
 use crate::meta::propose::propose;
 use crate::node::msg::SupervisorMsg;
 
@@ -60,11 +61,20 @@ enum StepFailure {
 }
 
 /// Takes a step; `false` if it fails.
-pub(crate) async fn take(step: Step, group: &MetaGroup, peers: &Peers, supervisor: &ActorRef<SupervisorMsg>) -> bool {
+pub(crate) async fn take(
+    step: Step,
+    group: &MetaGroup,
+    peers: &Peers,
+    supervisor: &ActorRef<SupervisorMsg>,
+    attempts: &Attempts,
+) -> bool {
     let taken = tokio::time::timeout(STEP_DEADLINE, async {
         match step {
             Step::MoveMeta { voters, learners } => group.change_members(&voters, &learners).await?,
-            Step::LeaveMeta { to } => group.transfer(to).await,
+            Step::LeaveMeta { to } => {
+                let _paused = attempts.pause().await;
+                group.transfer(to).await;
+            }
             Step::MoveShard { shard, leader, replicas } => {
                 move_shard(shard, leader, replicas, peers, supervisor).await?;
             }

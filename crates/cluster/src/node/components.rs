@@ -22,6 +22,7 @@ use tollgate_router::router::{Router, RouterArgs};
 use tollgate_router::unreturned::Unreturned;
 
 use crate::alerts::actor::AlertArgs;
+use crate::alerts::attempts::Attempts;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::LimitPublisher;
@@ -42,6 +43,7 @@ pub(crate) struct Components {
     pub(crate) settings: BucketSettings,
     pub(crate) budget: Budget,
     pub(crate) samples: Arc<Samples>,
+    pub(crate) attempts: Attempts,
     pub(crate) unreturned: Arc<Unreturned>,
     /// Groups of jobs that are led here.
     pub(crate) jobs: Arc<JobLeaders>,
@@ -78,6 +80,7 @@ impl Components {
             settings: BucketSettings { leader, deadline: options.deadline, nodes: Arc::new(AtomicU64::new(1)) },
             budget,
             samples: Arc::default(),
+            attempts: Attempts::default(),
             unreturned: Arc::default(),
             jobs: Arc::default(),
         }
@@ -125,6 +128,7 @@ impl Components {
             peers: Arc::clone(&hosting.peers),
             view: Arc::clone(&self.publisher.view),
             samples: Arc::clone(&self.samples),
+            attempts: self.attempts.clone(),
             options: options.subscribe(),
             census: Arc::clone(&hosting.census),
             environment: hosting.environment.clone(),

@@ -50,6 +50,7 @@ use tollgate_storage::StorageHealth;
 pub use definitions::Definitions;
 pub use slices::Slice;
 
+use crate::alerts::attempts::Attempts;
 use crate::alerts::receiver_tests::ReceiverTests;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
@@ -104,6 +105,7 @@ pub struct Node {
     census: Arc<Census>,
     inboxes: Arc<[Arc<Inbox>]>,
     samples: Arc<Samples>,
+    attempts: Attempts,
     alerts: watch::Sender<AlertOptions>,
     receiver_tests: ReceiverTests,
     environment: Environment,
@@ -181,7 +183,7 @@ impl Node {
         let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts);
         let reporter = parts.reporter(&meta, &hosting, &open);
         let leaderships = parts.leaderships(&hosting, &open);
-        let Components { inboxes, routes, quorums, lease, publisher, budget, samples, jobs, .. } = parts;
+        let Components { inboxes, routes, quorums, lease, publisher, budget, samples, attempts, jobs, .. } = parts;
         let quorum_ticker = QuorumTicker::start(Arc::clone(&quorums), Arc::clone(&meta), Arc::clone(&open));
 
         // The supervisor starts the actors of the shards, and meta tells it of changes.
@@ -197,6 +199,7 @@ impl Node {
             publisher: publisher.clone(),
             lease,
             routes,
+            attempts: attempts.clone(),
             environment: environment.clone(),
         };
 
@@ -237,6 +240,7 @@ impl Node {
             census,
             inboxes,
             samples,
+            attempts,
             alerts,
             receiver_tests: ReceiverTests::default(),
             environment,

@@ -104,12 +104,20 @@ impl Events for Recorder {
 
 /// A receiver of alerts, and what has arrived there.
 #[derive(Clone, Default)]
-pub(crate) struct Letters(pub(crate) Arc<Mutex<Vec<Delivery>>>);
+pub(crate) struct Letters {
+    pub(crate) arrived: Arc<Mutex<Vec<Delivery>>>,
+    /// The receiver answers when it gets this lock.
+    pub(crate) answering: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl Notifier for Letters {
     fn deliver(&self, delivery: Delivery) -> BoxFuture<'static, Attempt> {
-        self.0.lock().expect("nobody panics with it").push(delivery);
-        Box::pin(std::future::ready(Attempt::Delivered("ok".to_owned())))
+        self.arrived.lock().expect("nobody panics with it").push(delivery);
+        let answering = Arc::clone(&self.answering);
+        Box::pin(async move {
+            drop(answering.lock().await);
+            Attempt::Delivered("ok".to_owned())
+        })
     }
 }
 

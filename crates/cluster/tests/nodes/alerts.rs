@@ -1,6 +1,7 @@
 //! Alerts: from what one node measures to what is told, whoever leads.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -30,7 +31,7 @@ fn options() -> AlertOptions {
 }
 
 fn arrived(cluster: &Cluster) -> Vec<Delivery> {
-    cluster.letters.0.lock().expect("nobody panics with it").clone()
+    cluster.letters.arrived.lock().expect("nobody panics with it").clone()
 }
 
 /// Messages, each as `status of episode`.
@@ -87,6 +88,32 @@ async fn what_one_node_measures_is_told_once_and_its_end_by_the_next_leader() {
     let (own, number) = ids[0].rsplit_once('-').expect("the cluster's name and a number");
     assert!(own.len() == 32 && number == "2", "{ids:?}");
     assert_eq!(cluster.nodes[&other].read_alerts(|ledger| ledger.over().count()), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_stops_or_is_removed_leaves_no_alert_on_its_way() {
+    for (nodes, is_removed) in [(3, false), (1, false), (4, true)] {
+        let mut cluster = Cluster::start_with(nodes, Vec::new(), options()).await;
+        let unanswered = Arc::clone(&cluster.letters.answering).lock_owned().await;
+        measure_until_told(&cluster, &BTreeMap::from([(1, 1)]), 1).await;
+        tokio::spawn(async move {
+            sleep(Duration::from_millis(1_500)).await;
+            drop(unanswered);
+        });
+
+        let first = leader(&cluster);
+        if is_removed {
+            cluster.nodes[&first].remove_node(first).await.expect("it may leave");
+        } else {
+            cluster.stop(first).await;
+            cluster.start_nodes(&[first]).await;
+        }
+
+        // The clocks stand still, so the next leader would wait for ever for an attempt without a receipt.
+        let staying = &cluster.nodes[&(first % nodes + 1)];
+        cluster.until("the receipt is known", |_| staying.read_alerts(|ledger| ledger.outbox().count()) == 0).await;
+        assert_eq!(told(&cluster), ["Firing of 1"], "{nodes} nodes");
+    }
 }
 
 #[tokio::test]

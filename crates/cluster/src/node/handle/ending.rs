@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tollgate_mesh::census::OutdatedData;
@@ -62,7 +62,8 @@ impl Node {
     pub async fn drain(&self) {
         let (done, handed_over) = oneshot::channel();
         drop(self.supervisor.cast(SupervisorMsg::Drain(done)));
-        if timeout(HANDOVER_DEADLINE, handed_over).await.is_err() {
+        let (handed_over, _paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
+        if handed_over.is_err() {
             tracing::warn!("leaderships were not handed over in time");
         }
 
@@ -102,7 +103,8 @@ impl Node {
     pub async fn stop(&self) {
         let (done, handed_over) = oneshot::channel();
         drop(self.supervisor.cast(SupervisorMsg::HandOver(done)));
-        if timeout(HANDOVER_DEADLINE, handed_over).await.is_err() {
+        let (handed_over, _paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
+        if handed_over.is_err() {
             tracing::warn!("leaderships were not handed over in time: a little refill is lost");
         }
         self.supervisor.stop(None);
