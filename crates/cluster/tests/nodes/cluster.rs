@@ -105,11 +105,16 @@ impl Cluster {
 
     /// Starts these nodes, together, and waits until all that run are ready.
     pub(crate) async fn start_nodes(&mut self, ids: &[NodeId]) {
+        self.start_nodes_unready(ids).await;
+        self.until("every node is ready", |cluster| cluster.nodes.values().all(|node| node.is_ready())).await;
+    }
+
+    /// Starts these nodes, together, without waiting for leaders.
+    pub(crate) async fn start_nodes_unready(&mut self, ids: &[NodeId]) {
         let forming = Bootstrap::Founders(self.founders.clone());
         let starting = ids.iter().map(|id| self.start_node(*id, forming.clone()));
         let started = join_all(starting).await;
         self.nodes.extend(ids.iter().copied().zip(started));
-        self.until("every node is ready", |cluster| cluster.nodes.values().all(|node| node.is_ready())).await;
     }
 
     /// Has a new node join.

@@ -116,6 +116,21 @@ async fn a_batch_goes_on_at_any_node_when_the_leader_of_its_group_dies() {
     cluster.until("all replicas are the same", same_states).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_query_waits_until_its_group_is_led_again() {
+    let mut cluster = Cluster::start_with_jobs(3, 1).await;
+    let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
+    assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
+    let batch = submit(&cluster, 1, 2).await;
+    for node in 1..=3 {
+        cluster.kill(node).await;
+    }
+
+    // The nodes have just started: none has been elected yet.
+    cluster.start_nodes_unready(&[1, 2, 3]).await;
+    assert_eq!(progress(&cluster, 1, batch).await.messages(), 2);
+}
+
 /// Asks for messages until the group is led again.
 async fn lease_again(cluster: &Cluster, node: u64, worker: u64) -> Vec<LeasedMessage> {
     loop {

@@ -99,3 +99,16 @@ async fn a_derived_secret_is_the_same_at_all_nodes_and_serves_one_purpose() {
     assert_eq!([secret(2, "a"), secret(3, "a")], [secret(1, "a"); 2]);
     assert_ne!(secret(1, "a"), secret(1, "b"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_left_gets_no_lease_although_it_is_in_touch() {
+    let cluster = Cluster::start(4, Vec::new()).await;
+    let leaving = cluster.nodes[&1].leader().expect("the cluster is ready") % 4 + 1;
+    let node = &cluster.nodes[&leaving];
+    node.remove_node(leaving).await.expect("it may leave");
+    cluster.while_time_passes(node.left()).await;
+
+    // Longer than a lease, and shorter than the others go on talking to it.
+    cluster.while_time_passes(tokio::time::sleep(std::time::Duration::from_secs(3))).await;
+    assert!(!node.cluster_status().has_lease);
+}
