@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ractor::ActorRef;
 use tokio::sync::watch;
 use tollgate_alerts::AlertOptions;
 use tollgate_limiter::{Budget, LeaderOptions, Limits};
@@ -25,10 +26,11 @@ use crate::alerts::actor::AlertArgs;
 use crate::alerts::attempts::Attempts;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
-use crate::meta::actor::LimitPublisher;
+use crate::meta::actor::{LimitPublisher, MetaArgs};
 use crate::node::dispatcher::LocalServices;
 use crate::node::hosting::GroupHost;
 use crate::node::leaderships::LeadershipArgs;
+use crate::node::msg::SupervisorMsg;
 use crate::node::options::NodeOptions;
 use crate::node::report::Reporter;
 use crate::shard::actor::BucketSettings;
@@ -131,6 +133,26 @@ impl Components {
             attempts: self.attempts.clone(),
             options: options.subscribe(),
             census: Arc::clone(&hosting.census),
+            environment: hosting.environment.clone(),
+        }
+    }
+
+    /// Dependencies of the meta actor.
+    pub(crate) fn meta(
+        &self,
+        meta: &Arc<MetaGroup>,
+        hosting: &GroupHost,
+        supervisor: &ActorRef<SupervisorMsg>,
+    ) -> MetaArgs {
+        MetaArgs {
+            me: hosting.me,
+            group: Arc::clone(meta),
+            peers: Arc::clone(&hosting.peers),
+            supervisor: supervisor.clone(),
+            publisher: self.publisher.clone(),
+            lease: Arc::clone(&self.lease),
+            routes: Arc::clone(&self.routes),
+            attempts: self.attempts.clone(),
             environment: hosting.environment.clone(),
         }
     }

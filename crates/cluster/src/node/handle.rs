@@ -54,7 +54,7 @@ use crate::alerts::attempts::Attempts;
 use crate::alerts::receiver_tests::ReceiverTests;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
-use crate::meta::actor::{MetaActor, MetaArgs};
+use crate::meta::actor::MetaActor;
 use crate::meta::msg::MetaMsg;
 use crate::node::changes::{ChangeClient, LEADER_DEADLINE};
 use crate::node::components::Components;
@@ -183,7 +183,7 @@ impl Node {
         let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts);
         let reporter = parts.reporter(&meta, &hosting, &open);
         let leaderships = parts.leaderships(&hosting, &open);
-        let Components { inboxes, routes, quorums, lease, publisher, budget, samples, attempts, jobs, .. } = parts;
+        let quorums = Arc::clone(&parts.quorums);
         let quorum_ticker = QuorumTicker::start(Arc::clone(&quorums), Arc::clone(&meta), Arc::clone(&open));
 
         // The supervisor starts the actors of the shards, and meta tells it of changes.
@@ -191,19 +191,7 @@ impl Node {
         let (left_sender, left) = watch::channel(false);
         let args = SupervisorArgs { leaderships, quorums, alerts: alert_args, left: left_sender };
         let (supervisor, supervisor_end) = SupervisorActor::spawn(args).await?;
-        let args = MetaArgs {
-            me,
-            group: Arc::clone(&meta),
-            peers: Arc::clone(&peers),
-            supervisor: supervisor.clone(),
-            publisher: publisher.clone(),
-            lease,
-            routes,
-            attempts: attempts.clone(),
-            environment: environment.clone(),
-        };
-
-        let (meta_actor, meta_end) = MetaActor::spawn(args).await?;
+        let (meta_actor, meta_end) = MetaActor::spawn(parts.meta(&meta, &hosting, &supervisor)).await?;
         dispatcher.open_actors(meta_actor.clone(), supervisor.clone());
         let changes = ChangeClient {
             meta: Arc::clone(&meta),
@@ -212,6 +200,7 @@ impl Node {
             environment: environment.clone(),
         };
 
+        let Components { inboxes, publisher, budget, samples, attempts, jobs, .. } = parts;
         Ok(Self {
             me,
             meta,
