@@ -23,6 +23,8 @@ pub struct Direct {
     options: AcquireOptions,
     matched: Matched,
     shard: ShardId,
+    /// It was denied from this node's cache, and its shard was not asked.
+    is_recalled: bool,
 }
 
 /// The verdict on a request by the result of its one limit, whose bucket is in this shard.
@@ -76,13 +78,13 @@ impl Batches {
         let shard = self.shards.shard(matched.bucket.key);
         let hold_wait = self.buckets.hold_wait(Duration::ZERO);
         let options = AcquireOptions { hold_wait, ..AcquireOptions::new(limits.version()) };
-        (is_plain && is_immediate && may_fit).then_some(Direct { options, matched, shard })
+        (is_plain && is_immediate && may_fit).then_some(Direct { options, matched, shard, is_recalled: false })
     }
 
     /// Decides a run of requests, each by its one bucket; the verdicts are in their order.
-    pub async fn decide(&self, run: Vec<Direct>) -> Vec<Result<Verdict, AcquireError>> {
+    pub async fn decide(&self, mut run: Vec<Direct>) -> Vec<Result<Verdict, AcquireError>> {
         let asked_at = self.buckets.asked_now();
-        let responses = self.send(&run, asked_at).responses().await;
+        let responses = self.send(&mut run, asked_at).responses().await;
         debug_assert_eq!(responses.len(), run.len(), "each request has a place for its response");
 
         let mut unanswered = Vec::new();
@@ -91,8 +93,12 @@ impl Batches {
             let answer = response.and_then(|response| Answer::try_from(response).ok());
             match answer.filter(|answer| !matches!(answer.outcome, Outcome::Unavailable)) {
                 Some(answer) => {
-                    let Direct { options, matched, shard } = direct;
-                    self.buckets.remember_denial(&matched, &answer, asked_at);
+                    let Direct { options, matched, shard, is_recalled } = direct;
+
+                    // Remembered anew, a denial would last longer by the time of each run that recalls it.
+                    if !is_recalled {
+                        self.buckets.remember_denial(&matched, &answer, asked_at);
+                    }
                     let result = self.buckets.judge(matched, options, answer);
                     verdicts.push(result.map(|result| verdict_of(result, shard)));
                 }
@@ -104,7 +110,7 @@ impl Batches {
         }
 
         // Their shards have no leader, or others than was thought: they are asked again, as any request is.
-        let ask_again = async |(place, Direct { options, matched, shard }): (usize, Direct)| {
+        let ask_again = async |(place, Direct { options, matched, shard, .. }): (usize, Direct)| {
             let result = self.buckets.acquire_one(matched, options).await;
             (place, result.map(|result| verdict_of(result, shard)))
         };
@@ -117,16 +123,19 @@ impl Batches {
     }
 
     /// Sends each shard its part of a run as one message.
-    fn send(&self, run: &[Direct], asked_at: AskedAt) -> AwaitedRun<'_> {
+    fn send(&self, run: &mut [Direct], asked_at: AskedAt) -> AwaitedRun<'_> {
         debug_assert!(!run.is_empty(), "an empty run is never answered");
         let (replies, completed, slots) = BatchReplies::new(run.len());
         // Twice the even share of each shard: hardly any list has to grow.
         let calls_per_shard = 2 * run.len() / self.shards.inboxes.len() + 2;
         let mut by_shard: BTreeMap<ShardId, Vec<(ShardRequest, BatchSlot)>> = BTreeMap::new();
-        for (direct, slot) in run.iter().zip(slots) {
-            let Direct { options, matched, shard } = direct;
+        for (direct, slot) in run.iter_mut().zip(slots) {
+            let Direct { options, matched, shard, is_recalled } = direct;
             match self.buckets.recall_denial(matched, asked_at) {
-                Some(denied) => drop(slot.fill(denied.into())),
+                Some(denied) => {
+                    *is_recalled = true;
+                    let _ = slot.fill(denied.into());
+                }
                 None => {
                     let acquire = options.acquire(matched, 0, 0, None);
                     let calls = by_shard.entry(*shard).or_insert_with(|| Vec::with_capacity(calls_per_shard));

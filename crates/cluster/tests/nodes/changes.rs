@@ -1,5 +1,8 @@
 //! Limits that change while nodes come, go and are cut off.
 
+use std::time::Duration;
+
+use tollgate_cluster::Request;
 use tollgate_limiter::{Costs, Limit, OnUnavailable};
 
 use crate::cluster::Cluster;
@@ -71,7 +74,7 @@ async fn a_remembered_denial_is_forgotten_when_something_is_given_back() {
         let settled = cluster.nodes[&2].settle(&token, Costs::of_requests(1)).await.expect("it is settled");
         assert_eq!(settled[0].returned, 3, "{user}");
         // Whoever remembers the denial hears of it a moment later.
-        let late = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
+        let late = tokio::time::Instant::now() + Duration::from_secs(5);
         let mut admitted = 0;
         while admitted < 3 && tokio::time::Instant::now() < late {
             for node in 1..=3 {
@@ -80,6 +83,35 @@ async fn a_remembered_denial_is_forgotten_when_something_is_given_back() {
         }
         assert_eq!(admitted, 3, "{user}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remembered_denial_ends_although_one_batch_after_the_other_recalls_it() {
+    let cluster = Cluster::start(3, vec![limit("each_second", token_bucket(1, SECOND, 1))]).await;
+    cluster.until_exact(1).await;
+    let mut admitted = [0; 8];
+    for round in 0..25 {
+        // The new user keeps the batch waiting while a tenth of a second passes.
+        let users = (0..8).map(|user| format!("user{user}")).chain([format!("new{round}")]);
+        let labels: Vec<_> = users.map(|user| [("user".into(), user.into())]).collect();
+        let requests = labels.iter().map(|labels| Request {
+            prefix: "app",
+            endpoint: "test",
+            labels,
+            costs: Costs::of_requests(1),
+            limit: None,
+            patience: Duration::ZERO,
+            reserve: None,
+        });
+        let requests: Vec<_> = requests.collect();
+        let passing = async { cluster.pass(SECOND / 10) };
+        let (verdicts, ()) = futures::future::join(cluster.nodes[&1].acquire_many(&requests), passing).await;
+        for (admitted, verdict) in admitted.iter_mut().zip(verdicts) {
+            *admitted += u32::from(verdict.expect("it is decided").allowed);
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(admitted, [3; 8], "one at once, and one each second");
 }
 
 #[tokio::test]
@@ -98,7 +130,7 @@ async fn a_new_leader_waits_for_the_lease_of_a_node_that_has_just_left() {
     };
     let left = tokio::time::Instant::now();
     assert_eq!(cluster.while_time_passes(change).await, Ok(false));
-    assert!(left.elapsed() >= std::time::Duration::from_millis(1_500), "answered after {:?}", left.elapsed());
+    assert!(left.elapsed() >= Duration::from_millis(1_500), "answered after {:?}", left.elapsed());
 }
 
 #[tokio::test]
