@@ -7,6 +7,7 @@
 
 pub mod census;
 pub mod environment;
+pub mod founding;
 pub mod groups;
 pub mod lease;
 pub mod peers;

@@ -5,6 +5,7 @@
 pub mod audit;
 pub mod change;
 pub mod guard;
+pub mod handovers;
 pub mod inline_limits;
 pub mod join_tokens;
 pub mod limit_files;

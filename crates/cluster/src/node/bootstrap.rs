@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use tollgate_mesh::founding::{self, FoundingStep};
 use tollgate_mesh::groups::MetaGroup;
 use tollgate_mesh::peers::client::{PeerError, Peers};
 use tollgate_mesh::peers::wire::{Pong, Request};
@@ -15,7 +16,6 @@ use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 
 use crate::Bootstrap;
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
-use crate::node::founding::{self, FoundingStep};
 use crate::node::hosting::GroupHost;
 use crate::node::identity::NodeIdentity;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};

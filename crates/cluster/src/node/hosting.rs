@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, try_join_all};
 use tollgate_limiter::ShardId;
 use tollgate_mesh::census::Census;
 use tollgate_mesh::environment::{Environment, Event, Events};
+use tollgate_mesh::founding::SECOND_CHANCE;
 use tollgate_mesh::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
 use tollgate_mesh::peers::client::Peers;
 use tollgate_meta::placement::Placement;
@@ -19,9 +20,6 @@ use tollgate_storage::GroupId;
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
 use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
 use crate::node::own_clock::OwnClock;
-
-/// After how long a founder founds a group that another was to: then that one is not there.
-pub(crate) const SECOND_CHANCE: Duration = Duration::from_millis(700);
 
 /// Parts of a node that all of its groups share.
 #[derive(Clone)]

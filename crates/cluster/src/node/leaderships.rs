@@ -15,13 +15,13 @@ use tollgate_mesh::lease::Lease;
 use tollgate_mesh::peers::routes::Routes;
 use tollgate_mesh::peers::wire::{Invalidations, LeadershipInfo};
 use tollgate_mesh::shard::inbox::Inbox;
+use tollgate_meta::handovers::LedShard;
 use tollgate_meta::view::View;
 use tollgate_raft::{LeaderId, NodeId, term_of};
 
 use crate::jobs::actor::{JobActor, JobArgs};
 use crate::jobs::leader::JobLeaders;
 use crate::jobs::msg::JobMsg;
-use crate::node::handovers::LedShard;
 use crate::node::hosting::GroupHost;
 use crate::shard::actor::{BucketActor, BucketArgs, BucketSettings};
 use crate::shard::msg::BucketMsg;

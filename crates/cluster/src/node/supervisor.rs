@@ -14,6 +14,7 @@ use tollgate_limiter::ShardId;
 use tollgate_mesh::groups::{KeptGroup, group_of};
 use tollgate_mesh::peers::wire::{Fill, Notice, QuorumAge, Status};
 use tollgate_mesh::quorum_watch::QuorumWatch;
+use tollgate_meta::handovers::handovers;
 use tollgate_meta::state::Duty;
 use tollgate_meta::view::View;
 use tollgate_raft::NodeId;
@@ -21,7 +22,6 @@ use tollgate_storage::StorageHealth;
 use tollgate_transport::{Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
-use crate::node::handovers::handovers;
 use crate::node::lasting::Lasting;
 use crate::node::leaderships::{LeaderRequest, LeadershipArgs, Leaderships};
 use crate::node::msg::SupervisorMsg;

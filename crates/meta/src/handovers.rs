@@ -3,25 +3,27 @@
 use std::collections::BTreeSet;
 
 use tollgate_limiter::ShardId;
-use tollgate_meta::placement::Placement;
-use tollgate_raft::NodeId;
+
+use crate::NodeId;
+use crate::placement::Placement;
 
 /// The most leaderships handed over at once to spread them evenly.
 const MOST_TO_SPREAD: usize = 4;
 
 /// A shard that is led here.
 #[derive(Clone, Debug)]
-pub(crate) struct LedShard {
-    pub(crate) shard: ShardId,
+pub struct LedShard {
+    /// Its number.
+    pub shard: ShardId,
     /// The other nodes that could lead it at once.
-    pub(crate) successors: Vec<NodeId>,
+    pub successors: Vec<NodeId>,
 }
 
 /// The leaderships that the node `me` is to hand over, where only the nodes in `fit` may lead, each with its next leader.
 ///
 /// A node that may lead nothing itself hands over to the best that there is. One that may only spreads leaderships evenly, for which no
 /// node but the right one is worth a handover.
-pub(crate) fn handovers(
+pub fn handovers(
     placement: &Placement,
     me: NodeId,
     fit: &BTreeSet<NodeId>,

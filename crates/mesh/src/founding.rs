@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tollgate_mesh::peers::wire::Pong;
 use tollgate_meta::view::meta_voters;
 use tollgate_raft::{Founding, NodeId};
 
-use crate::node::hosting::SECOND_CHANCE;
+use crate::peers::wire::Pong;
+
+/// After how long a founder founds a group that another was to: then that one is not there.
+pub const SECOND_CHANCE: Duration = Duration::from_millis(700);
 
 /// The next step of a founder.
 #[derive(Clone, Debug)]
-pub(crate) enum FoundingStep {
+pub enum FoundingStep {
     /// Found group 0, or join it where it exists.
     Open(Founding),
     /// Ask the others again.
@@ -21,7 +23,7 @@ pub(crate) enum FoundingStep {
 }
 
 /// The next step of the founder `me`, where `answers` are those of the others, and some of them refuse this node.
-pub(crate) fn next_step(
+pub fn next_step(
     me: NodeId,
     founders: &BTreeSet<NodeId>,
     answers: &BTreeMap<NodeId, Pong>,
