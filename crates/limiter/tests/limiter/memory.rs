@@ -334,8 +334,8 @@ fn units_that_have_left_a_sliding_window_stay_free_after_a_handover() {
     shard.acquire(key(0), 1).expect("it is whole");
 
     // The grant is for a slice of a second, and counts for that much longer than its unit.
-    for now in [2 * SECOND, 33 * SECOND + MS] {
-        shard.now = at(now);
+    for now_ns in [2 * SECOND, 33 * SECOND + MS] {
+        shard.now = at(now_ns);
         while shard.commit() {}
         shard.leader.forget(&shard.state, shard.now, 100);
     }
