@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::select_all;
-use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -110,8 +109,6 @@ pub struct Node {
     receiver_tests: ReceiverTests,
     environment: Environment,
     jobs: Arc<JobLeaders>,
-    /// Number of messages to the same part of each other node.
-    told_peers: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl Node {
@@ -234,7 +231,6 @@ impl Node {
             receiver_tests: ReceiverTests::default(),
             environment,
             jobs,
-            told_peers: Mutex::default(),
         })
     }
 

@@ -1,19 +1,20 @@
 //! The other nodes: calls and notices to them, typed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{CallFailure, NodeId, RaftCall};
 use tollgate_transport::{CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, PeerAddress, Transport};
 
-use crate::peers::wire::{Notice, Request};
+use crate::peers::wire::{Notice, PeerPart, Request};
 
 /// A node that has said nothing for so long is taken for dead. Nodes tell each other of themselves four times a second.
 const ALIVE: Duration = Duration::from_millis(1_000);
@@ -34,6 +35,8 @@ pub struct Peers {
     incarnation: u64,
     transport: Arc<dyn Transport>,
     calls: Calls,
+    /// Sequence number of the last message to a part of each other node.
+    told: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl Peers {
@@ -46,7 +49,7 @@ impl Peers {
         handler: impl Handler,
     ) -> Self {
         let calls = Calls::start(Arc::clone(&transport), inbound, incarnation, CallsOptions::default(), handler);
-        Self { me, incarnation, transport, calls }
+        Self { me, incarnation, transport, calls, told: Mutex::default() }
     }
 
     /// This node's number.
@@ -101,6 +104,14 @@ impl Peers {
         }
     }
 
+    /// Tells a part of a node something. It may be lost, and comes at most once.
+    pub fn tell_part(&self, part: PeerPart, to: NodeId, message: Bytes) {
+        // Numbered and queued under one lock: the receiver drops a message that too many later ones have overtaken.
+        let mut told = self.told.lock();
+        let sequence = *told.entry(to).and_modify(|last| *last += 1).or_insert(1);
+        self.tell(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });
+    }
+
     /// True if the node has said something lately; this one always has.
     pub fn is_alive(&self, peer: NodeId) -> bool {
         let heard = || self.calls.last_heard(tollgate_transport::NodeId(peer));
@@ -125,5 +136,48 @@ impl tollgate_raft::Calls for Peers {
             }
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_transport::MemoryNetwork;
+
+    use super::*;
+
+    /// Passes on the sequence number of each message.
+    struct Sequences(tokio::sync::mpsc::UnboundedSender<u64>);
+
+    impl Handler for Sequences {
+        fn request(&self, _from: tollgate_transport::NodeId, request: Bytes) -> impl Future<Output = Bytes> + 'static {
+            std::future::ready(request)
+        }
+
+        fn notice(&self, _from: tollgate_transport::NodeId, notice: Bytes) {
+            let Ok(Notice::Service { sequence, .. }) = decode(&notice) else { panic!("it is for a part") };
+            self.0.send(sequence).expect("the test listens");
+        }
+    }
+
+    #[tokio::test]
+    async fn messages_of_many_threads_leave_in_the_order_of_their_numbers() {
+        const THREADS: u64 = 8;
+        const EACH: u64 = 100;
+        let (network, (heard, mut sequences)) = (MemoryNetwork::new(), tokio::sync::mpsc::unbounded_channel());
+        let [sender, _receiver] = [1, 2].map(|node| {
+            let (transport, inbound) = network.join(tollgate_transport::NodeId(node));
+            Peers::start(node, 1, Arc::new(transport), inbound, Sequences(heard.clone()))
+        });
+
+        // Messages that take a while to copy give the other threads time to overtake.
+        let message = Bytes::from(vec![0; 64 << 10]);
+        std::thread::scope(|threads| {
+            for _thread in 0..THREADS {
+                threads.spawn(|| (0..EACH).for_each(|_| sender.tell_part(PeerPart::Llm, 2, message.clone())));
+            }
+        });
+        for expected in 1..=THREADS * EACH {
+            assert_eq!(sequences.recv().await, Some(expected));
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tollgate_alerts::sample::Sample;
 use tollgate_jobs::query::{Found, Query};
@@ -170,7 +171,7 @@ pub enum Notice {
         part: PeerPart,
         incarnation: u64,
         sequence: u64,
-        message: Vec<u8>,
+        message: Bytes,
     },
     /// From any node to the leader of group 0: what it measured within a second, and how long ago that was.
     Sample {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_feedback::Mode;
 use tollgate_limiter::Key;
-use tollgate_mesh::peers::wire::{Notice, PeerPart};
+use tollgate_mesh::peers::wire::PeerPart;
 use tollgate_meta::change::ChangeError;
 use tollgate_meta::guard::{BreakerRecord, Guard, GuardEntry};
 use tollgate_meta::state::Change;
@@ -79,13 +79,6 @@ impl Node {
 
     /// Tells the same part of another node something. It may be lost, and comes at most once.
     pub fn tell_peer(&self, part: PeerPart, node: NodeId, message: &impl Serialize) {
-        let sequence = {
-            let mut told = self.told_peers.lock();
-            let told = told.entry(node).or_default();
-            *told += 1;
-            *told
-        };
-        let (incarnation, message) = (self.peers.incarnation(), encode(message));
-        self.peers.tell(node, &Notice::Service { part, incarnation, sequence, message });
+        self.peers.tell_part(part, node, encode(message).into());
     }
 }
