@@ -1,7 +1,7 @@
 //! Answers and calls under way of which this node is the owner: of calls with the same identity only one is made at a time, in the whole cluster.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,13 +82,21 @@ pub(crate) enum Progress {
     TooLarge,
 }
 
-/// A call under way.
+/// A call under way, or one whose answer has not yet reached all who have waited for it.
 struct Flight {
     number: u64,
     leader: NodeId,
     call: u64,
     renewed: Instant,
     progress: watch::Sender<Option<Progress>>,
+    /// Calls that wait for it, also between two of their questions. See [`Wishes::call`].
+    waiting: BTreeSet<u64>,
+}
+
+impl Flight {
+    fn is_under_way(&self) -> bool {
+        !matches!(*self.progress.borrow(), Some(Progress::Answered(_)))
+    }
 }
 
 /// Lifetimes of kept answers.
@@ -96,8 +104,8 @@ struct Lifetimes {
     window: Duration,
 }
 
+#[expect(clippy::disallowed_types, reason = "the cache tells when it has taken an answer, which is not looked at")]
 impl Expiry<u128, Arc<SharedAnswer>> for Lifetimes {
-    #[expect(clippy::disallowed_types, reason = "the cache tells when it has taken an answer, which is not looked at")]
     fn expire_after_create(
         &self,
         _identity: &u128,
@@ -106,6 +114,16 @@ impl Expiry<u128, Arc<SharedAnswer>> for Lifetimes {
     ) -> Option<Duration> {
         let fresh = Duration::from_millis(answer.fresh_ms.max(0).unsigned_abs());
         Some(if fresh.is_zero() { self.window } else { fresh + STALE })
+    }
+
+    fn expire_after_update(
+        &self,
+        identity: &u128,
+        answer: &Arc<SharedAnswer>,
+        updated: std::time::Instant,
+        _left: Option<Duration>,
+    ) -> Option<Duration> {
+        self.expire_after_create(identity, answer, updated)
     }
 }
 
@@ -148,17 +166,21 @@ impl AnswerDesk {
         while Instant::now() < until {
             let mut progress = {
                 let mut flights = self.flights.lock();
+                if let Some(answer) = flights.stop_waiting(identity, wishes.call) {
+                    return Joined::Answered(answer, Origin::Shared);
+                }
                 if let Some((answer, origin)) = self.find(identity, wishes) {
                     let origin = if has_waited { Origin::Shared } else { origin };
                     return Joined::Answered(SharedAnswer::clone(&answer), origin);
                 }
-                match flights.by_identity.get(&identity) {
+                match flights.by_identity.get_mut(&identity).filter(|flight| flight.is_under_way()) {
                     Some(flight) if flight.call == wishes.call => return Joined::Lead(flight.number),
                     Some(flight) if wishes.shares && is_alive(flight.leader) && flight.renewed.elapsed() < LEASE => {
                         if let Some(Progress::Streams(provider)) = &*flight.progress.borrow() {
                             let (node, call) = (flight.leader, flight.call);
                             return Joined::Follow(Followed { node, call, provider: provider.clone() });
                         }
+                        flight.waiting.insert(wishes.call);
                         flight.progress.subscribe()
                     }
                     _ => return Joined::Lead(flights.begin(identity, from, wishes.call)),
@@ -171,7 +193,10 @@ impl AnswerDesk {
                     let last = progress.borrow().clone().filter(|_| changed.is_ok());
                     match last {
                         // Whatever was wanted of older answers: this one was made for this call, too.
-                        Some(Progress::Answered(answer)) => return Joined::Answered(answer, Origin::Shared),
+                        Some(Progress::Answered(answer)) => {
+                            self.flights.lock().stop_waiting(identity, wishes.call);
+                            return Joined::Answered(answer, Origin::Shared);
+                        }
                         Some(Progress::TooLarge) => return Joined::Apart,
                         Some(Progress::Streams(_) | Progress::Failed) | None => {}
                     }
@@ -193,21 +218,27 @@ impl AnswerDesk {
     /// Updates the progress of the call of this number.
     pub(crate) fn note(&self, identity: u128, number: u64, progress: Progress) {
         let mut flights = self.flights.lock();
-        let Entry::Occupied(flight) = flights.by_identity.entry(identity) else { return };
-        if flight.get().number != number {
+        let Entry::Occupied(mut flight) = flights.by_identity.entry(identity) else { return };
+        if flight.get().number != number || !flight.get().is_under_way() {
             return;
         }
         if let Progress::Answered(answer) = &progress {
             self.kept.insert(identity, Arc::new(answer.clone()));
         }
-        let goes_on = matches!(progress, Progress::Streams(_));
+        let is_needed = match progress {
+            Progress::Streams(_) => true,
+            Progress::Answered(_) => !flight.get().waiting.is_empty(),
+            Progress::Failed | Progress::TooLarge => false,
+        };
         flight.get().progress.send_replace(Some(progress));
-        if !goes_on {
+        if is_needed {
+            flight.get_mut().renewed = Instant::now();
+        } else {
             flight.remove();
         }
     }
 
-    /// Forgets calls that nobody has renewed: the node that made them is gone, or nobody has told of their end.
+    /// Forgets calls that nobody has renewed: the node that made them is gone, nobody has told of their end, or those who waited have left.
     pub(crate) fn sweep(&self) {
         self.flights.lock().by_identity.retain(|_, flight| flight.renewed.elapsed() < LEASE);
     }
@@ -235,9 +266,21 @@ impl Flights {
     fn begin(&mut self, identity: u128, leader: NodeId, call: u64) -> u64 {
         self.next += 1;
         let progress = watch::Sender::new(None);
-        let flight = Flight { number: self.next, leader, call, renewed: Instant::now(), progress };
+        let flight =
+            Flight { number: self.next, leader, call, renewed: Instant::now(), progress, waiting: BTreeSet::new() };
         self.by_identity.insert(identity, flight);
         self.next
+    }
+
+    /// Takes a call off those who wait. Returns the answer that it has waited for, if that has come.
+    fn stop_waiting(&mut self, identity: u128, call: u64) -> Option<SharedAnswer> {
+        let flight = self.by_identity.get_mut(&identity)?;
+        flight.waiting.take(&call)?;
+        let Some(Progress::Answered(answer)) = flight.progress.borrow().clone() else { return None };
+        if flight.waiting.is_empty() {
+            self.by_identity.remove(&identity);
+        }
+        Some(answer)
     }
 }
 
@@ -322,6 +365,35 @@ mod tests {
         desk.note(IDENTITY, leads[0], Progress::Answered(answer(0, 0)));
         for waits in rest {
             assert!(matches!(waits.await, Joined::Answered(_, Origin::Shared)));
+        }
+        assert!(desk.flights.lock().by_identity.is_empty(), "all have their answer");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_comes_between_two_questions_is_kept_for_those_who_waited_and_for_nobody_else() {
+        for (asking, is_answered, flights_left) in [(1, true, 0), (2, false, 1)] {
+            let desk = AnswerDesk::new(None, Some(Duration::ZERO));
+            let join = async |call| desk.join(IDENTITY, 2, Wishes { call, ..wishes(0) }, |_| true).await;
+            let number = lead(&desk, 1, 0).await;
+            assert!(matches!(join(1).await, Joined::Wait));
+
+            // The note is repeated, as it is when its reply is lost.
+            (0..2).for_each(|_| desk.note(IDENTITY, number, Progress::Answered(answer(6_000, 0))));
+            tokio::time::sleep(2 * ROUND).await;
+            desk.sweep();
+            let joined = join(asking).await;
+            assert_eq!(matches!(joined, Joined::Answered(_, Origin::Shared)), is_answered, "call {asking}: {joined:?}");
+            assert_eq!(desk.flights.lock().by_identity.len(), flights_left, "call {asking}");
+        }
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_types, reason = "the cache tells an instant, which is not looked at")]
+    fn an_answer_that_replaces_another_has_a_lifetime_of_its_own() {
+        let (lifetimes, now) = (Lifetimes { window: Duration::from_secs(1) }, std::time::Instant::now());
+        for (fresh_ms, expected) in [(0, Duration::from_secs(1)), (60_000, Duration::from_secs(60) + STALE)] {
+            let (answer, left) = (Arc::new(answer(0, fresh_ms)), Some(Duration::from_millis(1)));
+            assert_eq!(lifetimes.expire_after_update(&IDENTITY, &answer, now, left), Some(expected), "{fresh_ms}");
         }
     }
 
