@@ -143,7 +143,12 @@ impl Cluster {
 
     /// Three nodes that are ready, beside which no other cluster runs.
     pub(crate) async fn of_three_alone() -> Self {
-        let mut cluster = Self::at_in_turns(&places(3), crate::CLUSTERS_AT_ONCE as u32).await;
+        Self::alone(&places(3)).await
+    }
+
+    /// Nodes at these places, ready, beside which no other cluster runs.
+    pub(crate) async fn alone(places: &[Place]) -> Self {
+        let mut cluster = Self::at_in_turns(places, crate::CLUSTERS_AT_ONCE as u32).await;
         cluster.start_all().await;
         cluster
     }

@@ -43,13 +43,24 @@ pub(crate) async fn nodes(number: usize) -> (Cluster, Vec<String>) {
 
 /// The same, with further variables.
 pub(crate) async fn nodes_with(number: usize, variables: &[(&str, &str)]) -> (Cluster, Vec<String>) {
+    let (places, urls) = places_with(number, variables);
+    (Cluster::of(&places).await, urls)
+}
+
+/// The same, beside which no other cluster runs.
+pub(crate) async fn nodes_alone(number: usize) -> (Cluster, Vec<String>) {
+    let (places, urls) = places_with(number, &[]);
+    (Cluster::alone(&places).await, urls)
+}
+
+fn places_with(number: usize, variables: &[(&str, &str)]) -> (Vec<Place>, Vec<String>) {
     let configured = |place: Place| {
         let place = place.with("TOLLGATE_SECRETS__MASTER_KEY", MASTER_KEY);
         variables.iter().fold(place, |place, (name, value)| place.with(name, value))
     };
     let places: Vec<Place> = patient_places(number).into_iter().map(configured).collect();
-    let cluster = Cluster::of(&places).await;
-    (cluster, places.iter().map(|place| format!("http://{}", place.http)).collect())
+    let urls = places.iter().map(|place| format!("http://{}", place.http)).collect();
+    (places, urls)
 }
 
 /// Adds a provider, or sets a route or a limit. A node that is busy may be without a lease for a moment, and is asked again.

@@ -6,14 +6,17 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::cluster::HEALED;
 use crate::harness::call;
-use crate::provider::{Provider, ask, client, nodes, set};
+use crate::provider::{Provider, ask, client, nodes, nodes_alone, set};
 use crate::wait::until;
 
 #[tokio::test]
 async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider() {
     let provider = Provider::start(&[]);
-    let (_cluster, urls) = nodes(3).await;
+
+    // A node that gets no processor for a second is taken for dead, which costs a call.
+    let (_cluster, urls) = nodes_alone(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
     let client = client();
     let ask = async |url: &String| {
@@ -26,6 +29,31 @@ async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider(
     assert!(wrong.is_empty(), "{wrong:?}");
     assert!(answers.iter().all(|answer| answer.body == answers[0].body));
     assert_eq!(provider.counted().await.answered, 1);
+}
+
+#[tokio::test]
+async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_when_it_comes_back() {
+    const QUESTIONS: usize = 16;
+    let provider = Provider::start(&[]);
+    let (mut cluster, urls) = nodes(3).await;
+    set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
+
+    // Each question is asked at two nodes. About a third of them are the silent node's own.
+    let ask_all = async |text: &str| {
+        let one = async |call: usize| ask(&urls[call % 2], "m", &format!("{text}\n{}", call / 2), json!({})).await;
+        join_all((0..2 * QUESTIONS).map(one)).await.iter().all(|answer| answer.status == 200)
+    };
+    cluster.pause(3);
+    until("all are answered without the node", HEALED, async || ask_all("Hello").await).await;
+    let before = provider.counted().await.answered;
+
+    let comes_back = async {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        cluster.resume(3);
+    };
+    let (are_answered, ()) = tokio::join!(ask_all("/delay 7000"), comes_back);
+    assert!(are_answered);
+    assert_eq!(provider.counted().await.answered - before, QUESTIONS as u64);
 }
 
 #[tokio::test]

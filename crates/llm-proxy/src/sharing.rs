@@ -158,22 +158,18 @@ impl Sharing {
 
     /// Takes part in a call until the deadline.
     pub(crate) async fn join(self: &Arc<Self>, identity: u128, wishes: Wishes, deadline: Instant) -> Part {
-        let mut pause = PAUSE;
+        let (mut owner, me, mut pause) = (self.owner(identity), self.node.number(), PAUSE);
+        let is_alive = |node| self.node.alive_nodes().contains(&node);
         while Instant::now() < deadline {
-            let (owner, me) = (self.owner(identity), self.node.number());
+            // The call stays with its owner while that lives: a node that has come since knows nothing of it.
+            if !is_alive(owner) {
+                owner = self.owner(identity);
+            }
             let left = deadline.saturating_duration_since(Instant::now());
             let joined = if owner == me {
-                let is_alive = |node| self.node.alive_nodes().contains(&node);
                 tokio::time::timeout(left, self.desk.join(identity, me, wishes, is_alive)).await.ok()
             } else {
-                // The owner may die, and the next one knows nothing of the call yet.
-                let (is_owner, question) = (|| self.owner(identity) == owner, Question::Join(identity, wishes));
-                match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), &is_owner).await {
-                    Some(Reply::Joined(joined)) => Some(joined),
-                    // One that is alive and says nothing is not waited for again.
-                    _ if is_owner() => None,
-                    _ => Some(Joined::Wait),
-                }
+                self.join_at(owner, identity, wishes, left).await
             };
             match joined {
                 Some(Joined::Answered(answer, origin)) => return Part::Answered(answer, origin),
@@ -201,6 +197,20 @@ impl Sharing {
             }
         }
         Part::Alone
+    }
+
+    /// Asks the owner of a call, which is another node; `None` if it is alive and says nothing, and so is not waited for again.
+    async fn join_at(&self, owner: NodeId, identity: u128, wishes: Wishes, left: Duration) -> Option<Joined> {
+        let is_alive = || self.node.alive_nodes().contains(&owner);
+        let question = Question::Join(identity, wishes);
+        match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), is_alive).await {
+            Some(Reply::Joined(joined)) => Some(joined),
+            _ if is_alive() => {
+                tracing::warn!(owner, "the owner of a call to a provider does not answer: the call is not shared");
+                None
+            }
+            _ => Some(Joined::Wait),
+        }
     }
 
     /// The stream of a call, here or at another node; `None` if it is gone.
