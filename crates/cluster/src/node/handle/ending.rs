@@ -10,6 +10,7 @@ use tollgate_mesh::groups::group_of;
 use tollgate_raft::NodeId;
 
 use super::{Node, PAUSE};
+use crate::alerts::attempts::Guard;
 use crate::node::identity::NodeIdentity;
 use crate::node::msg::SupervisorMsg;
 
@@ -60,12 +61,7 @@ impl Node {
     /// Hands every leadership that another node can take up to that node, without a loss. Requests are answered all the while, and
     /// from then on forwarded.
     pub async fn drain(&self) {
-        let (done, handed_over) = oneshot::channel();
-        drop(self.supervisor.cast(SupervisorMsg::Drain(done)));
-        let (handed_over, _paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
-        if handed_over.is_err() {
-            tracing::warn!("leaderships were not handed over in time");
-        }
+        let _paused = self.hand_over(SupervisorMsg::Drain).await;
 
         // Group 0 is handed over when the shards are.
         if self.meta.leader() == Some(self.me)
@@ -101,14 +97,20 @@ impl Node {
 
     /// Ends every leadership that is left without a loss, and stops. Requests from here on are refused.
     pub async fn stop(&self) {
+        let _paused = self.hand_over(SupervisorMsg::HandOver).await;
+        self.supervisor.stop(None);
+        self.stop_groups().await;
+    }
+
+    /// Waits for the handovers that `order` begins, and for alerts on their way. No other alert is sent while the guard is kept.
+    async fn hand_over(&self, order: fn(oneshot::Sender<()>) -> SupervisorMsg) -> Guard {
         let (done, handed_over) = oneshot::channel();
-        drop(self.supervisor.cast(SupervisorMsg::HandOver(done)));
-        let (handed_over, _paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
+        drop(self.supervisor.cast(order(done)));
+        let (handed_over, paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
         if handed_over.is_err() {
             tracing::warn!("leaderships were not handed over in time: a little refill is lost");
         }
-        self.supervisor.stop(None);
-        self.stop_groups().await;
+        paused
     }
 }
 
