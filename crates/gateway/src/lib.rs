@@ -156,7 +156,8 @@ impl Gateway {
 
     /// Holds the memory that a list of requests takes until it is answered, which grows with the limits that each meets.
     ///
-    /// Returns the first requests, as many as the budget has room for: a list that exceeds the whole budget is decided part by part.
+    /// Returns no request if the budget lacks the least that the list takes. Else the first ones, as many as it has room for with their
+    /// further limits: a list that exceeds the whole budget is decided part by part.
     pub async fn hold_memory<'a, 'b>(
         &self,
         requests: &'a [AcquireRequest<'b>],
