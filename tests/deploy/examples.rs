@@ -94,12 +94,17 @@ fn envoy_limits_each_client_and_survives_an_outage() {
 }
 
 #[tokio::test]
-async fn operation_ids_are_unique_as_client_generators_require() {
+async fn operations_have_unique_ids_and_their_bodies_schemas_as_client_generators_require() {
     let document = Node::start().get("/openapi.json").await.body;
     let paths = document["paths"].as_object().expect("it has paths").values();
     let mut seen = BTreeSet::new();
     for operation in paths.flat_map(|path| path.as_object().expect("a path has operations").values()) {
         assert!(seen.insert(text(operation, "operationId")), "{} is repeated", operation["operationId"]);
+        let responses = operation["responses"].as_object().expect("an operation has responses").values();
+        let contents = responses.chain([&operation["requestBody"]]).filter_map(|body| body["content"].as_object());
+        for (media_type, content) in contents.flatten() {
+            assert!(content["schema"].is_object(), "{}: {media_type} has no schema", operation["operationId"]);
+        }
     }
     assert!(seen.contains("get_limits_by_name"));
 }
