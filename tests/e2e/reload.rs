@@ -44,6 +44,22 @@ async fn a_changed_file_takes_effect_from_the_next_decision() {
 }
 
 #[tokio::test]
+async fn another_order_of_the_same_labels_refills_nothing() {
+    let file = |by: &str| format!("limits:\n  - {{name: only, by: [{by}], rate: 3, per: 1d}}\n");
+    let node = Home::with_config(&file("user, endpoint")).start();
+    assert_eq!(node.admitted("a").await, 3);
+
+    let document = json!({"by": ["endpoint", "user"], "rate": 3, "per": "1d"});
+    let put = node.call(reqwest::Method::PUT, "/v1/limits/only", document).await;
+    assert_eq!(put.body["by"], json!(["user", "endpoint"]));
+    assert_eq!(node.admitted("a").await, 0, "after a call");
+
+    node.home.write_config(&file("endpoint, user"));
+    let node = node.kill_and_restart();
+    assert_eq!(node.admitted("a").await, 0, "after a start with another file");
+}
+
+#[tokio::test]
 async fn a_file_with_a_mistake_keeps_what_was_and_says_so() {
     let mut node = Home::with_config(BEFORE).start();
     node.home.write_config("");

@@ -92,8 +92,13 @@ pub(super) async fn put(
     }
 
     let limit = limit_from_document(&document).map_err(Problem::from)?;
-    let document = document_from_limit(&limit);
+    let mut document = document_from_limit(&limit);
     let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
+
+    // The same labels keep their first order.
+    if let Some((_, held)) = gateway.node().limits().get(&name) {
+        document.by.sort_by_key(|label| held.by.iter().position(|other| other == label));
+    }
 
     // Its series are there from the first request on.
     gateway.telemetry().know_one(&limit);

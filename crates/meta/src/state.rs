@@ -250,6 +250,26 @@ impl ClusterState {
         }
     }
 
+    /// Has each limit of a change keep the order of `by` that it has, if its labels stay the same: the keys of its buckets follow that
+    /// order. The leader does this before it proposes the change, so that all versions apply the entry alike.
+    pub fn keep_label_order(&self, change: &mut Change) {
+        let keep = |limit: &mut Limit| {
+            if let Some((_, present)) = self.limits.get(limit.name.as_str())
+                && limit.by.len() == present.by.len()
+                && present.by.iter().all(|label| limit.by.contains(label))
+            {
+                limit.by.clone_from(&present.by);
+            }
+        };
+        if let Change::Signed(signed) = change {
+            self.keep_label_order(&mut signed.change);
+        } else if let Change::PutLimit(limit) = change {
+            keep(limit);
+        } else if let Change::ApplyFile(_, file) = change {
+            file.limits.iter_mut().for_each(keep);
+        }
+    }
+
     /// The cluster's identity; `None` until it is founded.
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()
@@ -666,6 +686,32 @@ mod tests {
         assert_eq!(state.limits().version(), version, "an unchanged file changes nothing");
         state.apply(&choose(Mode::Normal));
         assert_eq!(bursts(&state), named([("a", 100), ("b", 100), ("c", 50)]));
+    }
+
+    #[test]
+    fn a_limit_keeps_its_buckets_when_only_the_order_of_its_labels_changes() {
+        let by =
+            |labels: &[&str]| Limit { by: labels.iter().map(|label| (*label).to_owned()).collect(), ..limit("a", 1) };
+        let key = |state: &ClusterState| {
+            let (_, held) = state.limits().get("a").expect("it is there");
+            held.key("app", |label| ["org", "user", "team"].into_iter().find(|known| *known == label))
+        };
+        for (mut change, keeps_buckets, is_from_file) in [
+            (Change::PutLimit(by(&["user", "org"])), true, true),
+            (Change::PutLimit(Limit { shadow: true, ..by(&["user", "org"]) }), true, false),
+            (Change::ApplyFile(1, vec![by(&["user", "org"])].into()), true, true),
+            (Change::PutLimit(by(&["user", "team"])), false, false),
+            (Change::PutLimit(by(&["user", "org", "team"])), false, false),
+            (Change::PutLimit(by(&["user"])), false, false),
+        ] {
+            let mut state = ClusterState::default();
+            state.apply(&file(1, &[by(&["org", "user"])]));
+            let before = key(&state);
+            state.keep_label_order(&mut change);
+            state.apply(&new(change.clone()));
+            let (_, held) = state.limits().get("a").expect("it is there");
+            assert_eq!((key(&state) == before, state.is_from_file(held)), (keeps_buckets, is_from_file), "{change:?}");
+        }
     }
 
     #[test]

@@ -337,10 +337,11 @@ impl MetaState {
             return;
         }
 
-        let Some((id, change, reply)) = self.waiting.pop_front() else { return };
+        let Some((id, mut change, reply)) = self.waiting.pop_front() else { return };
         self.changing = true;
         let (group, given, myself) = (Arc::clone(&self.group), Arc::clone(&self.given), self.myself.clone());
         let (routes, peers) = (Arc::clone(&self.routes), Arc::clone(&self.peers));
+        self.group.state().read(|state| state.keep_label_order(&mut change));
 
         // A limit that counts otherwise is changed when no shard recovers: it would lose what its buckets know.
         let reshapes = self.group.state().read(|state| state.reshapes(&change));
