@@ -53,6 +53,12 @@ impl LogEngine {
     pub(super) fn open(data: &DataDirectory, options: &DiskOptions) -> Result<(Self, RecoveredLog), OpenError> {
         let (directory, mark) = (&data.log(), &data.sync_mark());
         let config = config(directory, options)?;
+
+        // The log is made before the snapshots' directory is, so this one was not just never written.
+        if data.state().exists() && log_scan::newest_file(directory)?.is_none() {
+            let reason = "all files of the log are missing".to_owned();
+            return Err(OpenError::DamagedLog { file: directory.clone(), offset: 0, reason });
+        }
         let (mark, synced) = SyncMark::open(mark).map_err(|error| OpenError::from_io(mark, error))?;
         let verified = log_scan::verify(directory, synced)?;
         wait_for_lock(directory);

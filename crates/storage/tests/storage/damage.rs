@@ -179,6 +179,22 @@ fn a_missing_log_file_is_refused_at_every_start() {
 }
 
 #[test]
+fn a_log_that_is_gone_with_its_mark_is_refused_at_every_start() {
+    for keeps_directory in [false, true] {
+        let data = data_directory();
+        fs::remove_file(data.path().join("synced")).expect("it is there");
+        fs::remove_dir_all(data.path().join("raft-log")).expect("it is there");
+        if keeps_directory {
+            fs::create_dir(data.path().join("raft-log")).expect("it can be made");
+        }
+        for _start in 0..2 {
+            let opened = DiskStorage::open(data.path(), &options());
+            assert!(matches!(opened, Err(OpenError::DamagedLog { .. })), "{keeps_directory}: {opened:?}");
+        }
+    }
+}
+
+#[test]
 fn a_torn_mark_refuses_no_whole_log() {
     let data = data_directory();
     for mark in [&[][..], &[0xff; 9], &[0xff; 16]] {
