@@ -124,7 +124,9 @@ fn an_address_in_use_is_told() {
 #[test]
 fn a_write_error_is_exit_code_2_and_a_closed_pipe_ends_quietly() {
     let node = Node::start();
-    for line in ["limits --json", "cluster", "backup", "completions bash", "man", "version"] {
+    for line in
+        ["limits --json", "cluster", "backup", "completions bash", "man", "version", "--help", "--version", "serve -h"]
+    {
         let run = |stdout: std::process::Stdio| {
             let output = tollgate().args(line.split(' ')).env("TOLLGATE_URL", &node.url).stdout(stdout).output();
             let output = output.expect("it starts");

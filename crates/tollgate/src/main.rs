@@ -65,7 +65,12 @@ enum ConfigTask {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(mistake) if mistake.use_stderr() => mistake.exit(),
+        // Clap would end with 0 even if the help or the version could not be written.
+        Err(text) => return exit_code(flushed(text.print())),
+    };
     let result = match cli.task {
         Some(Task::Client(task)) => return command::run(task, &cli.connection).await,
         Some(Task::Analytics(arguments)) => return command::run_analytics(&arguments, &cli.connection).await,
@@ -86,7 +91,10 @@ async fn main() -> ExitCode {
         Some(Task::Serve(args)) => tollgate_server::serve(&args).await.map_err(|error| error.to_string()),
         None => tollgate_server::serve(&ServeArgs::default()).await.map_err(|error| error.to_string()),
     };
+    exit_code(result)
+}
 
+fn exit_code(result: Result<(), String>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -110,7 +118,12 @@ fn manual(folder: Option<&Path>) -> Result<(), String> {
 }
 
 fn print(text: impl AsRef<[u8]>) -> Result<(), String> {
-    match std::io::stdout().write_all(text.as_ref()).and_then(|()| std::io::stdout().flush()) {
+    flushed(std::io::stdout().write_all(text.as_ref()))
+}
+
+/// Completes a write to standard output.
+fn flushed(written: std::io::Result<()>) -> Result<(), String> {
+    match written.and_then(|()| std::io::stdout().flush()) {
         // A reader that has seen enough, such as `head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| format!("cannot write to standard output: {error}")),
