@@ -35,7 +35,7 @@ async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider(
 async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_when_it_comes_back() {
     const QUESTIONS: usize = 16;
     let provider = Provider::start(&[]);
-    let (mut cluster, urls) = nodes(3).await;
+    let (mut cluster, urls) = nodes_alone(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
 
     // Each question is asked at two nodes. About a third of them are the silent node's own.
@@ -54,6 +54,60 @@ async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_whe
     let (are_answered, ()) = tokio::join!(ask_all("/delay 7000"), comes_back);
     assert!(are_answered);
     assert_eq!(provider.counted().await.answered - before, QUESTIONS as u64);
+}
+
+#[tokio::test]
+async fn a_node_that_restarts_at_once_costs_each_question_at_most_one_more_call() {
+    const QUESTIONS: usize = 12;
+    let provider = Provider::start(&[]);
+    let (mut cluster, urls) = nodes_alone(3).await;
+    set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
+
+    // The node owns about a third of the questions, and is back before anybody takes it for dead.
+    let one = async |call: usize| ask(&urls[call % 2], "m", &format!("/delay 6000\n{}", call / 16), json!({})).await;
+    let restarts = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.kill(3);
+        cluster.start(3);
+    };
+    let (answers, ()) = tokio::join!(join_all((0..16 * QUESTIONS).map(one)), restarts);
+    assert!(answers.iter().all(|answer| answer.status == 200), "{answers:?}");
+    let calls = provider.counted().await.answered;
+    assert!(calls <= 2 * QUESTIONS as u64, "{calls} calls");
+    assert!((1..=2).all(|node| !cluster.log(node).contains("does not answer")), "a question was lost unnoticed");
+}
+
+#[tokio::test]
+async fn the_calls_that_a_node_was_making_are_made_by_others_as_soon_as_it_is_back() {
+    const QUESTIONS: usize = 9;
+    let provider = Provider::start(&[]);
+    let (mut cluster, urls) = nodes_alone(3).await;
+    set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
+    let ask_all = async |url: &String| {
+        let one = async |call_number: usize| {
+            let content = format!("/delay 4000\n{}", call_number % QUESTIONS);
+            let body = json!({"model": "chat/m", "messages": [{"role": "user", "content": content}]}).to_string();
+            call(&client(), Method::POST, format!("{url}/openai/v1/chat/completions"), body)
+                .await
+                .is_ok_and(|answer| answer.status == 200)
+        };
+        join_all((0..4 * QUESTIONS).map(one)).await.into_iter().all(|is_answered| is_answered)
+    };
+
+    // The deadline ends before the owners would give up calls that are not renewed.
+    let route = json!({"providers": [{"id": "example"}], "deadline_ms": 13_000});
+    set(&urls[0], Method::PUT, "/v1/routes/chat", &route).await;
+    let comes_later = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        ask_all(&urls[0]).await
+    };
+    let restarts = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.kill(3);
+        cluster.start(3);
+    };
+    let (_, are_answered, ()) = tokio::join!(ask_all(&urls[2]), comes_later, restarts);
+    assert!(are_answered);
 }
 
 #[tokio::test]

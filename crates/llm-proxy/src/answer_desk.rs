@@ -99,6 +99,19 @@ impl Flight {
     }
 }
 
+/// A call that asks for an answer. Dropped, it waits no more, and no answer is kept for it.
+struct Waiter<'a> {
+    flights: &'a Mutex<Flights>,
+    identity: u128,
+    call: u64,
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.flights.lock().stop_waiting(self.identity, self.call);
+    }
+}
+
 /// Lifetimes of kept answers.
 struct Lifetimes {
     window: Duration,
@@ -162,6 +175,7 @@ impl AnswerDesk {
         wishes: Wishes,
         is_alive: impl Fn(NodeId) -> bool,
     ) -> Joined {
+        let waiter = Waiter { flights: &self.flights, identity, call: wishes.call };
         let (mut has_waited, until) = (false, Instant::now() + ROUND);
         while Instant::now() < until {
             let mut progress = {
@@ -193,10 +207,7 @@ impl AnswerDesk {
                     let last = progress.borrow().clone().filter(|_| changed.is_ok());
                     match last {
                         // Whatever was wanted of older answers: this one was made for this call, too.
-                        Some(Progress::Answered(answer)) => {
-                            self.flights.lock().stop_waiting(identity, wishes.call);
-                            return Joined::Answered(answer, Origin::Shared);
-                        }
+                        Some(Progress::Answered(answer)) => return Joined::Answered(answer, Origin::Shared),
                         Some(Progress::TooLarge) => return Joined::Apart,
                         Some(Progress::Streams(_) | Progress::Failed) | None => {}
                     }
@@ -204,6 +215,9 @@ impl AnswerDesk {
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
             }
         }
+
+        // It waits on, between this question and its next.
+        std::mem::forget(waiter);
         Joined::Wait
     }
 
@@ -236,6 +250,11 @@ impl AnswerDesk {
         } else {
             flight.remove();
         }
+    }
+
+    /// Forgets the calls that a node was making. Of those who wait for each, one makes it.
+    pub(crate) fn forget_calls_of(&self, node: NodeId) {
+        self.flights.lock().by_identity.retain(|_, flight| flight.leader != node || !flight.is_under_way());
     }
 
     /// Forgets calls that nobody has renewed: the node that made them is gone, nobody has told of their end, or those who waited have left.
@@ -362,6 +381,7 @@ mod tests {
         // The first has no say any more.
         desk.note(IDENTITY, first, Progress::Answered(answer(0, 0)));
         let rest: Vec<_> = waiting.drain(1..).collect();
+        assert!(desk.join(IDENTITY, 2, wishes(0), |_| true).now_or_never().is_none(), "one more comes and leaves");
         desk.note(IDENTITY, leads[0], Progress::Answered(answer(0, 0)));
         for waits in rest {
             assert!(matches!(waits.await, Joined::Answered(_, Origin::Shared)));
@@ -403,6 +423,13 @@ mod tests {
         lead(&desk, 1, 0).await;
         let joined = desk.join(IDENTITY, 2, wishes(0), |node| node != 1).await;
         assert!(matches!(joined, Joined::Lead(_)), "{joined:?}");
+
+        // The node that makes it now starts anew, and is alive all the while.
+        let mut waits = Box::pin(desk.join(IDENTITY, 3, wishes(0), |_| true));
+        desk.forget_calls_of(1);
+        assert!(waits.as_mut().now_or_never().is_none());
+        desk.forget_calls_of(2);
+        assert!(matches!(waits.now_or_never(), Some(Joined::Lead(_))));
 
         // One that is renewed goes on, and the rest ask again.
         let own = wishes(0);

@@ -38,7 +38,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(4);
 enum Question {
     Join(u128, Wishes),
     Note(u128, u64, Progress),
-    /// These calls, by their identities and numbers, are still being made.
+    /// These calls, by their identities and numbers, are still being made. Without any, it says that the node has just started, in a
+    /// form that all versions read.
     Renew(Vec<(u128, u64)>),
     /// Reads the stream of this call after this offset.
     Read(u64, u64),
@@ -60,6 +61,8 @@ pub(crate) struct Sharing {
     desk: Arc<AnswerDesk>,
     /// Owners of calls that are made here for all, by identity and number.
     leading: Mutex<BTreeMap<(u128, u64), NodeId>>,
+    /// Number of times that each other node has said that it has started.
+    starts: Mutex<BTreeMap<NodeId, u64>>,
     live: Arc<LiveStreams>,
     pauses: Arc<Pauses>,
 }
@@ -96,12 +99,20 @@ impl Sharing {
             calls,
             desk: Arc::new(AnswerDesk::new(options.cache, options.deduplication)),
             leading: Mutex::default(),
+            starts: Mutex::default(),
             live: Arc::default(),
             pauses: Arc::default(),
         });
 
         // The node keeps what answers its peers, so this must not keep the node.
         sharing.node.serve_peers(PeerPart::Llm, Arc::new(PeerSharing(Arc::downgrade(&sharing))));
+
+        // A restart can be quicker than a node is taken for dead. Said before any call is made here, so that none is taken for an old one.
+        let started = PeerMessage::<Question, Reply>::Ask(0, Box::new(Question::Renew(Vec::new())));
+        for other in sharing.node.cluster_status().nodes.iter().filter(|other| other.id != sharing.node.number()) {
+            sharing.node.tell_peer(PeerPart::Llm, other.id, &started);
+        }
+
         let weak = Arc::downgrade(&sharing);
         tokio::spawn(async move {
             while let Some(sharing) = weak.upgrade() {
@@ -130,12 +141,22 @@ impl Sharing {
     }
 
     fn owner(&self, identity: u128) -> NodeId {
-        // Multiplication by an odd constant and a fold spreads the numbers of nodes, which are small.
-        let rank = |node: &NodeId| {
-            let mixed = (identity ^ u128::from(*node)).wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645);
-            (mixed >> 64) as u64
-        };
-        self.node.alive_nodes().into_iter().max_by_key(rank).unwrap_or_else(|| self.node.number())
+        owner_among(self.node.alive_nodes(), identity).unwrap_or_else(|| self.node.number())
+    }
+
+    /// Returns a test that is true until the node dies or starts anew, and so forgets what it was asked.
+    fn while_running(&self, node: NodeId) -> impl Fn() -> bool {
+        let starts = move || self.starts.lock().get(&node).copied();
+        let before = starts();
+        move || starts() == before && self.node.alive_nodes().contains(&node)
+    }
+
+    /// Another node has started: the calls that it made are over, and it is to be asked again.
+    fn has_started(&self, node: NodeId) {
+        // Its questions end first, or one of them would be given a call to make.
+        self.calls.forget(node);
+        self.desk.forget_calls_of(node);
+        *self.starts.lock().entry(node).or_default() += 1;
     }
 
     /// Tells the owners of calls that these are still being made.
@@ -193,6 +214,8 @@ impl Sharing {
                     pause *= 2;
                 }
                 Some(Joined::Wait) => {}
+                // The calls of this node at least share one.
+                None if owner != me => owner = me,
                 Some(Joined::Apart) | None => break,
             }
         }
@@ -201,15 +224,16 @@ impl Sharing {
 
     /// Asks the owner of a call, which is another node; `None` if it is alive and says nothing, and so is not waited for again.
     async fn join_at(&self, owner: NodeId, identity: u128, wishes: Wishes, left: Duration) -> Option<Joined> {
-        let is_alive = || self.node.alive_nodes().contains(&owner);
-        let question = Question::Join(identity, wishes);
-        match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), is_alive).await {
+        let (question, is_running) = (Question::Join(identity, wishes), self.while_running(owner));
+        match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), &is_running).await {
             Some(Reply::Joined(joined)) => Some(joined),
-            _ if is_alive() => {
-                tracing::warn!(owner, "the owner of a call to a provider does not answer: the call is not shared");
+            _ if !is_running() => Some(Joined::Wait),
+            // The call's own time is over.
+            _ if left < 2 * ROUND => None,
+            _ => {
+                tracing::warn!(owner, "the owner of a call to a provider does not answer: only this node shares it");
                 None
             }
-            _ => Some(Joined::Wait),
         }
     }
 
@@ -224,18 +248,20 @@ impl Sharing {
     /// A stream as another node has it.
     fn read_from(self: &Arc<Self>, node: NodeId, call: u64) -> BoxStream<'static, Read> {
         let reads = stream::unfold((Arc::clone(self), 0), move |(sharing, place)| async move {
-            let is_alive = || sharing.node.alive_nodes().contains(&node);
-            let question = Question::Read(call, place);
-            let read = match sharing.calls.ask(&sharing.node, node, question, 2 * ROUND, is_alive).await {
-                Some(Reply::Read(read)) => read,
-                // A message was lost, and what it asks for is there still.
-                _ if is_alive() => Read::Nothing,
-                _ => Read::Lost,
-            };
+            let read = sharing.read_at(node, Question::Read(call, place)).await;
             let place = if let Read::Events(events) = &read { place + events.len() as u64 } else { place };
             Some((read, (sharing, place)))
         });
         reads.boxed()
+    }
+
+    async fn read_at(&self, node: NodeId, question: Question) -> Read {
+        match self.calls.ask(&self.node, node, question, 2 * ROUND, self.while_running(node)).await {
+            Some(Reply::Read(read)) => read,
+            // A message was lost, and what it asks for is there still, or the node says that it is not.
+            _ if self.node.alive_nodes().contains(&node) => Read::Nothing,
+            _ => Read::Lost,
+        }
     }
 
     /// Drops the streams that only other nodes read.
@@ -252,6 +278,13 @@ impl Sharing {
             }
         }
     }
+}
+
+/// The node with the greatest hash of itself and the identity.
+fn owner_among(nodes: impl IntoIterator<Item = NodeId>, identity: u128) -> Option<NodeId> {
+    let rank =
+        |node: &NodeId| blake3::Hasher::new().update(&identity.to_le_bytes()).update(&node.to_le_bytes()).finalize();
+    nodes.into_iter().max_by_key(|node| *rank(node).as_bytes())
 }
 
 impl Lead {
@@ -328,6 +361,9 @@ impl PeerService for PeerSharing {
             Ok(PeerMessage::Leave(number)) => return sharing.calls.left(from, number),
             Err(error) => return tracing::warn!(from, %error, "cannot decode a message about calls to providers"),
         };
+        if matches!(&question, Question::Renew(calls) if calls.is_empty()) {
+            return sharing.has_started(from);
+        }
         let (node, desk) = (Arc::clone(&sharing.node), Arc::clone(&sharing.desk));
         let (live, pauses) = (Arc::clone(&sharing.live), Arc::clone(&sharing.pauses));
         sharing.calls.answer(&sharing.node, (from, number), async move {
@@ -351,5 +387,28 @@ impl PeerService for PeerSharing {
                 }
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn owners_are_those_that_nodes_of_other_versions_choose() {
+        let owners: Vec<_> = (0..12).filter_map(|identity| owner_among(1..=3, identity)).collect();
+        assert_eq!(owners, [2, 2, 3, 3, 3, 2, 2, 1, 1, 2, 1, 3]);
+    }
+
+    #[test]
+    fn each_node_owns_an_equal_part_of_the_identities() {
+        for nodes in [2, 3, 5] {
+            let mut random = fastrand::Rng::with_seed(nodes);
+            let owners: Vec<_> = (0..nodes * 2_000).map(|_| owner_among(1..=nodes, random.u128(..))).collect();
+            for node in 1..=nodes {
+                let owned = owners.iter().filter(|owner| **owner == Some(node)).count();
+                assert!((1_850..2_150).contains(&owned), "node {node} of {nodes} owns {owned}");
+            }
+        }
     }
 }

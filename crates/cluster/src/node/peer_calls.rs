@@ -128,6 +128,11 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         answering.insert((from, number), task.abort_handle());
     }
 
+    /// Another node has started anew: nobody waits for the answers to its questions.
+    pub fn forget(&self, from: NodeId) {
+        self.answering.lock().extract_if((from, 0)..=(from, u64::MAX), |_, _| true).for_each(|(_, task)| task.abort());
+    }
+
     /// Another node has taken its question back.
     pub fn left(&self, from: NodeId, number: u64) {
         if let Some(task) = self.answering.lock().remove(&(from, number)) {
