@@ -65,7 +65,7 @@ pub(crate) enum RaftRequest {
 }
 
 /// A part of a snapshot, sent to a replica that the log cannot bring up to date. Parts come one after the other.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SnapshotPart {
     /// The leader that sends it.
     pub(crate) vote: Vote,

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use openraft::BasicNode;
 use openraft::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::entry::RaftEntry;
@@ -15,6 +16,7 @@ use openraft::raft::{
 };
 use openraft::vote::RaftLeaderId;
 use serde::de::DeserializeOwned;
+use tokio::time::sleep;
 use tollgate_storage::GroupId;
 
 use crate::calls::{
@@ -31,6 +33,9 @@ use crate::types::{NodeId, SnapshotData, TypeConfig, Vote};
 /// and a try costs one frame.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_LAST: Duration = Duration::from_millis(200);
+
+/// Time that a part of a snapshot may be unanswered before its node is probed, and again before it is repeated. It doubles with each repeat.
+const PART_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Timeout of a vote request: the longest for which Raft still counts the vote. A voter syncs its vote before it answers, and on a busy
 /// machine an election whose votes come a little late begins anew, again and again.
@@ -209,7 +214,7 @@ impl Remote {
 
             // A higher vote ends the leadership that sends it.
             let part = SnapshotPart { vote, meta: meta.clone(), offset, data, is_last };
-            let answer = self.call(RaftRequest::Snapshot(part), SNAPSHOT_PART_DEADLINE).await;
+            let answer = self.send_part(&part).await;
             let answer =
                 answer.and_then(|answer: SnapshotResponse<TypeConfig>| believe(answer, &vote, |told| Some(&told.vote)));
             let answer = answer.map_err(|error| NetworkError::new(&error))?;
@@ -218,6 +223,93 @@ impl Remote {
             }
 
             offset = end;
+        }
+    }
+
+    /// Sends a part of a snapshot, and again if it seems lost; the first answer counts. The deadline allows for a slow link or disk, and
+    /// a node that was down or cut off would lag for all of it.
+    async fn send_part(&self, part: &SnapshotPart) -> Result<SnapshotResponse<TypeConfig>, CallFailure> {
+        let (mut sent, mut patience) = (FuturesUnordered::new(), PART_PATIENCE);
+        loop {
+            sent.push(self.call(RaftRequest::Snapshot(part.clone()), SNAPSHOT_PART_DEADLINE));
+            let seems_lost = async {
+                // A probe travels behind the part. Until one is answered, a repeat would be lost as well, or burden a slow link.
+                sleep(patience).await;
+                while self
+                    .network
+                    .calls
+                    .call(self.target, RaftCall(Call::Heartbeats(Vec::new())), patience)
+                    .await
+                    .is_err()
+                {
+                    sleep(RETRY_FIRST).await;
+                }
+                sleep(patience).await;
+            };
+            tokio::select! {
+                biased;
+                Some(answer) = sent.next() => return answer,
+                () = seems_lost => patience *= 2,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::BoxFuture;
+    use parking_lot::Mutex;
+    use tokio::time::{Instant, timeout};
+
+    use super::*;
+    use crate::codec::encode;
+    use crate::types::SnapshotMeta;
+
+    /// A link to a node, with times in milliseconds from `start`.
+    struct Link {
+        start: Instant,
+        /// Calls that are sent before it are lost.
+        up_from: u64,
+        /// Until then the link is busy, and calls wait.
+        free_from: u64,
+        /// Time that the node takes for a part.
+        disk: u64,
+        parts: Mutex<u32>,
+    }
+
+    impl Calls for Link {
+        fn call(&self, _: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
+            let (now, is_part) = (self.start.elapsed().as_millis() as u64, matches!(call.0, Call::Group(..)));
+            *self.parts.lock() += u32::from(is_part);
+            let takes_ms = self.free_from.saturating_sub(now) + if is_part { self.disk } else { 0 };
+            let takes = if now < self.up_from { Duration::MAX } else { Duration::from_millis(takes_ms) };
+            let answer = encode(&Ok::<_, RaftRefusal>(SnapshotResponse::<TypeConfig>::new(Vote::new_committed(1, 1))));
+            let answered = timeout(deadline, sleep(takes));
+            answered
+                .map(|answered| answered.map(|()| answer).map_err(|late| CallFailure::NoAnswer(late.to_string())))
+                .boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_part_of_a_snapshot_is_repeated_when_its_node_answers_what_came_after_it() {
+        // Then: whether it is answered, when, and how often it was sent.
+        for (claim, up_from, free_from, disk, expected) in [
+            ("all is well", 0, 0, 10, (true, 10, 1)),
+            ("the node restarts", 200, 0, 10, (true, 510, 2)),
+            ("a partition heals", 2_000, 0, 10, (true, 2_400, 2)),
+            ("the node is gone", 9_000, 0, 10, (false, 5_000, 1)),
+            ("the link is slow", 0, 4_000, 10, (true, 4_010, 1)),
+            ("the disk is slow", 0, 0, 4_900, (true, 4_900, 4)),
+        ] {
+            let link = Arc::new(Link { start: Instant::now(), up_from, free_from, disk, parts: Mutex::default() });
+            let calls: Arc<dyn Calls> = link.clone();
+            let (heartbeats, check_quorum) = (Arc::new(Heartbeats::new(Arc::clone(&calls))), Arc::default());
+            let network = Network { group: GroupId(1), calls, heartbeats, check_quorum, snapshot_part_bytes: 1 };
+            let (vote, meta) = (Vote::new_committed(1, 1), SnapshotMeta::default());
+            let part = SnapshotPart { vote, meta, offset: 0, data: Vec::new(), is_last: true };
+            let answer = Remote { network, target: 2 }.send_part(&part).await;
+            assert_eq!((answer.is_ok(), link.start.elapsed().as_millis(), *link.parts.lock()), expected, "{claim}");
         }
     }
 }

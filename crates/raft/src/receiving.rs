@@ -48,7 +48,7 @@ pub(crate) struct Incoming {
     received: u64,
     /// The encoded state. That of a state in records is kept by the storage.
     state: Vec<u8>,
-    _turn: Option<OwnedSemaphorePermit>,
+    turn: Option<OwnedSemaphorePermit>,
     last_part: Instant,
 }
 
@@ -69,15 +69,18 @@ pub(crate) async fn take(
 ) -> Result<Option<(SnapshotMeta, SnapshotData)>, RaftRefusal> {
     let SnapshotPart { vote, meta, offset, data, is_last } = part;
     if offset == 0 {
-        // First, so that the snapshot before gives up its turn.
-        *incoming = None;
-        let _turn = if is_last || matches!(state, State::InRecords(_)) { None } else { Some(turns.wait().await?) };
+        // A part that is repeated keeps its turn. Any other snapshot before gives it up first.
+        let mut turn =
+            incoming.take().filter(|before| before.vote == vote && before.meta == meta).and_then(|before| before.turn);
+        if turn.is_none() && !is_last && matches!(state, State::InMemory(_)) {
+            turn = Some(turns.wait().await?);
+        }
         *incoming = Some(Incoming {
             vote,
             meta: meta.clone(),
             received: 0,
             state: Vec::new(),
-            _turn,
+            turn,
             last_part: Instant::now(),
         });
     }
