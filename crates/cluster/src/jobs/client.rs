@@ -16,6 +16,9 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The pause before a group without a leader is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// Time for the answer of a node that leads a group no more. One that has handed it over answers within that; one that has died never does.
+const LAST_ANSWER: Duration = Duration::from_millis(250);
+
 /// Why a change of jobs was not made, or a question not answered.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum JobError {
@@ -138,8 +141,18 @@ impl Node {
             return Ok(answer.map_err(late)??);
         }
         let request = Request::Jobs(number, Box::new(request.clone()));
-        let answer = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within).await;
-        Ok(answer.map_err(|error| JobFailure::Unknown(error.to_string()))??)
+        let is_deposed = async {
+            let mut changes = self.routes().changes();
+            drop(changes.wait_for(|_| self.routes().leader(number) != Some(leader)).await);
+            sleep(LAST_ANSWER).await;
+        };
+        tokio::select! {
+            biased;
+            answer = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
+                Ok(answer.map_err(|error| JobFailure::Unknown(error.to_string()))??)
+            }
+            () = is_deposed => Err(JobFailure::Unknown(format!("node {leader} leads the group no more")).into()),
+        }
     }
 }
 

@@ -117,6 +117,20 @@ async fn a_batch_goes_on_at_any_node_when_the_leader_of_its_group_dies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_query_that_went_to_a_dead_leader_goes_to_the_next_as_soon_as_that_is_elected() {
+    let mut cluster = Cluster::start_with_jobs(3, 1).await;
+    let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
+    assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
+    let batch = submit(&cluster, 1, 2).await;
+    let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
+    cluster.kill(leader).await;
+
+    let asked = tokio::time::Instant::now();
+    assert_eq!(progress(&cluster, leader % 3 + 1, batch).await.messages(), 2);
+    assert!(asked.elapsed() < Duration::from_secs(3), "after {:?}", asked.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_query_waits_until_its_group_is_led_again() {
     let mut cluster = Cluster::start_with_jobs(3, 1).await;
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
