@@ -16,6 +16,9 @@ use crate::reserved::Reserved;
 /// The longest call. Nothing that was sent before can still be answered.
 const LONGEST_CALL: Duration = Duration::from_secs(3_600);
 
+/// Pauses before a limit is lowered again. Other requests may hold its units meanwhile, such as the lowering before a call's settlement.
+const PAUSES: [Duration; 3] = [Duration::from_millis(50), Duration::from_millis(250), Duration::from_secs(1)];
+
 /// Lowers the limits of providers to what these say is left.
 #[derive(Clone)]
 pub(crate) struct Feedback {
@@ -113,19 +116,27 @@ impl Feedback {
     }
 
     /// Leaves no more of a limit than its provider has.
-    pub(crate) async fn lower(&self, Lowered { limit, remaining, sent }: &Lowered) {
-        // The provider has said what was left when it took the call. Some has come back since.
-        let back = match limit.algorithm {
+    pub(crate) async fn lower(&self, lowered: &Lowered) {
+        let (name, mut pauses) = (lowered.limit.name.as_str(), PAUSES.into_iter());
+        tracing::debug!(limit = name, lowered.remaining, "a provider has less left than the cluster knows of");
+        while let Err(error) = self.node.lower_bucket(name, lowered.remaining_now()).await {
+            let Some(pause) = pauses.next() else {
+                return tracing::warn!(limit = name, %error, "a limit is not lowered to what its provider has left");
+            };
+            tokio::time::sleep(pause).await;
+        }
+    }
+}
+
+impl Lowered {
+    /// The provider has said what was left when it took the call. Some has come back since.
+    fn remaining_now(&self) -> u64 {
+        let back = match self.limit.algorithm {
             Algorithm::TokenBucket(pace) => {
-                sent.elapsed().as_nanos() as f64 * pace.rate() as f64 / pace.per_ns() as f64
+                self.sent.elapsed().as_nanos() as f64 * pace.rate() as f64 / pace.per_ns() as f64
             }
             _ => 0.0,
         };
-        let remaining = remaining.saturating_add(back as u64);
-        let name = limit.name.as_str();
-        tracing::debug!(limit = name, remaining, "a provider has less left than the cluster knows of");
-        if let Err(error) = self.node.lower_bucket(name, remaining).await {
-            tracing::debug!(limit = name, %error, "a limit is not lowered to what its provider has left");
-        }
+        self.remaining.saturating_add(back as u64)
     }
 }
