@@ -194,6 +194,7 @@ async fn a_node_whose_data_is_deleted_reports_it_and_acknowledges_nothing() {
         let store = &node.get("/health").await.body["components"]["store"];
         assert!(store.to_string().contains("was deleted or replaced"), "{lost}: {store}");
         assert_eq!(node.get("/ready").await.status, 503, "{lost}");
+        assert_eq!(node.get("/v1/cluster").await.body["ready"], false, "{lost}");
         let put = node.call(reqwest::Method::PUT, "/v1/limits/new", json!({"rate": 1, "per": "1h"})).await;
         assert_eq!(put.status, 503, "{lost}");
     }

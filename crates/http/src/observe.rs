@@ -9,7 +9,7 @@ use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use tollgate_alerts::sample::Redis;
 use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
-use tollgate_cluster::{Node, ShardStatus};
+use tollgate_cluster::{Node, NotReady, ShardStatus};
 use tollgate_gateway::Gateway;
 use tollgate_storage::StorageHealth;
 use tollgate_telemetry::Figures;
@@ -128,13 +128,8 @@ fn store_health(node: &Node) -> ComponentHealth {
 )]
 pub(super) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
     let status = StatusCode::SERVICE_UNAVAILABLE.as_u16();
-    let not_ready = |reason: String| Problem::new(status, "Not ready", reason);
-
-    // Its leaderships take seconds to end, and decide nothing new meanwhile.
-    if let StorageHealth::Failed { reason } = gateway.node().storage_health() {
-        return Err(not_ready(format!("the disk has failed: {reason}")).into());
-    }
-    Ok(gateway.node().readiness().map(|()| "ready\n").map_err(|reason| not_ready(reason.to_string()))?)
+    let not_ready = |reason: NotReady| Problem::new(status, "Not ready", reason.to_string());
+    Ok(gateway.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
 }
 
 /// The metrics, as Prometheus reads them. As long with ten million buckets as with ten.

@@ -306,7 +306,8 @@ impl Node {
         self.router.limits()
     }
 
-    /// True if the node answers by its cluster's limits: every shard that it keeps has a leader, and the limits are loaded.
+    /// True if the node answers by its cluster's limits: its disk has not failed, every shard that it keeps has a leader, and the
+    /// limits are loaded.
     pub fn is_ready(&self) -> bool {
         self.readiness().is_ok()
     }
@@ -316,6 +317,9 @@ impl Node {
     /// # Errors
     /// The first reason why it is not.
     pub fn readiness(&self) -> Result<(), NotReady> {
+        if matches!(self.storage_health(), StorageHealth::Failed { .. }) {
+            return Err(NotReady::DiskFailed);
+        }
         self.reporter.serves()?;
         if self.file_applied.load(Ordering::Relaxed) { Ok(()) } else { Err(NotReady::NotApplied) }
     }

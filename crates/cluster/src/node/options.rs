@@ -23,6 +23,9 @@ pub(crate) const START_DEADLINE: Duration = Duration::from_secs(30);
 /// Why a node is not ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum NotReady {
+    /// Its disk refuses every write. Its leaderships take seconds to end, and decide nothing new meanwhile.
+    #[error("the disk has failed; /health says how")]
+    DiskFailed,
     /// It may not count by the limits that it has: they may have changed.
     #[error("the leader of group 0 is not heard, so the limits may have changed")]
     NoLease,
