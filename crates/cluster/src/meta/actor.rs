@@ -39,7 +39,6 @@ const MAX_WAITING: usize = 256;
 
 /// The longest that a change of the limits waits for shards that fail over: an election, and the usual horizon.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(4);
-const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
 /// The longest that a node waits for the shards that it leads to commit a change of the limits; its lease is not renewed meanwhile. After a
 /// crash, a shard that has committed the change counts by it at once; any other refills by the old limits until its leader has found out.
@@ -337,33 +336,40 @@ impl MetaState {
             return;
         }
 
-        let Some((id, mut change, reply)) = self.waiting.pop_front() else { return };
+        let Some((id, change, reply)) = self.waiting.pop_front() else { return };
         self.changing = true;
         let (group, given, myself) = (Arc::clone(&self.group), Arc::clone(&self.given), self.myself.clone());
         let (routes, peers) = (Arc::clone(&self.routes), Arc::clone(&self.peers));
-        self.group.state().read(|state| state.keep_label_order(&mut change));
-
-        // A limit that counts otherwise is changed when no shard recovers: it would lose what its buckets know.
-        let reshapes = self.group.state().read(|state| state.reshapes(&change));
         tokio::spawn(async move {
-            if reshapes {
-                await_recovery(&routes, &peers).await;
-            }
-
-            let done = tokio::time::timeout(CHANGE_DEADLINE, make(&group, &given, Command::Change(id, change)));
-            drop(reply.send(done.await.unwrap_or(Err(ChangeFailure::NotEverywhere))));
+            let done = async {
+                let command = Command::Change(id, prepare(&group, &routes, &peers, change).await?);
+                let made = tokio::time::timeout(CHANGE_DEADLINE, make(&group, &given, command)).await;
+                made.unwrap_or(Err(ChangeFailure::NotEverywhere))
+            };
+            drop(reply.send(done.await));
             drop(myself.cast(MetaMsg::Changed));
         });
     }
 }
 
-/// Waits until no shard counts units as spent only because its leader has just failed over: a change to a slower pace would make much of
-/// them. A shard that nobody leads for long does not keep limits from being changed.
-async fn await_recovery(routes: &Routes, peers: &Peers) {
-    let until = Instant::now() + RECOVERY_DEADLINE;
-    while Instant::now() < until && !routes.have_recovered(|node| peers.is_alive(node)) {
-        tokio::time::sleep(RECOVERY_POLL).await;
+/// Fits a change to the limits that hold, and waits until it may be proposed.
+async fn prepare(
+    group: &MetaGroup,
+    routes: &Routes,
+    peers: &Peers,
+    mut change: Change,
+) -> Result<Change, ChangeFailure> {
+    // A leader that was just elected may not have applied the last change of its predecessor.
+    let caught_up = group.caught_up(group.leadership().ok_or(ChangeFailure::NotLeader)?);
+    tokio::time::timeout(CHANGE_DEADLINE, caught_up).await.map_err(|_| ChangeFailure::NotLeader)?;
+    group.state().read(|state| state.keep_label_order(&mut change));
+
+    // A limit that counts otherwise is changed when no shard recovers: it would lose what its buckets know, and a slower pace would make
+    // much of the units that count as spent after a failover. A shard that nobody leads for long does not keep limits from being changed.
+    if group.state().read(|state| state.reshapes(&change)) {
+        drop(tokio::time::timeout(RECOVERY_DEADLINE, routes.until_recovered(|node| peers.is_alive(node))).await);
     }
+    Ok(change)
 }
 
 /// Commits a change of the limits or the tokens to group 0, and waits until no node decides by what was before.

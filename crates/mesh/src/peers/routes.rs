@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tollgate_limiter::ShardId;
@@ -9,6 +10,9 @@ use tollgate_raft::NodeId;
 
 use crate::peers::wire::{LeadershipInfo, Status};
 use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
+
+/// Interval at which a wait for recovery looks again: nothing announces that a node is alive.
+const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
 /// Leaders of the shards. Read by every request that is not decided here.
 pub struct Routes {
@@ -89,8 +93,14 @@ impl Routes {
         self.changed.send_modify(|version| *version += 1);
     }
 
-    /// Returns whether every shard has a live leader that has recovered from what the one before may have spent.
-    pub fn have_recovered(&self, is_alive: impl Fn(NodeId) -> bool) -> bool {
+    /// Waits until every shard has a live leader that has recovered from what the one before may have spent.
+    pub async fn until_recovered(&self, is_alive: impl Fn(NodeId) -> bool) {
+        while !self.have_recovered(&is_alive) {
+            tokio::time::sleep(RECOVERY_POLL).await;
+        }
+    }
+
+    fn have_recovered(&self, is_alive: impl Fn(NodeId) -> bool) -> bool {
         let told = self.told.lock();
         let has_recovered =
             |shard: ShardId| told.leaders.get(&shard).is_some_and(|(led, leader)| !led.recovering && is_alive(*leader));
