@@ -85,6 +85,11 @@ impl LimitFiles {
         self.applied.values().filter_map(|file| file.limits.get(&held.name)).any(|written| holds_as(written, held))
     }
 
+    /// A limit of the file that a node applied last.
+    pub(crate) fn recorded(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
+        self.applied.get(&node)?.limits.get(name)
+    }
+
     pub(crate) fn names(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
         self.applied.get(&node).into_iter().flat_map(|file| file.limits.keys())
     }

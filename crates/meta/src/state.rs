@@ -254,19 +254,25 @@ impl ClusterState {
     /// order. The leader does this before it proposes the change, so that all versions apply the entry alike.
     pub fn keep_label_order(&self, change: &mut Change) {
         let keep = |limit: &mut Limit| {
-            if let Some((_, present)) = self.limits.get(limit.name.as_str())
-                && limit.by.len() == present.by.len()
-                && present.by.iter().all(|label| limit.by.contains(label))
-            {
-                limit.by.clone_from(&present.by);
+            if let Some((_, present)) = self.limits.get(limit.name.as_str()) {
+                order_labels_like(limit, present);
             }
         };
         if let Change::Signed(signed) = change {
             self.keep_label_order(&mut signed.change);
         } else if let Change::PutLimit(limit) = change {
             keep(limit);
-        } else if let Change::ApplyFile(_, file) = change {
-            file.limits.iter_mut().for_each(keep);
+        } else if let Change::ApplyFile(node, file) = change {
+            for limit in &mut file.limits {
+                // A limit that was not edited must stay as it is recorded, or it would undo what calls have changed since.
+                let recorded = self.files.recorded(*node, &limit.name);
+                if let Some(recorded) = recorded {
+                    order_labels_like(limit, recorded);
+                }
+                if recorded != Some(limit) {
+                    keep(limit);
+                }
+            }
         }
     }
 
@@ -558,6 +564,13 @@ impl ClusterState {
     }
 }
 
+/// Gives `by` the order that it has in `model`, if both have the same labels.
+fn order_labels_like(limit: &mut Limit, model: &Limit) {
+    if limit.by.len() == model.by.len() && model.by.iter().all(|label| limit.by.contains(label)) {
+        limit.by.clone_from(&model.by);
+    }
+}
+
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -625,6 +638,10 @@ mod tests {
         new(Change::ApplyFile(node, limits.to_vec().into()))
     }
 
+    fn by(labels: &[&str]) -> Limit {
+        Limit { by: labels.iter().map(|label| (*label).to_owned()).collect(), ..limit("a", 1) }
+    }
+
     fn put(limit: Limit) -> Command {
         new(Change::PutLimit(limit))
     }
@@ -690,8 +707,6 @@ mod tests {
 
     #[test]
     fn a_limit_keeps_its_buckets_when_only_the_order_of_its_labels_changes() {
-        let by =
-            |labels: &[&str]| Limit { by: labels.iter().map(|label| (*label).to_owned()).collect(), ..limit("a", 1) };
         let key = |state: &ClusterState| {
             let (_, held) = state.limits().get("a").expect("it is there");
             held.key("app", |label| ["org", "user", "team"].into_iter().find(|known| *known == label))
@@ -711,6 +726,23 @@ mod tests {
             state.apply(&new(change.clone()));
             let (_, held) = state.limits().get("a").expect("it is there");
             assert_eq!((key(&state) == before, state.is_from_file(held)), (keeps_buckets, is_from_file), "{change:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_with_reordered_labels_that_is_applied_again_undoes_no_call() {
+        let apply_reordered = |state: &mut ClusterState| {
+            let mut change = Change::ApplyFile(1, vec![by(&["user", "org"])].into());
+            state.keep_label_order(&mut change);
+            state.apply(&new(change));
+        };
+        for (call, held) in [(delete("a"), None), (put(by(&["user"])), Some(by(&["user"])))] {
+            let mut state = ClusterState::default();
+            state.apply(&file(1, &[by(&["org", "user"])]));
+            apply_reordered(&mut state);
+            state.apply(&call);
+            apply_reordered(&mut state);
+            assert_eq!(state.limits().get("a").map(|(_, limit)| &**limit), held.as_ref(), "{call}");
         }
     }
 
