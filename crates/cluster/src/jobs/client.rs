@@ -79,10 +79,10 @@ impl Node {
         Ok(FileId::new(environment.clock.wall_ms(), group as u8, random))
     }
 
-    /// Makes a change in a group of jobs; returns when it is committed. It may have been made twice, which no change but a lease notices.
+    /// Makes a change in a group of jobs; returns when it is committed. It may have been made twice, unless it adds workers.
     ///
     /// # Errors
-    /// A group without a leader that answers in time.
+    /// A group without a leader that answers in time. The change may have been made all the same.
     pub async fn change_jobs(&self, group: u8, change: Change) -> Result<Applied, JobError> {
         match self.ask_jobs(group, &JobRequest::Change(change), DEADLINE).await? {
             JobResponse::Applied(applied) => Ok(applied),
@@ -119,7 +119,7 @@ impl Node {
         let late = Instant::now() + within;
         loop {
             match self.ask_leader(group, request, within).await {
-                Err(JobError::Unavailable(JobFailure::NotLed | JobFailure::Unknown(_))) if Instant::now() < late => {
+                Err(JobError::Unavailable(failure)) if request.may_be_repeated(&failure) && Instant::now() < late => {
                     sleep(PAUSE).await;
                 }
                 answer => return answer,

@@ -131,6 +131,21 @@ async fn a_query_that_went_to_a_dead_leader_goes_to_the_next_as_soon_as_that_is_
 }
 
 #[tokio::test(start_paused = true)]
+async fn workers_are_not_added_again_when_the_leader_that_was_asked_falls_silent() {
+    let cluster = Cluster::start_with_jobs(3, 1).await;
+    let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };
+    assert_eq!(change(&cluster, 1, 0, put).await, Applied::Created);
+    let leader = (1..=3).find(|node| cluster.nodes[node].leads_jobs(0)).expect("it has made changes");
+    cluster.cut_off(leader);
+
+    // To the node that asks, a request that was lost and an answer that was lost look alike.
+    let other = leader % 3 + 1;
+    let added = cluster.nodes[&other].change_jobs(0, Change::AddWorkers(queue(), 8)).await;
+    assert!(added.is_err(), "{added:?}");
+    assert_eq!(change(&cluster, other, 0, Change::AddWorkers(queue(), 8)).await, Applied::Done);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_query_waits_until_its_group_is_led_again() {
     let mut cluster = Cluster::start_with_jobs(3, 1).await;
     let put = Change::PutQueue { queue: queue(), settings: Box::default(), exists: None };

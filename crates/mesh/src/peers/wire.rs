@@ -104,6 +104,17 @@ pub enum JobRequest {
     Lease(LeaseRequest, u64),
 }
 
+impl JobRequest {
+    /// True if it may be sent again after this failure: nothing was done, or doing it twice does no harm.
+    pub fn may_be_repeated(&self, failure: &JobFailure) -> bool {
+        match failure {
+            JobFailure::NotLed => true,
+            JobFailure::Unknown(_) => !matches!(self, Self::Change(Change::AddWorkers(..))),
+            JobFailure::Unreadable(_) => false,
+        }
+    }
+}
+
 /// Response to a [`JobRequest`].
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum JobResponse {
