@@ -133,8 +133,7 @@ async fn receive(
 ) -> Result<SnapshotResponse<TypeConfig>, RaftRefusal> {
     let vote = part.vote;
     let (incoming, state) = group.receiving();
-    let mut incoming = incoming.write().await;
-    let Some((meta, snapshot)) = receiving::take(&mut incoming, part, state, turns).await? else {
+    let Some((meta, snapshot, _locked)) = receiving::take(incoming, part, state, turns).await? else {
         return Ok(SnapshotResponse::new(vote));
     };
 

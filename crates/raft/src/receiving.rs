@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{OwnedSemaphorePermit, RwLockWriteGuard, Semaphore};
+use tokio::time::{Instant, timeout_at};
 use tollgate_storage::IncomingRecords;
 
 use crate::calls::{RaftRefusal, SNAPSHOT_PART_DEADLINE, SnapshotPart};
@@ -16,7 +16,8 @@ use crate::types::{SnapshotData, SnapshotMeta, Vote};
 /// Snapshots that a node assembles in memory at once. The others wait for their turn, so one that has begun never has to give way.
 const AT_ONCE: usize = 4;
 
-/// Longest wait for a turn, after which the first part is refused and its leader asks again.
+/// Longest wait for a turn, after which the first part is refused and its leader asks again. It counts from the part's arrival, or repeats
+/// would queue up behind each other.
 const TURN_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The turns of a node's groups to receive a snapshot into memory. Clones are the same.
@@ -30,8 +31,8 @@ impl Default for Turns {
 }
 
 impl Turns {
-    async fn wait(&self) -> Result<OwnedSemaphorePermit, RaftRefusal> {
-        let turn = timeout(TURN_DEADLINE, Arc::clone(&self.0).acquire_owned()).await;
+    async fn wait(&self, arrived: Instant) -> Result<OwnedSemaphorePermit, RaftRefusal> {
+        let turn = timeout_at(arrived + TURN_DEADLINE, Arc::clone(&self.0).acquire_owned()).await;
         turn.ok().and_then(Result::ok).ok_or(RaftRefusal::PartMissing)
     }
 }
@@ -59,21 +60,26 @@ pub(crate) fn drop_abandoned(receiving: &Receiving) {
     }
 }
 
-/// Takes the next part; returns the whole when it was the last. A part that does not continue what is here is refused, and the
-/// leader begins anew.
-pub(crate) async fn take(
-    incoming: &mut Option<Incoming>,
+/// The lock on a group's [`Receiving`].
+type Locked<'a> = RwLockWriteGuard<'a, Option<Incoming>>;
+
+/// Takes the next part; returns the whole when it was the last, with the lock to hold until it is installed. A part that does not continue
+/// what is here is refused, and the leader begins anew.
+pub(crate) async fn take<'a>(
+    receiving: &'a Receiving,
     part: SnapshotPart,
     state: &State,
     turns: &Turns,
-) -> Result<Option<(SnapshotMeta, SnapshotData)>, RaftRefusal> {
+) -> Result<Option<(SnapshotMeta, SnapshotData, Locked<'a>)>, RaftRefusal> {
+    let arrived = Instant::now();
+    let mut incoming = receiving.write().await;
     let SnapshotPart { vote, meta, offset, data, is_last } = part;
     if offset == 0 {
         // A part that is repeated keeps its turn. Any other snapshot before gives it up first.
         let mut turn =
             incoming.take().filter(|before| before.vote == vote && before.meta == meta).and_then(|before| before.turn);
         if turn.is_none() && !is_last && matches!(state, State::InMemory(_)) {
-            turn = Some(turns.wait().await?);
+            turn = Some(turns.wait(arrived).await?);
         }
         *incoming = Some(Incoming {
             vote,
@@ -105,7 +111,7 @@ pub(crate) async fn take(
             State::InMemory(_) => SnapshotData::Encoded(Bytes::from(whole.state)),
             State::InRecords(_) => SnapshotData::Received,
         };
-        (whole.meta, snapshot)
+        (whole.meta, snapshot, incoming)
     }))
 }
 
@@ -133,7 +139,7 @@ mod tests {
         let state = State::InMemory(SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() });
         let part =
             SnapshotPart { vote: Vote::new(1, 1), meta: SnapshotMeta::default(), offset, data: vec![0], is_last };
-        Ok(take(&mut *to.write().await, part, &state, turns).await?.is_some())
+        Ok(take(to, part, &state, turns).await?.is_some())
     }
 
     #[tokio::test(start_paused = true)]
@@ -165,5 +171,15 @@ mod tests {
             groups.iter().for_each(drop_abandoned);
             assert_eq!(send(&late, &turns, 0, false).await.is_ok(), has_turn);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeats_of_a_first_part_that_gets_no_turn_are_refused_together() {
+        let (turns, groups, late) = (Turns::default(), <[Receiving; AT_ONCE]>::default(), Receiving::default());
+        join_all(groups.iter().map(|group| send(group, &turns, 0, false))).await;
+        let sent = Instant::now();
+        let answers = join_all((0..4).map(|_| send(&late, &turns, 0, false))).await;
+        assert!(answers.iter().all(Result::is_err));
+        assert_eq!(sent.elapsed(), TURN_DEADLINE);
     }
 }
