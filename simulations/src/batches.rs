@@ -1,5 +1,6 @@
 //! Clients that send batches of items to an upstream, which fails from some time on, and report how each call ended.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,8 +65,8 @@ pub(crate) struct Batches {
     pub(crate) granted: Vec<Granted>,
     /// When a node first knew that the breaker was open.
     pub(crate) opened: Option<Ms>,
-    /// The highest mode that any node knew.
-    pub(crate) highest: Mode,
+    /// When a node first knew each mode.
+    pub(crate) modes: BTreeMap<Mode, Ms>,
 }
 
 impl Batches {
@@ -82,7 +83,7 @@ impl Batches {
             answers: Arc::default(),
             granted: Vec::new(),
             opened: None,
-            highest: Mode::Normal,
+            modes: BTreeMap::new(),
         }
     }
 
@@ -181,7 +182,10 @@ impl Batches {
         }
 
         for node in world.machines.values().filter_map(|machine| machine.node()) {
-            self.highest = self.highest.max(node.mode());
+            self.modes.entry(node.mode()).or_insert_with(|| {
+                world.trace.event(world.now, format_args!("batches: mode {:?} is known", node.mode()));
+                world.now
+            });
             let breaker = node.breaker(&format!("app:{ENDPOINT}"));
             if self.opened.is_none() && breaker.is_some_and(|breaker| breaker.state != BreakerState::Closed) {
                 self.opened = Some(world.now);

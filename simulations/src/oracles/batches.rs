@@ -8,8 +8,11 @@ use super::Violation;
 use super::admission;
 use super::charges::{DEPOSED_KNOWS, Leaders};
 use crate::batches::{Batches, ENDPOINT, options};
-use crate::kernel::World;
+use crate::kernel::{Ms, World};
 use crate::scenario::Scenario;
+
+/// Time in which a change of the mode reaches every node, once all faults have healed.
+const MODE_SPREADS: Ms = 1_000;
 
 pub(super) fn judge(scenario: &Scenario, world: &World, batches: &Batches, leaders: &Leaders) -> Vec<Violation> {
     if !scenario.has_batches {
@@ -39,10 +42,11 @@ fn probes(world: &World, batches: &Batches) -> Option<Violation> {
 
 /// No mode is eased before five minutes are over.
 fn mode(world: &World, batches: &Batches) -> Option<Violation> {
+    let (highest, since) = batches.modes.iter().rfind(|(_, since)| **since + MODE_SPREADS <= world.now)?;
     let ready = world.machines.iter().filter_map(|(id, machine)| Some((id, machine.node()?)));
-    let mut lost = ready.filter(|(_, node)| node.has_lease() && node.mode() < batches.highest);
+    let mut lost = ready.filter(|(_, node)| node.has_lease() && node.mode() < *highest);
     lost.next().map(|(id, node)| Violation {
         promise: "a mode is not lost",
-        how: format!("node {id} is in mode {:?} after {:?}", node.mode(), batches.highest),
+        how: format!("node {id} is in mode {:?} after {highest:?} at {since}", node.mode()),
     })
 }
