@@ -19,8 +19,7 @@ pub struct AcquireInput {
     pub permit: Option<PermitId>,
     /// The longest that a permit may be out, in nanoseconds; `None` for as long as its limit says.
     pub ttl_ns: Option<i64>,
-    /// The requester's own name for the permit, by which one that it never heard of can be given back; 0 for none. Asked again by the same
-    /// name, it is the same permit.
+    /// The requester's own name for the permit, by which one that it never heard of can be given back; 0 for none.
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,

@@ -268,6 +268,17 @@ impl Leader {
         spends_exactly && (is_changing() || self.wanted.is_resetting(ask.bucket))
     }
 
+    /// True if a receipt is of a permit that may be out, so that its return takes a commit. That holds until a release is committed.
+    pub fn may_have_permit(&self, state: &State, receipt: &Receipt) -> bool {
+        match receipt.spent {
+            SpentAt::Permit(_) => true,
+            SpentAt::Claim(claim) => state
+                .limit(receipt.bucket.limit)
+                .is_some_and(|granted| !self.wanted.permits_of_claim(receipt.bucket, claim, granted).is_empty()),
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => false,
+        }
+    }
+
     /// Gives back `units` of what `receipt` proves was taken, as far as they have not refilled since, and returns how many that
     /// were. Nothing comes back of what was given before a leadership that ended without a handover, which counts as spent.
     pub fn give_back(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {

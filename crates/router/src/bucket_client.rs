@@ -82,28 +82,53 @@ pub struct AskedAt {
 
 /// A permit that is being asked for. Dropped without a decision, because the deadline has passed or the client has departed, it is given back
 /// by its name: a group may have committed it all the same, and it would stay out for its whole lifetime.
+///
+/// Each attempt has a name, and so a permit, of its own. An answer that comes too late is undone, which must not free the permit in use.
 struct Claim<'a> {
-    unreturned: &'a Unreturned,
-    bucket: BucketId,
-    /// 0 where no permit is asked for.
-    number: u128,
+    buckets: &'a BucketClient,
+    /// `None` where no permit is asked for.
+    bucket: Option<BucketId>,
+    /// Lower half of the last attempt's name; 0 before the first.
+    attempt: AtomicU64,
     is_resolved: bool,
 }
 
 impl<'a> Claim<'a> {
     fn of(buckets: &'a BucketClient, matched: &Matched) -> Self {
         let asks_for_permit = matched.cost > 0 && matched.limit.algorithm.is_of_permits();
-        let id = asks_for_permit.then(|| buckets.new_hold());
-        let number =
-            id.map_or(0, |HoldId { incarnation, number }| u128::from(incarnation) << 64 | u128::from(number) | 1 << 63);
-        Self { unreturned: &buckets.unreturned, bucket: matched.bucket, number, is_resolved: false }
+        Self {
+            buckets,
+            bucket: asks_for_permit.then_some(matched.bucket),
+            attempt: AtomicU64::new(0),
+            is_resolved: false,
+        }
+    }
+
+    /// Begins an attempt and returns its name; 0 where no permit is asked for.
+    fn next_attempt(&self) -> u128 {
+        if self.bucket.is_none() {
+            return 0;
+        }
+        let attempt = self.buckets.new_hold().number | 1 << 63;
+        self.attempt.store(attempt, Ordering::Relaxed);
+        self.name(attempt)
+    }
+
+    /// The permit that the last attempt may have been given.
+    fn unconfirmed(&self) -> Option<Receipt> {
+        let (bucket, attempt) = (self.bucket?, self.attempt.load(Ordering::Relaxed));
+        (attempt != 0).then(|| Receipt::of_claim(bucket, self.name(attempt)))
+    }
+
+    fn name(&self, attempt: u64) -> u128 {
+        u128::from(self.buckets.incarnation) << 64 | u128::from(attempt)
     }
 }
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        if self.number != 0 && !self.is_resolved {
-            self.unreturned.add(Receipt::of_claim(self.bucket, self.number));
+        if let Some(permit) = self.unconfirmed().filter(|_| !self.is_resolved) {
+            self.buckets.unreturned.add(permit);
         }
     }
 }
@@ -196,7 +221,7 @@ impl BucketClient {
 
             // Of an attempt without an answer the units may be held still, so the next one has a hold of its own.
             let hold = options.is_held.then(|| self.new_hold());
-            ShardRequest::Acquire(options.acquire(matched, patience_ns, claim.number, hold))
+            ShardRequest::Acquire(options.acquire(matched, patience_ns, claim.next_attempt(), hold))
         };
 
         let nobody = |answer: &Answer| matches!(answer.outcome, Outcome::Unavailable);
@@ -208,7 +233,8 @@ impl BucketClient {
 
             asked.map(|asked| asked.answer)
         } else {
-            self.shards.ask_patiently(matched.bucket.key, patience, Some(matched.bucket), &request, nobody).await
+            let (bucket, unconfirmed) = (matched.bucket, || claim.unconfirmed());
+            self.shards.ask_patiently(bucket.key, patience, Some(bucket), &request, nobody, unconfirmed).await
         };
 
         // A permit of which nothing was heard may have been given all the same.

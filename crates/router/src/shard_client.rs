@@ -59,11 +59,13 @@ impl ShardClient {
         request: impl Fn() -> ShardRequest,
         again: impl Fn(&T) -> bool,
     ) -> Result<Option<T>, Overloaded> {
-        self.ask_patiently(key, Duration::ZERO, None, request, again).await
+        self.ask_patiently(key, Duration::ZERO, None, request, again, || None).await
     }
 
     /// Asks the actor of the bucket's shard for something that may take as long as `patience`, and asks `again` where the answer is
     /// that nobody leads it there. `None` when nobody answers in time.
+    ///
+    /// `unconfirmed` names the permit that the last attempt may have been given. It is returned before the next, which it could deny.
     pub async fn ask_patiently<T: TryFrom<ShardResponse>>(
         &self,
         key: Key,
@@ -71,6 +73,7 @@ impl ShardClient {
         waits_at: Option<BucketId>,
         request: impl Fn() -> ShardRequest,
         again: impl Fn(&T) -> bool,
+        unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
         let shard = self.shard(key);
         let asked = self.ask_once(shard, patience, waits_at, &request).await?;
@@ -79,7 +82,7 @@ impl ShardClient {
         }
 
         // The rare case has a future of its own, so that the usual one is small.
-        Box::pin(self.ask_again(shard, patience, waits_at, request, again)).await
+        Box::pin(self.ask_again(shard, patience, waits_at, request, again, unconfirmed)).await
     }
 
     /// Retries a request without an answer until the deadline.
@@ -90,13 +93,20 @@ impl ShardClient {
         waits_at: Option<BucketId>,
         request: impl Fn() -> ShardRequest,
         again: impl Fn(&T) -> bool,
+        unconfirmed: impl Fn() -> Option<Receipt>,
     ) -> Result<Option<T>, Overloaded> {
         let mut until = Instant::now() + self.deadline;
         while Instant::now() < until {
             self.look_again(LOOK_AGAIN).await;
             let asked = Instant::now();
-            let Asked { answer, of } = self.ask_once(shard, patience, waits_at, &request).await?;
-            let is_answered = answer.is_some();
+            let returned = self.return_unconfirmed(shard, patience, waits_at, unconfirmed()).await;
+            let Asked { answer, of } = match returned.answer {
+                Some(ShardResponse::Done(Ok(()))) => self.ask_once(shard, patience, waits_at, &request).await?,
+                Some(_) | None => Asked { answer: None, of: returned.of },
+            };
+
+            // A leader reports a lost return as it does a lost request for units.
+            let is_answered = answer.is_some() || matches!(returned.answer, Some(ShardResponse::Acquired(_)));
             let has_moved = of.is_some() && self.routes.leader(shard) != of;
             if let Some(answer) = answer.filter(|answer| !again(answer)) {
                 return Ok(Some(answer));
@@ -109,6 +119,19 @@ impl ShardClient {
         }
 
         Ok(None)
+    }
+
+    /// Returns a permit, if there is one, to whoever leads the shard now. It is free once the answer is `Done(Ok(()))`.
+    async fn return_unconfirmed(
+        &self,
+        shard: ShardId,
+        patience: Duration,
+        waits_at: Option<BucketId>,
+        permit: Option<Receipt>,
+    ) -> Asked<ShardResponse> {
+        let Some(permit) = permit else { return Asked { answer: Some(ShardResponse::Done(Ok(()))), of: None } };
+        let returned = self.ask_once(shard, patience, waits_at, &|| ShardRequest::Return(permit, None)).await;
+        returned.unwrap_or(Asked { answer: None, of: None })
     }
 
     /// Asks whoever leads the shard now. The request may wait at a bucket there: `waits_at`.

@@ -519,7 +519,7 @@ impl<W: Waiter> Shard<W> {
                     Some(_) | None => self.reply(waiter, Answer::UNAVAILABLE),
                 }
             }
-            (ShardRequest::GiveBack(receipt), _) => drop(self.give_back(leading, &receipt)),
+            (ShardRequest::GiveBack(receipt), _) => self.give_back(leading, &receipt),
             (ShardRequest::Release(hold), _) => {
                 if let Some(receipt) = self.holds.release(hold) {
                     self.give_back(leading, &receipt);
@@ -533,8 +533,9 @@ impl<W: Waiter> Shard<W> {
             (ShardRequest::Settle(settlement), Some(waiter)) => self.settle(leading, &settlement, waiter),
             (ShardRequest::Return(receipt, hold), Some(waiter)) => {
                 hold.and_then(|hold| self.holds.release(hold));
-                let is_known = self.give_back(leading, &receipt) > 0;
-                if is_known || matches!(receipt.spent, SpentAt::Permit(_)) {
+                let may_be_out = leading.leader.may_have_permit(leading.context.state, &receipt);
+                self.give_back(leading, &receipt);
+                if may_be_out {
                     // It stays out if this leadership ends before that is committed.
                     self.reply_on_commit(now, waiter, Deferred::Done);
                 } else {
@@ -592,14 +593,13 @@ impl<W: Waiter> Shard<W> {
         self.reply_on_commit(leading.now, waiter, Deferred::Done);
     }
 
-    /// Gives back what was taken; returns how many units came back.
-    fn give_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt) -> u64 {
-        let back = leading.leader.give_back(leading.context.state, leading.now, receipt, receipt.units);
+    /// Gives back what was taken.
+    fn give_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt) {
+        leading.leader.give_back(leading.context.state, leading.now, receipt, receipt.units);
         if matches!(receipt.spent, SpentAt::Permit(_)) {
             self.holds.give_back_permit(*receipt);
         }
         self.came_back(receipt.bucket, leading.now);
-        back
     }
 
     /// Units may have come back to a bucket: whoever waits for them is looked at, and nodes that have cached its denial drop it.

@@ -122,7 +122,7 @@ pub struct Acquire {
     pub hold_wait_ns: i64,
     /// Lifetime of the reservation, in nanoseconds: no permit of it is out for longer. `None` for as long as the limit says.
     pub ttl_ns: Option<i64>,
-    /// Identifies the request for a permit, so that one asked for twice is given once; 0 if it asks for none.
+    /// Names the permit, so that it can be given back if its answer is lost; 0 if it asks for none.
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,

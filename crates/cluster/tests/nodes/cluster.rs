@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,7 +14,7 @@ use tollgate_cluster::{
 };
 use tollgate_limiter::{Costs, Limit};
 use tollgate_storage::{MemoryRecords, Storage};
-use tollgate_transport::MemoryNetwork;
+use tollgate_transport::{Inbound, MemoryNetwork};
 
 use crate::harness::{Letters, Numbers, QUORUM_TIMEOUT, Recorder, StickyStorage, TestClock};
 
@@ -34,6 +34,8 @@ pub(crate) struct Machine {
     storage: StickyStorage,
     records: MemoryRecords,
     entropy: Arc<Numbers>,
+    /// Delay of the frames that are sent to it now, in milliseconds.
+    delay_ms: Arc<AtomicU64>,
 }
 
 /// Nodes, and the network between them.
@@ -61,6 +63,7 @@ impl Machine {
             storage: StickyStorage::new(),
             records: MemoryRecords::default(),
             entropy: Arc::new(Numbers(AtomicU64::new(id << 32))),
+            delay_ms: Arc::default(),
         }
     }
 }
@@ -157,7 +160,7 @@ impl Cluster {
             notifier: Arc::new(self.letters.clone()),
         };
         let (transport, inbound) = self.network.join(tollgate_transport::NodeId(id));
-        let link = Link { transport: Arc::new(transport), inbound };
+        let link = Link { transport: Arc::new(transport), inbound: delayed(inbound, machine.delay_ms) };
         tokio::time::timeout(PATIENCE, Node::start(options, environment, link))
             .await
             .unwrap_or_else(|_| panic!("node {id} does not start"))
@@ -172,6 +175,11 @@ impl Cluster {
     /// Makes a node's disk as slow as a full one, or well again.
     pub(crate) fn set_stuck(&self, id: NodeId, stuck: bool) {
         self.machines[&id].storage.set_stuck(stuck);
+    }
+
+    /// Delays the frames that are sent to a node from now on. Later ones overtake them once the delay is shorter.
+    pub(crate) fn set_delay(&self, id: NodeId, delay: Duration) {
+        self.machines[&id].delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
 
     /// Lets time pass everywhere.
@@ -327,4 +335,23 @@ impl Cluster {
         }
         unreachable!("a cycle of nodes does not end")
     }
+}
+
+/// The same frames, each as late as `delay_ms` says when it is sent.
+fn delayed(mut inbound: Inbound, delay_ms: Arc<AtomicU64>) -> Inbound {
+    let (sender, delayed) = tokio::sync::mpsc::channel(inbound.max_capacity());
+    tokio::spawn(async move {
+        while let Some(frame) = inbound.recv().await {
+            let (sender, delay) = (sender.clone(), Duration::from_millis(delay_ms.load(Ordering::Relaxed)));
+            if delay.is_zero() {
+                drop(sender.try_send(frame));
+                continue;
+            }
+            tokio::spawn(async move {
+                sleep(delay).await;
+                drop(sender.try_send(frame));
+            });
+        }
+    });
+    delayed
 }

@@ -170,6 +170,26 @@ async fn a_client_that_goes_away_while_it_waits_for_a_permit_gets_none() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_late_answer_to_a_request_that_was_repeated_does_not_free_its_permit() {
+    let permit = limit("permits", Algorithm::Concurrency { permits: 1, ttl_ns: HOUR });
+    let cluster = Cluster::start(3, vec![permit]).await;
+    cluster.until_led().await;
+    let late = Duration::from_secs(3);
+
+    // One who waits hears that the answer is lost, and asks again.
+    for (node, user) in (1..=3).flat_map(|node| ["a", "b", "c"].map(|user| (node, format!("{user}{node}")))) {
+        cluster.set_delay(node, late);
+        let asked = client(&cluster, node, &user);
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        cluster.set_delay(node, Duration::ZERO);
+        assert!(asked.await.expect("it ends").expect("it is decided").allowed, "{user} is denied by its own permit");
+
+        tokio::time::sleep(2 * late).await;
+        assert!(!cluster.acquire(node, &user, 1).await.allowed, "{user} has two permits of one");
+    }
+}
+
 /// However early or late a client goes away: what it did not hear of is not charged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_nobody_heard_of_goes_back() {

@@ -6,9 +6,8 @@ use crate::{BucketStatus, Decision, PermitId, Refusal, SpentAt};
 
 impl DecisionContext<'_> {
     pub(super) fn decide_permit(&mut self, capacity: u64, ttl_ns: i64) -> Decision {
-        // Asked again by the same name, because an earlier leader committed it and could not say so, it is out already.
-        let claimed = || self.wanted.permits_of_claim(self.ask.bucket, self.ask.claim, self.granted).pop_first();
-        if let Some(permit) = self.ask.permit.or_else(claimed).filter(|permit| self.is_out(*permit)) {
+        // Only the request that waited for a permit is told of it: whoever else were told could give it back while it is in use.
+        if let Some(permit) = self.ask.permit.filter(|permit| self.is_out(*permit)) {
             return self.permitted(capacity, ttl_ns, permit);
         }
 

@@ -176,7 +176,7 @@ fn a_reservation_of_nothing_is_settled_once_and_changes_nothing() {
     assert_eq!(shard.peek(key(0)).remaining, 10, "of a bucket that happens to have its key");
 }
 
-/// A request whose answer got lost with its leader: asked again it has one permit and not two, and given up it has none.
+/// A request whose answer got lost with its leader: its permit is told to nobody else, and comes back by its name.
 #[test]
 fn a_permit_is_known_by_the_name_that_it_was_asked_for() {
     let permits = Algorithm::Concurrency { permits: 5, ttl_ns: 60 * SECOND };
@@ -185,13 +185,14 @@ fn a_permit_is_known_by_the_name_that_it_was_asked_for() {
         let claimed = |claim| AcquireInput { cost: 3, claim, ..ask(key(0)) };
         assert!(matches!(shard.decide(claimed(7)).0, Decision::Admitted(..)));
         change_leaders(&mut shard);
-        assert!(matches!(shard.decide(claimed(7)).0, Decision::Admitted(..)), "it is the same request");
+        assert!(matches!(shard.decide(claimed(7)).0, Decision::Denied(_)), "a permit is told once");
         assert_eq!(shard.peek(key(0)).remaining, 2);
         assert!(matches!(shard.decide(claimed(8)).0, Decision::Denied(_)), "it is another one");
 
         for (claim, returned) in [(8, 0), (7, 3), (7, 0)] {
             let receipt = Receipt::of_claim(ask(key(0)).bucket, claim);
             assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 0), returned, "by the name {claim}");
+            assert_eq!(shard.leader.may_have_permit(&shard.state, &receipt), returned > 0, "until that is committed");
             while shard.commit() {}
         }
         assert_eq!(shard.peek(key(0)).remaining, 5);
