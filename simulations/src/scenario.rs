@@ -35,7 +35,7 @@ const ENOUGH_BUCKETS: u64 = 1_000_000;
 
 /// Capacity of a node in buckets in the runs in which it is short of room, and the number of buckets asked for in the end of these.
 const FEW_BUCKETS: u64 = 8;
-const FEW_PROBES: u64 = 4;
+pub(crate) const FEW_PROBES: u64 = 4;
 
 /// Users in such a run: enough for every node to be full.
 const MANY_USERS: u64 = 40;

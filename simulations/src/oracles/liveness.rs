@@ -1,11 +1,13 @@
 //! After all faults have healed, every bucket answers within ten seconds, exactly, at every node.
 
+use std::collections::BTreeSet;
+
 use super::Violation;
 use crate::chaos::Chaos;
-use crate::history::{Answer, Ask, History, Operation};
-use crate::kernel::{Ms, World};
+use crate::history::{Answer, Ask, History, Operation, ToldOfLimit};
+use crate::kernel::{MS_NS, Ms, World};
 use crate::machine::Start;
-use crate::scenario::{LENGTH, Scenario};
+use crate::scenario::{FEW_PROBES, LENGTH, Scenario};
 
 /// When requests must have been answered exactly: in the last three seconds.
 const LATELY: Ms = 3_000;
@@ -37,9 +39,11 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
     let late = history.operations.iter().enumerate().filter(|(_, operation)| is_late(operation));
     let judged =
         late.filter(|(index, operation)| !chaos.may_be_removed(operation.node) && !is_held_up(history, *index));
-    for (index, operation) in
-        judged.filter(|(_, operation)| !is_outwaited(&world.settings.scenario, history, operation))
-    {
+    let scenario = &world.settings.scenario;
+    let is_excused = |operation: &Operation| {
+        is_outwaited(scenario, history, operation) || may_be_full(scenario, history, operation.sent)
+    };
+    for (index, operation) in judged.filter(|(_, operation)| !is_excused(operation)) {
         let problem =
             problem(operation).map(|problem| violation(format!("#{index}, of {}, {problem}", operation.sent)));
         violations.extend(problem);
@@ -71,6 +75,24 @@ fn is_outwaited(scenario: &Scenario, history: &History, operation: &Operation) -
         _ => false,
     };
     reason.starts_with("contended") && history.operations.iter().any(holds_long)
+}
+
+/// True if so many buckets are not whole yet, by what clients were told, that a node cannot forget enough of them to have room for the probes.
+fn may_be_full(scenario: &Scenario, history: &History, at: Ms) -> bool {
+    if !scenario.is_short_of_room() {
+        return false;
+    }
+    let mut in_use = BTreeSet::new();
+    for operation in &history.operations {
+        let (Ask::Acquire { user, .. }, Some((received, told))) = (&operation.ask, operation.verdict()) else {
+            continue;
+        };
+        if !told.degraded && !scenario.probed_users().contains(user) {
+            let is_in_use = |limit: &&ToldOfLimit| received + (limit.reset_after_ns / MS_NS).unsigned_abs() > at;
+            in_use.extend(told.limits.iter().filter(is_in_use).map(|limit| (&limit.name, user)));
+        }
+    }
+    in_use.len() as u64 + FEW_PROBES > scenario.max_buckets
 }
 
 /// Why an answer is not what it has to be when all is well.
