@@ -28,8 +28,6 @@ const POINTER: u8 = 0;
 const CHUNK: u8 = 1;
 /// sled keeps larger values in a file each, which a sync of its main file would not cover.
 const CHUNK_BYTES: usize = 4096;
-/// Chunks written at once, so that a large snapshot is not held in memory twice.
-const CHUNKS_PER_BATCH: usize = 64;
 /// Bytes read at once when the files are checked: one segment of sled.
 const READ_BYTES: usize = 512 << 10;
 
@@ -224,15 +222,12 @@ fn check_space(path: &Path, snapshot: &Snapshot) -> Result<(), StoreError> {
     if free < content * 2 + SPARE_BYTES { Err(StoreError::Full) } else { Ok(()) }
 }
 
+/// Writes the chunks of the meta, then those of the data. They count only once the pointer names them, so they need no batch, and must
+/// have none: if sled fails to write the head of a batch, it does not wake `flush`, which then waits forever.
 fn write_chunks(database: &sled::Db, group: GroupId, generation: u64, snapshot: &Snapshot) -> Result<(), StoreError> {
-    let chunks = Chunks { meta: &snapshot.meta, data: &snapshot.data }.numbered();
-    let mut chunks = chunks.peekable();
-    while chunks.peek().is_some() {
-        let mut batch = sled::Batch::default();
-        for (number, chunk) in chunks.by_ref().take(CHUNKS_PER_BATCH) {
-            batch.insert(chunk_key(group, generation, number), chunk);
-        }
-        database.apply_batch(batch)?;
+    let chunks = snapshot.meta.chunks(CHUNK_BYTES).chain(snapshot.data.chunks(CHUNK_BYTES));
+    for (number, chunk) in (0..).zip(chunks) {
+        database.insert(chunk_key(group, generation, number), chunk)?;
     }
     Ok(())
 }
@@ -269,18 +264,6 @@ fn sync_blobs(blobs: &Path) -> Result<(), StoreError> {
 
 fn pointer(database: &sled::Db, group: GroupId) -> Result<Option<Pointer>, StoreError> {
     database.get(pointer_key(group))?.map(|value| Pointer::decode(&value)).transpose()
-}
-
-/// The parts of a snapshot as a series of chunks: those of the meta, then those of the data.
-struct Chunks<'a> {
-    meta: &'a [u8],
-    data: &'a [u8],
-}
-
-impl<'a> Chunks<'a> {
-    fn numbered(self) -> impl Iterator<Item = (u32, &'a [u8])> {
-        (0..).zip(self.meta.chunks(CHUNK_BYTES).chain(self.data.chunks(CHUNK_BYTES)))
-    }
 }
 
 /// Which generation is the snapshot, and what it must consist of.

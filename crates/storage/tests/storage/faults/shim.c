@@ -38,6 +38,10 @@ static char failing_call[16], failing_prefix[64];
 static long first_failure, last_failure, calls;
 static int trace_file;
 
+// Set for the first call that fails, which returns so much later.
+static __thread int is_late;
+#define LATE_MICROSECONDS 30000
+
 // Locks and returns the path within the root, or returns NULL for any other path.
 static const char *enter_path(const char *path) {
     if (!root || strncmp(path, root, strlen(root)) || strstr(path, " (deleted)")) return NULL;
@@ -56,6 +60,13 @@ static const char *enter(int file) {
 
 static long leave(const char *path, long result) {
     if (path) pthread_mutex_unlock(&mutex);
+
+    // A failing disk takes its time, so the other threads already wait for this one when it learns of the error.
+    if (is_late) {
+        is_late = 0;
+        usleep(LATE_MICROSECONDS);
+        errno = EIO;
+    }
     return result;
 }
 
@@ -71,6 +82,7 @@ static int fails(const char *call, const char *path) {
     if (!path || strcmp(call, failing_call) || strncmp(path, failing_prefix, strlen(failing_prefix))) return 0;
     if (++calls < first_failure || calls > last_failure) return 0;
     trace("fail", path, 0, call, strlen(call));
+    is_late = calls == first_failure;
     errno = EIO;
     return 1;
 }
