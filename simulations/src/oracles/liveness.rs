@@ -18,6 +18,9 @@ const ANSWERED_WITHIN: Ms = 200;
 /// In the refusal of a request for more than a bucket holds.
 const NEVER_FITS: &str = "never";
 
+/// In the refusal of a request by a node that is full.
+const NO_ROOM: &str = "max_buckets";
+
 /// Every node that did not come back, and every request that was answered without the group in the end.
 pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -41,7 +44,8 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
         late.filter(|(index, operation)| !chaos.may_be_removed(operation.node) && !is_held_up(history, *index));
     let scenario = &world.settings.scenario;
     let is_excused = |operation: &Operation| {
-        is_outwaited(scenario, history, operation) || may_be_full(scenario, history, operation.sent)
+        is_outwaited(scenario, history, operation)
+            || is_answered_as_if_full(operation) && may_be_full(scenario, history, operation.sent)
     };
     for (index, operation) in judged.filter(|(_, operation)| !is_excused(operation)) {
         let problem =
@@ -75,6 +79,15 @@ fn is_outwaited(scenario: &Scenario, history: &History, operation: &Operation) -
         _ => false,
     };
     reason.starts_with("contended") && history.operations.iter().any(holds_long)
+}
+
+/// True for the answers of a full node: a verdict by the limit's `on_unavailable`, or the refusal that says so.
+fn is_answered_as_if_full(operation: &Operation) -> bool {
+    match &operation.answered {
+        Some((_, Answer::Verdict(told))) => told.degraded,
+        Some((_, Answer::Failed(reason))) => reason.contains(NO_ROOM),
+        Some(_) | None => false,
+    }
 }
 
 /// True if so many buckets are not whole yet, by what clients were told, that a node cannot forget enough of them to have room for the probes.
