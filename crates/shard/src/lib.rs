@@ -533,14 +533,7 @@ impl<W: Waiter> Shard<W> {
             (ShardRequest::Settle(settlement), Some(waiter)) => self.settle(leading, &settlement, waiter),
             (ShardRequest::Return(receipt, hold), Some(waiter)) => {
                 hold.and_then(|hold| self.holds.release(hold));
-                let may_be_out = leading.leader.may_have_permit(leading.context.state, &receipt);
-                self.give_back(leading, &receipt);
-                if may_be_out {
-                    // It stays out if this leadership ends before that is committed.
-                    self.reply_on_commit(now, waiter, Deferred::Done);
-                } else {
-                    self.reply(waiter, Ok::<(), Unavailable>(()));
-                }
+                self.take_back(leading, &receipt, waiter);
             }
             (ShardRequest::Reset(bucket, request), Some(waiter)) => self.reset(leading, bucket, request, waiter),
             (
@@ -551,6 +544,23 @@ impl<W: Waiter> Shard<W> {
                 | ShardRequest::Reset(..)),
                 None,
             ) => debug_assert!(false, "{request:?} came without a way back"),
+        }
+    }
+
+    /// Takes back what a receipt is for; answered when no permit of it is out, or can be.
+    fn take_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt, waiter: W) {
+        if let SpentAt::Claim(claim) = receipt.spent {
+            // Its node forgets the name once it is answered, so a permit that it got later would be returned by nobody.
+            drop(self.take_departed(leading, receipt.bucket, |pending| pending.acquire.claim == claim));
+        }
+
+        let may_be_out = leading.leader.may_have_permit(leading.context.state, receipt);
+        self.give_back(leading, receipt);
+        if may_be_out {
+            // It stays out if this leadership ends before that is committed.
+            self.reply_on_commit(leading.now, waiter, Deferred::Done);
+        } else {
+            self.reply(waiter, Ok::<(), Unavailable>(()));
         }
     }
 

@@ -155,7 +155,7 @@ impl Script {
             hold: hold.map(|number| HoldId { incarnation: 1, number }),
             hold_wait_ns: nanos(arguments.take_key("hold_wait"))?,
             ttl_ns: None,
-            claim: 0,
+            claim: arguments.take_key("claim").unwrap_or("0").parse()?,
             inline: None,
             usable_ns: 0,
         };
@@ -294,7 +294,11 @@ impl Script {
             }
             "return" => {
                 let name = arguments.next_pos().ok_or("whose?")?;
-                let (receipt, client) = (self.receipt(name)?, self.client(name, false));
+                let receipt = match arguments.take_key("claim") {
+                    Some(claim) => Receipt::of_claim(self.bucket(&mut arguments)?, claim.parse()?),
+                    None => self.receipt(name)?,
+                };
+                let client = self.client(name, false);
                 self.ask(ShardRequest::Return(receipt, None), Some(client))
             }
             "reset" => {
