@@ -26,6 +26,7 @@ mod scene;
 mod alertmanager;
 mod breaches;
 mod crashes;
+mod disks;
 mod floods;
 mod hanging;
 mod partitions;

@@ -12,6 +12,8 @@ use tollgate_config::Alerts;
 use tollgate_notify::{Receivers, ReceiversError, Settings};
 use tollgate_telemetry::{ReceiverKind, Samples, Telemetry};
 
+use crate::unrecorded_alerts::tell_of_failed_disk;
+
 /// The subscriber of the metric stream that the alerts are.
 const SUBSCRIBER: &str = "alerts";
 
@@ -50,9 +52,10 @@ impl Alerting {
     }
 
     /// Passes on what the node measures, and shows how the alerts stand, for as long as the node is there.
-    pub(crate) fn watch(&self, node: &Arc<Node>) {
+    pub(crate) fn watch(self: &Arc<Self>, node: &Arc<Node>) {
         let samples = self.telemetry.subscribe(SUBSCRIBER);
         tokio::spawn(pass_on(samples, Arc::downgrade(node), Arc::clone(&self.telemetry)));
+        tokio::spawn(tell_of_failed_disk(Arc::downgrade(node), CountingNotifier(Arc::clone(self))));
     }
 }
 

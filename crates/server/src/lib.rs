@@ -20,6 +20,7 @@ mod running;
 mod serve;
 mod service_manager;
 mod trust;
+mod unrecorded_alerts;
 
 pub use check::{CheckArgs, check};
 pub use peering::PeeringError;

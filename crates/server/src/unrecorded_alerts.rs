@@ -1,0 +1,185 @@
+//! Tells of a failed disk where the cluster cannot.
+//!
+//! Alerts are committed before they are sent, and a cluster of one or two nodes commits nothing once a failed disk has stopped group 0 on one
+//! of them. So that node keeps a ledger in memory, for this alert alone. A restart forgets it, so the end of the failure is not told.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+use tollgate_alerts::{
+    AlertOptions, Attempt, Content, Delivery, Entry, Evaluator, InheritedAttempts, Ledger, Readings, RecordedOutcome,
+    RetryLater, Signal, Transition, Waiting, retry,
+};
+use tollgate_cluster::{Duty, Entropy, Node, NodeId, Notifier};
+use tollgate_storage::StorageHealth;
+
+use crate::environment::OsEntropy;
+
+/// Interval at which the disk and the messages are looked at.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The fewest voters that have a quorum without one of them.
+const FEWEST_WITH_SPARE: usize = 3;
+
+/// Waits until the disk fails and the cluster cannot tell of it, and then tells, for as long as the node is there.
+pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifier) {
+    let mut alerts = loop {
+        sleep(TICK).await;
+        let Some(node) = node.upgrade() else { return };
+        if has_cost_the_quorum(&node) {
+            let (of, now_ms) = ((node.cluster(), node.number()), node.alert_time_ms());
+            break node.read_alerts(|recorded| UnrecordedAlerts::new(of, recorded, now_ms));
+        }
+    };
+
+    // A step of the wall clock must not hold up a retry, or end a silence.
+    let (began, began_ms) = (Instant::now(), alerts.began_ms);
+    let now_ms = || began_ms.saturating_add(began.elapsed().as_millis() as i64);
+    while let Some(options) = node.upgrade().map(|node| node.alert_options()) {
+        alerts.evaluate(options, now_ms());
+        let (numbers, attempts): (Vec<_>, Vec<_>) =
+            alerts.claim(now_ms()).into_iter().map(|(number, delivery)| (number, notifier.deliver(delivery))).unzip();
+        for (number, attempt) in numbers.into_iter().zip(join_all(attempts).await) {
+            if let Attempt::Retry(RetryLater { reason, .. }) = &attempt {
+                tracing::warn!(reason, "alert not delivered");
+            }
+            if let Some(RecordedOutcome::GivenUp(reason)) = alerts.record(number, attempt, now_ms(), OsEntropy.bits()) {
+                tracing::error!(reason, "alert given up");
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// True if a failed disk has stopped group 0 here, which is for good, and the other nodes are no quorum.
+fn has_cost_the_quorum(node: &Node) -> bool {
+    let voters = || node.cluster_status().nodes.iter().filter(|member| member.duty != Duty::Leaving).count();
+    !node.holds_limits()
+        && matches!(node.storage_health(), StorageHealth::Failed { .. })
+        && voters() < FEWEST_WITH_SPARE
+}
+
+/// The alerts of a node whose disk has failed. Times are Unix milliseconds.
+struct UnrecordedAlerts {
+    cluster: u128,
+    node: NodeId,
+    /// Sets ids and episodes apart from those of the cluster's ledger, and of earlier failures: receivers merge what has the same.
+    began_ms: i64,
+    options: AlertOptions,
+    evaluator: Evaluator,
+    ledger: Ledger,
+}
+
+impl UnrecordedAlerts {
+    /// Begins with the silences of the `recorded` ledger, and with nothing else of it: its alerts and messages go on after a restart.
+    fn new((cluster, node): (u128, NodeId), recorded: &Ledger, began_ms: i64) -> Self {
+        let mut ledger = Ledger::default();
+        for (_, silence) in recorded.silences(began_ms) {
+            ledger.apply(&Entry::Silence { silence: silence.clone(), at_ms: began_ms });
+        }
+        let (evaluator, _) = Evaluator::new(Vec::new(), [], began_ms);
+        Self { cluster, node, began_ms, options: AlertOptions::default(), evaluator, ledger }
+    }
+
+    /// Looks at the rules as they are configured now, and plans what is to be told.
+    fn evaluate(&mut self, options: AlertOptions, at_ms: i64) {
+        let mut transitions = if options == self.options { Vec::new() } else { self.configure(options, at_ms) };
+        let mut readings = Readings::default();
+        readings.set_flags(Signal::DiskFailed, &BTreeMap::from([(self.node, true)]));
+        transitions.extend(self.evaluator.evaluate(at_ms, &readings));
+        self.ledger.apply(&Entry::Advance { after: self.ledger.advances(), at_ms, transitions, messages: Vec::new() });
+
+        let messages = self.ledger.plan(&self.options.rules, &self.options.policy, at_ms);
+        self.ledger.apply(&Entry::Advance { after: self.ledger.advances(), at_ms, transitions: Vec::new(), messages });
+    }
+
+    /// Goes on by other settings; returns the ends of the alerts whose rules are gone.
+    fn configure(&mut self, options: AlertOptions, at_ms: i64) -> Vec<Transition> {
+        let standing =
+            self.ledger.standing().map(|(subject, alert)| (subject.clone(), alert.signal, alert.watch.clone()));
+        let (evaluator, ended) = Evaluator::new(options.rules.clone(), standing, at_ms);
+        (self.evaluator, self.options) = (evaluator, options);
+        ended
+    }
+
+    /// Claims the messages that are due; returns each with its number.
+    fn claim(&mut self, at_ms: i64) -> Vec<(u64, Delivery)> {
+        let due = self.ledger.due(at_ms, &InheritedAttempts::default());
+        let claim = |number| {
+            let Waiting { mut message, attempts, may_have_arrived, .. } = self.ledger.waiting(number)?.clone();
+            self.ledger.apply(&Entry::Claim { message: number, attempt: attempts + 1 });
+            if let Content::Alerts(alerts) = &mut message.content {
+                alerts.episode += self.began_ms.unsigned_abs();
+            }
+            let id = format!("{:032x}-{}.{}.{number}", self.cluster, self.node, self.began_ms);
+            Some((number, Delivery { id, message, may_be_repeat: may_have_arrived }))
+        };
+        due.into_iter().filter_map(claim).collect()
+    }
+
+    /// Records the outcome of an attempt, with random bits for the pause before the next; `None` if the message was not waiting.
+    fn record(&mut self, message: u64, attempt: Attempt, at_ms: i64, drawn: u128) -> Option<RecordedOutcome> {
+        let waiting = self.ledger.waiting(message)?;
+        let outcome = retry::recorded(waiting, attempt, at_ms, drawn);
+        let messages = match &outcome {
+            RecordedOutcome::GivenUp(reason) => {
+                self.ledger.notices(&waiting.message, reason, &self.options.policy, at_ms)
+            }
+            RecordedOutcome::Delivered(()) | RecordedOutcome::Retry(_) => Vec::new(),
+        };
+        let attempt = waiting.attempts;
+        self.ledger.apply(&Entry::Receipt { message, attempt, at_ms, outcome: outcome.clone(), messages });
+        Some(outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_alerts::Policy;
+    use tollgate_config::Alerts;
+
+    use super::*;
+
+    /// The built-in rules, and these receivers.
+    fn options(receivers: &[&str]) -> AlertOptions {
+        let policy =
+            Policy { receivers: receivers.iter().map(|name| (*name).to_owned()).collect(), routes: Vec::new() };
+        AlertOptions { policy, ..Alerts::default().options() }
+    }
+
+    /// One second of the node: what it sends, each message with this outcome.
+    fn sent(alerts: &mut UnrecordedAlerts, options: AlertOptions, at_ms: i64, outcome: &Attempt) -> Vec<String> {
+        alerts.evaluate(options, at_ms);
+        let mut sent = Vec::new();
+        for (number, Delivery { id, message, .. }) in alerts.claim(at_ms) {
+            alerts.record(number, outcome.clone(), at_ms, 0);
+            let what = match message.content {
+                Content::Alerts(alerts) => format!("{:?}, episode {}", alerts.status, alerts.episode),
+                Content::Undelivered { receiver, .. } => format!("not delivered to {receiver}"),
+                other => format!("{other:?}"),
+            };
+            sent.push(format!("{} to {}: {what}", id.trim_start_matches('0'), message.receiver));
+        }
+        sent
+    }
+
+    #[test]
+    fn a_failure_is_told_once_by_the_present_settings_with_an_episode_of_its_own() {
+        let (taken, refused) = (Attempt::Delivered(String::new()), Attempt::GivenUp("400".to_owned()));
+        let (both, no_rules) =
+            (options(&["pagerduty", "slack"]), AlertOptions { rules: Vec::new(), ..options(&["pagerduty"]) });
+        let mut alerts = UnrecordedAlerts::new((7, 2), &Ledger::default(), 5_000);
+        for (at_ms, options, outcome, expected) in [
+            (5_000, options(&[]), &taken, None),
+            (6_000, both.clone(), &refused, Some("7-2.5000.2 to pagerduty: Firing, episode 5001")),
+            (7_000, both.clone(), &taken, Some("7-2.5000.3 to slack: not delivered to pagerduty")),
+            (8_000, both, &taken, None),
+            (9_000, no_rules, &taken, Some("7-2.5000.4 to pagerduty: Resolved, episode 5001")),
+        ] {
+            assert_eq!(sent(&mut alerts, options, at_ms, outcome), Vec::from_iter(expected), "at {at_ms}");
+        }
+    }
+}
