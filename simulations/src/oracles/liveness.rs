@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tollgate_limiter::OnUnavailable;
+
 use super::Violation;
 use crate::chaos::Chaos;
 use crate::history::{Answer, Ask, History, Operation, ToldOfLimit};
@@ -45,7 +47,7 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
     let scenario = &world.settings.scenario;
     let is_excused = |operation: &Operation| {
         is_outwaited(scenario, history, operation)
-            || is_answered_as_if_full(operation) && may_be_full(scenario, history, operation.sent)
+            || is_answered_as_if_full(scenario, operation) && may_be_full(scenario, history, operation.sent)
     };
     for (index, operation) in judged.filter(|(_, operation)| !is_excused(operation)) {
         let problem =
@@ -81,10 +83,11 @@ fn is_outwaited(scenario: &Scenario, history: &History, operation: &Operation) -
     reason.starts_with("contended") && history.operations.iter().any(holds_long)
 }
 
-/// True for the answers of a full node: a verdict by the limit's `on_unavailable`, or the refusal that says so.
-fn is_answered_as_if_full(operation: &Operation) -> bool {
+/// True for the answers of a full node: a verdict by a limit that denies or allows without its group, or the refusal that says so.
+fn is_answered_as_if_full(scenario: &Scenario, operation: &Operation) -> bool {
+    let is_local = |limit: &ToldOfLimit| scenario.limit(&limit.name).on_unavailable == OnUnavailable::Local;
     match &operation.answered {
-        Some((_, Answer::Verdict(told))) => told.degraded,
+        Some((_, Answer::Verdict(told))) => told.degraded && !told.limits.iter().any(is_local),
         Some((_, Answer::Failed(reason))) => reason.contains(NO_ROOM),
         Some(_) | None => false,
     }
