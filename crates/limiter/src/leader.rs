@@ -224,7 +224,7 @@ impl Leader {
 
         let decision = decide_by_algorithm(&mut context, &algorithm, spending);
         debug_assert!(is_sound(&decision, ask), "{ask:?} was answered with {decision:?}");
-        self.active |= decision.spends();
+        self.active |= decision.spends() || Planted::DenialsAreCommitted.is_made();
         if needs_sweep(&decision) {
             self.ask_for_sweep(now);
         }
@@ -585,7 +585,8 @@ impl Leader {
     fn due_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {
         let lead_ns = self.options.horizon_lead_ns;
         let spends_ahead = state.limits().any(|(id, limit)| !id.is_inline() && limit.algorithm.pace().is_some());
-        let due = self.active && spends_ahead && state.horizon().since(now) < lead_ns / 2;
+        let is_half_used = state.horizon().since(now) < lead_ns / 2 || Planted::DenialsAreCommitted.is_made();
+        let due = self.active && spends_ahead && is_half_used;
         self.active &= !due;
         due.then(|| now.plus(lead_ns))
     }

@@ -95,6 +95,8 @@ tollgate_mistakes::planted! {
     OwnTakeoverIsFree = "own-takeover-is-free",
     /// Other nodes remember denials over a correction of the calendar.
     DenialsOutliveCorrection = "denials-outlive-correction",
+    /// Every request renews the horizon, also one that is denied.
+    DenialsAreCommitted = "denials-are-committed",
     /// A request joins its queue at the front.
     QueueIsAStack = "queue-is-a-stack",
     /// A leaky bucket lets its burst pass at once.

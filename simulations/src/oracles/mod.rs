@@ -7,6 +7,7 @@ mod alone;
 mod batches;
 mod calendars;
 mod charges;
+mod commits;
 mod groups;
 mod jobs;
 mod liveness;
@@ -64,6 +65,7 @@ pub(crate) struct Oracles<'a> {
     replicas: replicas::Replicas,
     groups: groups::Groups,
     leaders: charges::Leaders,
+    commits: commits::Commits,
     alerts: alerts::Alerts,
     seen: Judged,
 }
@@ -76,6 +78,7 @@ impl<'a> Oracles<'a> {
             replicas: replicas::Replicas::default(),
             groups: groups::Groups::default(),
             leaders: charges::Leaders::default(),
+            commits: commits::Commits::default(),
             alerts: alerts::Alerts::default(),
             seen: Judged::new(),
         }
@@ -88,6 +91,7 @@ impl<'a> Oracles<'a> {
         }
         let now = world.now;
         self.leaders.hear(event, now);
+        self.commits.hear(event, now);
         self.alerts.hear(node, event, now);
         self.seen.extend(self.replicas.hear(node, event));
         self.groups.hear(node, event);
@@ -99,6 +103,7 @@ impl<'a> Oracles<'a> {
         self.seen.extend(self.groups.look(world));
         self.seen.extend(restores::look(world));
         self.alerts.look(world);
+        self.commits.look(world);
     }
 
     /// True if something was seen that no later moment mends.
@@ -151,6 +156,7 @@ impl<'a> Oracles<'a> {
         judged.extend(retries::judge(&buckets, &self.leaders));
         judged
             .extend(queues::judge(history, &buckets, &self.leaders, |operation| !chaos.may_be_removed(operation.node)));
+        judged.extend(self.commits.judge(world, history, &self.leaders));
         judged.extend(members::judge(self.scenario.nodes, history));
         judged.extend(registers::judge(history));
         judged.extend(self.alerts.judge(world, &world.settings.receivers.arrivals(), troubles));
