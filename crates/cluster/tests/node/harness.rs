@@ -126,11 +126,13 @@ impl Notifier for Letters {
 pub(crate) struct StickyStorage {
     inner: MemoryStorage,
     stuck: tokio::sync::watch::Sender<bool>,
+    /// Groups whose snapshot cannot be read at the next attempt.
+    pub(crate) unreadable: Arc<Mutex<Vec<GroupId>>>,
 }
 
 impl StickyStorage {
     pub(crate) fn new() -> Self {
-        Self { inner: MemoryStorage::new(), stuck: tokio::sync::watch::Sender::new(false) }
+        Self { inner: MemoryStorage::new(), stuck: tokio::sync::watch::Sender::new(false), unreadable: Arc::default() }
     }
 
     pub(crate) fn set_stuck(&self, stuck: bool) {
@@ -171,6 +173,9 @@ impl Storage for StickyStorage {
     }
 
     fn load_snapshot(&self, group: GroupId) -> Completion<Option<Snapshot>> {
+        if self.unreadable.lock().expect("nobody panics with it").extract_if(.., |other| *other == group).count() > 0 {
+            return Completion::ready(Err(StorageError::Damaged { group, reason: "a planted failure".to_owned() }));
+        }
         self.inner.load_snapshot(group)
     }
 

@@ -92,6 +92,20 @@ async fn a_node_alone_admits_its_share_of_what_is_left_and_that_is_charged_when_
 }
 
 #[tokio::test]
+async fn three_nodes_of_which_one_is_cut_off_admit_four_thirds_of_a_local_limit() {
+    let mut cluster = Cluster::start(3, vec![limit("slow", Algorithm::FixedWindow(quota(30, HOUR), None))]).await;
+    cluster.until_led().await;
+
+    // The two sides run one after the other: a node that is only cut off here can still send.
+    leave_alone(&mut cluster).await;
+    let alone = admitted_alone(&cluster, "new").await;
+    cluster.kill(1).await;
+    cluster.start_nodes(&[2, 3]).await;
+    cluster.until_led().await;
+    assert_eq!((alone, cluster.admitted("new").await), (10, 30));
+}
+
+#[tokio::test]
 async fn a_limit_that_denies_or_allows_does_so_only_without_a_quorum() {
     for (on_unavailable, admitted) in [(OnUnavailable::Deny, false), (OnUnavailable::Allow, true)] {
         let policy = Limit { on_unavailable, ..limit("slow", token_bucket(1, HOUR, 30)) };

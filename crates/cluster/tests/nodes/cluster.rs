@@ -13,6 +13,7 @@ use tollgate_cluster::{
     Request, SNAPSHOT_LOG_BYTES, Verdict,
 };
 use tollgate_limiter::{Costs, Limit};
+use tollgate_mesh::groups::group_of;
 use tollgate_storage::{MemoryRecords, Storage};
 use tollgate_transport::{Inbound, MemoryNetwork};
 
@@ -175,6 +176,11 @@ impl Cluster {
     /// Makes a node's disk as slow as a full one, or well again.
     pub(crate) fn set_stuck(&self, id: NodeId, stuck: bool) {
         self.machines[&id].storage.set_stuck(stuck);
+    }
+
+    /// Has a node's next attempt to open a shard fail.
+    pub(crate) fn fail_next_open(&self, id: NodeId, shard: u32) {
+        self.machines[&id].storage.unreadable.lock().expect("nobody panics with it").push(group_of(shard));
     }
 
     /// Delays the frames that are sent to a node from now on. Later ones overtake them once the delay is shorter.

@@ -45,6 +45,19 @@ async fn a_node_that_joins_takes_over_shards_and_one_that_leaves_gives_them_up_w
 }
 
 #[tokio::test]
+async fn a_shard_that_failed_to_open_is_opened_again_although_nothing_changes() {
+    let cluster = Cluster::start(4, vec![]).await;
+    cluster.until_led().await;
+    let shards = cluster.nodes[&4].cluster_status().shards;
+    let elsewhere = shards.iter().position(|shard| !shard.replicas.contains(&4)).expect("it keeps three of four");
+    cluster.fail_next_open(4, elsewhere as u32);
+
+    cluster.nodes[&2].remove_node(1).await.expect("it may leave");
+    let keeps_all = |cluster: &Cluster| cluster.nodes[&4].shard_status().len() == shards.len();
+    cluster.until("node 4 has opened all shards", keeps_all).await;
+}
+
+#[tokio::test]
 async fn a_node_that_drains_leads_nothing_and_leads_again_when_that_ends() {
     let cluster = Cluster::start(3, vec![]).await;
     cluster.until_led().await;
