@@ -69,6 +69,8 @@ async fn at_max_memory_new_keys_are_answered_as_their_limit_says_and_the_operato
     }
     assert!(users >= 512, "{users} windows of 128 bytes do not fill it");
 
+    let refused = node.send(Method::POST, "/v1/acquire", r#"{"endpoint":"e","labels":{"user":"new"}}"#).await;
+    assert_eq!((refused.status().as_u16(), refused.headers().contains_key("retry-after")), (503, true));
     for (policy, status, degraded) in
         [("local", 503, Value::Null), ("deny", 429, json!(true)), ("allow", 200, json!(true))]
     {

@@ -95,7 +95,13 @@ impl Home {
 
     /// Starts a node that is expected to start.
     pub(crate) fn start(self) -> Node {
+        self.start_with(&[])
+    }
+
+    /// The same, with further arguments.
+    pub(crate) fn start_with(self, arguments: &[&str]) -> Node {
         let mut command = self.command();
+        command.args(arguments);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
         let mut output = BufReader::new(child.stdout.take().expect("its output is piped"));
         let mut stderr = BufReader::new(child.stderr.take().expect("its errors are piped"));

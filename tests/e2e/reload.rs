@@ -90,7 +90,7 @@ async fn a_limit_that_a_call_changed_stays_until_the_file_says_otherwise() {
 }
 
 #[tokio::test]
-async fn an_older_file_is_ignored_with_a_warning_and_limits_name_their_source() {
+async fn an_older_file_is_ignored_with_a_warning_unless_it_is_forced_and_limits_name_their_source() {
     let node = Home::with_config(AFTER).start();
     node.put_limit("more", json!({"rate": 9, "per": "1h"})).await;
     node.home.write_config(BEFORE);
@@ -103,6 +103,9 @@ async fn an_older_file_is_ignored_with_a_warning_and_limits_name_their_source() 
     assert_eq!(json!(listed), json!([["more", 9, "api"], ["only", 5, "file"]]));
     node.until_logged("--force");
     assert_eq!(node.get("/ready").await.status, 200);
+
+    let node = node.kill().start_with(&["--force"]);
+    assert_eq!(node.get("/v1/limits/only").await.body["rate"], json!(3));
 }
 
 #[tokio::test]

@@ -64,6 +64,7 @@ fn sizes_are_stated() {
         (property::<AcquireRequest<'_>>("endpoint/pattern"), json!("^[A-Za-z0-9._/-]{1,128}$")),
         (property::<AcquireRequest<'_>>("cost/default"), json!(1)),
         (property::<AcquireRequest<'_>>("cost/minimum"), json!(0)),
+        (property::<AcquireRequest<'_>>("cost/maximum"), json!(u64::MAX)),
         (property::<AcquireRequest<'_>>("wait_ms/maximum"), json!(600_000)),
         (property::<AcquireRequest<'_>>("labels/maxProperties"), json!(16)),
         (property::<AcquireRequest<'_>>("labels/propertyNames/pattern"), json!("^[A-Za-z0-9_.-]{1,64}$")),

@@ -40,8 +40,14 @@ fn read(format: &str, line: &str) -> Result<String, String> {
 }
 
 #[test]
-fn json_and_custom_formats_give_the_same_request() {
+fn all_formats_give_the_same_request() {
     for (format, line) in [
+        ("common", r#"192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5"#),
+        ("combined", r#"192.0.2.7 - ann [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "curl/8""#),
+        (
+            "vhost_combined",
+            r#"example.com:80 192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "-""#,
+        ),
         (
             "auto",
             r#"web-1 | { "remote_addr":"192.0.2.7","time_local":"17/May/2015:10:05:03 +0000","request":"GET /a HTTP/1.1","status":"200"}"#,
