@@ -1,5 +1,6 @@
 //! A data directory that is deleted under a node is told of once: by the others, or by the node itself where they are no quorum.
 
+use reqwest::Method;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -26,6 +27,14 @@ async fn check_told_once(nodes: usize, evaluates: bool) {
     let evaluator = scene.evaluator().await;
     let failed = if evaluates { evaluator } else { evaluator % nodes + 1 };
     delete_data(&scene, failed);
+
+    // A write stops group 0 there at once, before it hears of another leader.
+    let limit = json!({"rate": 1, "per": "1s"});
+    let is_refused = async || {
+        let put = scene.cluster.ask(failed, Method::PUT, "/v1/limits/l", limit.clone()).await;
+        put.is_ok_and(|put| put.status == 503)
+    };
+    until("the node takes no changes", SOON, is_refused).await;
     let is_told = async || scene.told_of("slack", RULE).iter().any(|told| told.is_taken);
     until("Slack is told at the second attempt", SOON, is_told).await;
     sleep(CALM).await;
@@ -53,7 +62,7 @@ async fn a_node_without_a_quorum_of_others_tells_of_its_failed_disk_itself() {
 async fn a_silence_holds_for_a_node_that_tells_of_its_failed_disk_itself_until_it_ends() {
     let scene = scene(1).await;
     let silence = json!({"matchers": {"rule": RULE}, "duration_ms": 6_000, "author": "eve"});
-    let silence = scene.cluster.ask(1, reqwest::Method::POST, "/v1/silences", silence).await.expect("it answers");
+    let silence = scene.cluster.ask(1, Method::POST, "/v1/silences", silence).await.expect("it answers");
     delete_data(&scene, 1);
     until("the webhook is told", SOON, async || !scene.told_of("webhook", RULE).is_empty()).await;
 

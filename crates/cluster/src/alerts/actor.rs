@@ -196,19 +196,19 @@ impl AlertState {
 
     /// Adds what was measured, or passes on what this node measured to whoever leads group 0. While nobody does, it waits.
     fn route_samples(&mut self) {
-        let taken = self.args.samples.take();
-        let leader = self.args.group.leader();
-        match (&mut self.evaluation, leader) {
-            (Some(evaluation), _) => {
-                evaluation.expect(&self.args.view.load());
-                taken.into_iter().for_each(|taken| evaluation.take(taken));
-            }
-            (None, Some(leader)) if leader != self.args.me => {
-                // The leader evaluates the samples of all nodes.
-                let own = taken.into_iter().filter(|taken| taken.node == self.args.me);
-                own.for_each(|taken| self.args.peers.tell(leader, &notice(taken)));
-            }
-            (None, _) => self.args.samples.put(taken),
+        let AlertArgs { me, group, peers, view, samples, .. } = &self.args;
+        if let Some(evaluation) = &mut self.evaluation {
+            evaluation.expect(&view.load());
+            return samples.take().into_iter().for_each(|taken| evaluation.take(taken));
+        }
+
+        // On a disk that is full or has failed, the group does not hear of later leaders, and that disk has to be told of.
+        let is_stalled = !group.is_running() || group.takes_nothing();
+        let may_lead = |node: &NodeId| node != me && (is_stalled || group.leader() == Some(*node));
+        let leaders: Vec<NodeId> = view.load().nodes.keys().copied().filter(may_lead).collect();
+        if !leaders.is_empty() {
+            let own = samples.take().into_iter().filter(|taken| taken.node == *me).map(notice);
+            own.for_each(|notice| leaders.iter().for_each(|leader| peers.tell(*leader, &notice)));
         }
     }
 

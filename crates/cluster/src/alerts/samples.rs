@@ -29,19 +29,11 @@ impl Samples {
     pub(crate) fn add(&self, node: NodeId, sample: Sample, age_ms: u64) {
         let now = Instant::now();
         let at = now.checked_sub(std::time::Duration::from_millis(age_ms)).unwrap_or(now);
-        self.put([Taken { node, sample, at }]);
-    }
-
-    /// Adds some, behind those that wait.
-    pub(crate) fn put(&self, taken: impl IntoIterator<Item = Taken>) {
         let mut waiting = self.0.lock();
-        for taken in taken {
-            if waiting.len() >= MAX_WAITING {
-                waiting.pop_front();
-            }
-            waiting.push_back(taken);
+        if waiting.len() >= MAX_WAITING {
+            waiting.pop_front();
         }
-
+        waiting.push_back(Taken { node, sample, at });
         debug_assert!(waiting.len() <= MAX_WAITING, "{} samples wait", waiting.len());
     }
 
