@@ -1,11 +1,11 @@
-//! The disk of one node fills up: the others go on, nothing is admitted twice, and all is well when there is space again.
+//! The disk of one node fills up or fails: the others go on, nothing is admitted twice, and all is well when there is space again.
 
 use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, HEALED, patient_places};
+use crate::cluster::{Cluster, HEALED, READY, patient_places};
 use crate::load::Load;
 use crate::small_disk::SmallDisk;
 use crate::wait::until;
@@ -68,4 +68,29 @@ async fn a_disk_that_fills_up_at_one_node_stops_nobody_and_admits_nothing_twice(
     let leads_again = async || cluster.leads(1).await > 0;
     until("the node leads again, without a restart", HEALED, leads_again).await;
     load.checked().await;
+}
+
+#[tokio::test]
+async fn the_others_take_over_the_idle_shards_of_a_node_whose_disk_has_failed() {
+    let folder = tempfile::TempDir::new().expect("a temporary folder can be made");
+    let mut places = patient_places(3);
+    places[2].data = Some(folder.path().join("data"));
+    let cluster = Cluster::of(&places).await;
+    until("the node leads", HEALED, async || cluster.leads(3).await > 0).await;
+    std::fs::rename(folder.path().join("data"), folder.path().join("removed")).expect("it is there");
+    until("it notices", HEALED, async || store(&cluster, 3).await != json!("ok")).await;
+
+    // This stops group 0 there. Without its lease the node decides nothing, so its shards never try to write.
+    let limit = json!({"by": ["user"], "rate": 1, "per": "1h", "on_unavailable": "deny"});
+    cluster.call(1, Method::PUT, "/v1/limits/l", limit).await;
+    let all_are_decided = async || {
+        for user in 0..64 {
+            let answer = cluster.acquire(1, "e", &user.to_string()).await;
+            if answer.status == 503 || answer.body["degraded"] == true {
+                return false;
+            }
+        }
+        true
+    };
+    until("every shard answers", READY, all_are_decided).await;
 }

@@ -18,7 +18,6 @@ use tollgate_meta::handovers::handovers;
 use tollgate_meta::state::Duty;
 use tollgate_meta::view::View;
 use tollgate_raft::NodeId;
-use tollgate_storage::StorageHealth;
 use tollgate_transport::{Instance, PeerAddress};
 
 use crate::alerts::actor::{AlertActor, AlertArgs, AlertMsg};
@@ -318,7 +317,7 @@ impl SupervisorState {
     /// Tells all nodes, this one among them, what is led here.
     fn announce(&self) {
         let (leads, invalidations) = self.leaderships.announced();
-        let draining = self.is_draining || self.leaderships.is_stopping() || self.is_disk_full();
+        let draining = self.is_draining || self.leaderships.is_stopping() || self.takes_no_writes();
         let status = Status { leads, draining, reachable: self.reachable.clone() };
         self.quorums.talked(self.me(), !draining);
         self.args.routes.heard(self.me(), status.clone());
@@ -338,9 +337,9 @@ impl SupervisorState {
         self.quorums.ages(shards.chain(meta))
     }
 
-    /// True if the disk takes no writes: others should lead, who can commit what this node stores only when there is space again.
-    fn is_disk_full(&self) -> bool {
-        matches!(self.args.hosting.environment.storage.health(), StorageHealth::Full { .. })
+    /// True if the disk is full or has failed: others should lead. A group that is idle would not notice by itself.
+    fn takes_no_writes(&self) -> bool {
+        !self.args.hosting.environment.storage.health().is_healthy()
     }
 
     /// The nodes that may lead, of those for which `is_ready` holds.
@@ -357,7 +356,7 @@ impl SupervisorState {
             return;
         }
         let (view, me) = (self.args.view.load_full(), self.me());
-        let may_lead_here = !self.is_draining && !self.is_disk_full();
+        let may_lead_here = !self.is_draining && !self.takes_no_writes();
         let is_ready = |node| if node == me { may_lead_here } else { self.alive.has_lasted(node, MIN_UPTIME, now) };
         let fit = self.fit_to_lead(&view, is_ready);
         let due = handovers(&view.placement, me, &fit, &self.leaderships.led());
