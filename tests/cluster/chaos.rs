@@ -1,5 +1,5 @@
 //! The cost of each fault: units admitted beyond a limit, tokens lost, and how long clients wait. `cargo xtask chaos` runs it in a
-//! release build and prints the table of `crates/cluster/README.md`.
+//! release build and prints the table of `crates/cluster/node/README.md`.
 #![expect(clippy::print_stdout, reason = "the table is what this is for")]
 
 use std::time::Duration;

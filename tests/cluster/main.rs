@@ -20,7 +20,7 @@ mod proxy;
 #[path = "../harness/redis_server.rs"]
 #[expect(dead_code, reason = "other tests make clusters and faults of them")]
 mod redis_server;
-#[path = "../../crates/storage/tests/storage/small_disk.rs"]
+#[path = "../../crates/cluster/storage/tests/storage/small_disk.rs"]
 #[expect(dead_code, reason = "other tests make disks read-only")]
 mod small_disk;
 mod wait;

@@ -7,7 +7,7 @@ mod example_provider;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod node;
-#[path = "../../crates/storage/tests/storage/small_disk.rs"]
+#[path = "../../crates/cluster/storage/tests/storage/small_disk.rs"]
 mod small_disk;
 
 mod alerts;

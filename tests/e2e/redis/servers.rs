@@ -49,7 +49,7 @@ async fn a_planned_failover_loses_nothing() {
 #[tokio::test]
 async fn a_user_needs_few_rights_and_lacks_only_what_is_refused() {
     let redis = Redis::start().await;
-    let readme = include_str!("../../../crates/redis/README.md");
+    let readme = include_str!("../../../crates/services/redis/README.md");
     let rule = readme.lines().find(|line| line.starts_with("ACL SETUSER tollgate")).expect("the README has it");
     assert_eq!(redis.cli(rule), "OK");
     let url = format!("redis: {{url: 'redis://tollgate:secret@127.0.0.1:{}'}}\n", redis.port);

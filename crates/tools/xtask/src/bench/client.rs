@@ -117,7 +117,7 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
         |measured| if matches!(measured, Measured::OnRedis(_)) { redis.cpu_micros() } else { node.cpu_micros() };
     let (node, redis) = (format!("http://{}", node.address()), redis.url());
     let measure = |measured: Measured| {
-        let script = workspace().join("crates/xtask/src/bench/client.py");
+        let script = workspace().join("crates/tools/xtask/src/bench/client.py");
         let (name, url) = match measured {
             Measured::Rust(mode) => {
                 let mut command = Command::new(target().join("release/xtask"));

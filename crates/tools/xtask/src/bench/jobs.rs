@@ -138,7 +138,7 @@ fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Resul
 /// Measures the older service's flow.
 fn older_service(args: &JobsArgs, provider: &Server) -> Result<Round> {
     let python = prepare::celery()?;
-    let script = target().join("../crates/xtask/src/bench/older_jobs.py");
+    let script = target().join("../crates/tools/xtask/src/bench/older_jobs.py");
     let folder = tempfile::tempdir()?;
     let url = format!("http://{}", provider.address());
     let mut command = Command::new(python);

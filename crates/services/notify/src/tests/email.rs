@@ -28,7 +28,7 @@ impl MailServer {
     /// `None`, and a note, where there is no aiosmtpd.
     fn start() -> Option<Self> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let python = folder.join("../../target/python/bin/python");
+        let python = folder.join("../../../target/python/bin/python");
         let has_aiosmtpd = Command::new(&python).args(["-c", "import aiosmtpd"]).stderr(Stdio::null()).status();
         if !has_aiosmtpd.is_ok_and(|status| status.success()) {
             eprintln!("skipped: there is no aiosmtpd in target/python; `cargo xtask test` installs it");

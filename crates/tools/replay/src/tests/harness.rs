@@ -84,6 +84,6 @@ pub(super) fn at(text: &str) -> ShardTime {
 
 /// The sample of a real log, where it is at hand.
 pub(super) fn sample() -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data/apache_logs");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/data/apache_logs");
     path.exists().then_some(path)
 }

@@ -14,7 +14,7 @@ use super::run::Run;
 use tollgate_table::{Column, Style};
 
 /// Seeds by which planted bugs were found: a table that is kept where people read it.
-const KNOWN: &str = include_str!("../../../../simulations/README.md");
+const KNOWN: &str = include_str!("../../../../../simulations/README.md");
 
 /// Looks for the planted bug of this name, or for all, in seeds 1, 2, 3 and so on, as many as `within`. Where all are looked for, the seed by which each was
 /// found before is tried first.
