@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tollgate_access::{Credential, Scope, Scopes, Token};
-use tollgate_cluster::NodeId;
+use tollgate_auth::{Credential, Scope, Scopes, Token};
+use tollgate_node::NodeId;
 
 use crate::kernel::{Ms, World};
 use crate::random::Random;

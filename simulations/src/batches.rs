@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::NodeId;
-use tollgate_feedback::{BreakerOptions, BreakerState, Mode};
-use tollgate_lanes::{BatchRequest, CallReport, ItemCosts, LaneName, LaneOptions};
+use tollgate_adaptive::{BreakerOptions, BreakerState, Mode};
+use tollgate_node::NodeId;
+use tollgate_upstreams::{BatchRequest, CallReport, ItemCosts, LaneName, LaneOptions};
 
 use crate::history::Granted;
 use crate::kernel::{Ms, World};

@@ -10,8 +10,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::sleep;
+use tollgate_job_workers::{News, ObservedQueue, Outside, Task};
 use tollgate_jobs::{AttemptOutcome, BatchId, CallResult, CallSummary, MessageId, QueueName};
-use tollgate_workers::{News, ObservedQueue, Outside, Task};
 
 use crate::interposer;
 use crate::kernel::{MS_NS, Ms};

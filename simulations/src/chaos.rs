@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_cluster::{Event, Node, NodeId};
+use tollgate_node::{Event, Node, NodeId};
 
 use crate::disk::{Condition, Disk};
 use crate::fault::{Action, Down, Fault, Machine as Harm, Network, Operator, Point, Who};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_cluster::Clock;
 use tollgate_limiter::{ClockReading, Planted};
+use tollgate_node::Clock;
 
 use crate::kernel::MS_NS;
 
@@ -91,7 +91,7 @@ impl Clock for MachineClock {
 #[derive(Debug)]
 pub(crate) struct MachineEntropy(pub(crate) Mutex<crate::random::Random>);
 
-impl tollgate_cluster::Entropy for MachineEntropy {
+impl tollgate_node::Entropy for MachineEntropy {
     fn bits(&self) -> u128 {
         let mut random = self.0.lock();
         u128::from(random.bits()) << 64 | u128::from(random.bits())

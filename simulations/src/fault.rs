@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 
 use crate::disk::Condition;
 use crate::kernel::Ms;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use tollgate_cluster::NodeId;
+use tollgate_node::NodeId;
 
 use crate::kernel::Ms;
 

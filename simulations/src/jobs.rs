@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tollgate_cluster::{JobError, Node, NodeId};
 use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_jobs::{
     Applied, Batch, BatchId, Change, Completion, Delivery, IdempotencyKey, NewBatch, NewMessage, Progress, QueueName,
     QueueSettings, Quota, Redrive, Selection, Webhook,
 };
+use tollgate_node::{JobError, Node, NodeId};
 
 use crate::callees::ProviderCall;
 use crate::kernel::{Ms, World};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::{Bootstrap, Event, NodeId};
+use tollgate_node::{Bootstrap, Event, NodeId};
 
 use crate::callees::Callees;
 use crate::interposer;

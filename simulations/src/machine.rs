@@ -7,14 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, advance, sleep};
-use tollgate_cluster::{
-    Bootstrap, Environment, Event, Events, Link, Node, NodeId, NodeIdentity, NodeOptions, StartError,
-};
-use tollgate_feedback::ModeRules;
-use tollgate_lanes::Lanes;
+use tollgate_adaptive::ModeRules;
+use tollgate_job_workers::WorkerPool;
 use tollgate_limiter::Planted;
+use tollgate_node::{Bootstrap, Environment, Event, Events, Link, Node, NodeId, NodeIdentity, NodeOptions, StartError};
 use tollgate_storage::{MemoryRecords, Storage};
-use tollgate_workers::WorkerPool;
+use tollgate_upstreams::Lanes;
 
 use crate::callees::Callees;
 use crate::clock::{MachineClock, MachineEntropy, SharedClock};
@@ -381,7 +379,7 @@ impl NodeProcess {
         let options = NodeOptions {
             identity,
             forming: self.forming.clone(),
-            cluster: tollgate_cluster::cluster_of(&founders),
+            cluster: tollgate_node::cluster_of(&founders),
             peer: address(self.id),
             addresses: founders,
             http: address(self.id),

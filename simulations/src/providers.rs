@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::{Node, NodeId, Request, ReserveOptions};
 use tollgate_limiter::{Costs, Limit, LimitName};
 use tollgate_llm::{CacheScope, PROVIDER_LABEL, Provider, ProviderKind, ProviderLimits};
+use tollgate_node::{Node, NodeId, Request, ReserveOptions};
 
 use crate::history::Granted;
 use crate::kernel::{Ms, World};

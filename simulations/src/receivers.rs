@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tollgate_alerts::{Attempt, Delivery, Message, RetryLater};
-use tollgate_cluster::{NodeId, Notifier};
+use tollgate_node::{NodeId, Notifier};
 
 use crate::interposer;
 use crate::kernel::{MS_NS, Ms};

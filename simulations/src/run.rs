@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::Event;
+use tollgate_node::Event;
 
 use crate::access::Access;
 use crate::batches::Batches;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::{Node, NodeId, Request};
 use tollgate_limiter::{Algorithm, ClientSlices, Costs, Limit, Pace, Quota};
+use tollgate_node::{Node, NodeId, Request};
 use tollgate_slices::{Decision, Grant, Slices};
 
 use crate::history::Granted;

@@ -2,7 +2,7 @@
 
 use tollgate_alerts::sample::{Disk, Redis, Sample};
 use tollgate_alerts::{AlertOptions, Policy, Rule, Severity, Signal};
-use tollgate_cluster::NodeId;
+use tollgate_node::NodeId;
 
 use crate::kernel::{Ms, World};
 use crate::random::Random;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::{
+use tollgate_limiter::{Costs, Limit, UnitCost};
+use tollgate_node::{
     AcquireError, Duty, Label, Node, NodeId, Request, ReserveOptions, SettleReservationError, Verdict,
 };
-use tollgate_limiter::{Costs, Limit, UnitCost};
 
 use crate::history::{Answer, Ask, History, Operation, Told, ToldOfLimit};
 use crate::kernel::{MS_NS, Ms, World};

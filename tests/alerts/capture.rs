@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use tollgate_testing::Message;
+use tollgate_test_support::Message;
 
 /// Behaviour of the server on a request.
 #[derive(Clone, Copy, Debug)]

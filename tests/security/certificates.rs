@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use tollgate_testing::{Authority, CertificateFiles};
+use tollgate_test_support::{Authority, CertificateFiles};
 
 use crate::cluster::{Cluster, Place, places};
 use crate::wait::until;

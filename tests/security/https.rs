@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use reqwest::{Certificate, Client, Identity};
 use rustix::process::Signal;
-use tollgate_testing::Authority;
+use tollgate_test_support::Authority;
 
 use crate::harness::tollgate;
 use crate::single::Single;

@@ -1,14 +1,14 @@
 //! Measurements in the forms of the API.
 
+use tollgate_adaptive::{Mode, Reason};
 use tollgate_alerts::sample::{Batches, Requests, quantile_ms};
 use tollgate_api::{
     BatchStats, BreakerState, GuardEvent, GuardSubject, LaneStats, LatencyStats, ModelCalls, NodeMode, RequestStats,
     SizeReason, json_name,
 };
-use tollgate_cluster::{GuardChange, GuardSubject as Changed};
-use tollgate_feedback::{Mode, Reason};
-use tollgate_lanes::LaneStatus;
+use tollgate_node::{GuardChange, GuardSubject as Changed};
 use tollgate_telemetry::LlmTotals;
+use tollgate_upstreams::LaneStatus;
 
 /// A mode.
 pub fn mode(mode: Mode) -> NodeMode {
@@ -29,11 +29,11 @@ pub(crate) fn mode_of_number(number: u8) -> NodeMode {
 }
 
 /// The state of a circuit breaker.
-pub fn breaker(state: tollgate_feedback::BreakerState) -> BreakerState {
+pub fn breaker(state: tollgate_adaptive::BreakerState) -> BreakerState {
     match state {
-        tollgate_feedback::BreakerState::Closed => BreakerState::Closed,
-        tollgate_feedback::BreakerState::HalfOpen => BreakerState::HalfOpen,
-        tollgate_feedback::BreakerState::Open => BreakerState::Open,
+        tollgate_adaptive::BreakerState::Closed => BreakerState::Closed,
+        tollgate_adaptive::BreakerState::HalfOpen => BreakerState::HalfOpen,
+        tollgate_adaptive::BreakerState::Open => BreakerState::Open,
     }
 }
 

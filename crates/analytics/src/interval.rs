@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use tollgate_alerts::sample::{Batches, Requests, Sample};
 use tollgate_api::{AnalyticsInterval, BatchStats, LaneStats, ModelCalls};
-use tollgate_cluster::GuardChange;
-use tollgate_lanes::{LaneName, LaneStatus};
+use tollgate_node::GuardChange;
 use tollgate_telemetry::LlmTotals;
+use tollgate_upstreams::{LaneName, LaneStatus};
 
 use crate::INTERVAL_MS;
 use crate::documents::{batch_stats, event, lane_stats, mode_of_number, model_calls, request_stats};
@@ -148,9 +148,9 @@ fn combine(later: LaneStats, other: &LaneStats, with: fn(u64, u64) -> u64) -> La
 
 #[cfg(test)]
 mod tests {
-    use tollgate_cluster::GuardSubject;
-    use tollgate_feedback::{BreakerState, Calls, Mode};
-    use tollgate_lanes::BatchCounts;
+    use tollgate_adaptive::{BreakerState, Calls, Mode};
+    use tollgate_node::GuardSubject;
+    use tollgate_upstreams::BatchCounts;
 
     use super::*;
 

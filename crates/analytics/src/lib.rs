@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tollgate_api::AnalyticsInterval;
-use tollgate_cluster::{Clock, GuardChange, Node};
-use tollgate_lanes::Lanes;
+use tollgate_node::{Clock, GuardChange, Node};
 use tollgate_telemetry::{Samples, Telemetry};
+use tollgate_upstreams::Lanes;
 
 use crate::archive::Archive;
 use crate::interval::Interval;

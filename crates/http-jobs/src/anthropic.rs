@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tollgate_api::{BatchRequest, JobMessage};
 use tollgate_gateway::Gateway;
+use tollgate_job_service::{JobDesk, Submitted};
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{Batch, BatchPhase, Closed, MessagePhase, Outcome, Progress};
-use tollgate_runner::{JobDesk, Submitted};
 use tollgate_web::confirmation::Confirmation;
 use tollgate_web::place::{Name, Parameters};
 use tollgate_web::respond::{ProblemResponse, bad_field, bad_request};
@@ -70,7 +70,7 @@ fn shown(batch: &Batch, progress: &Progress) -> Value {
     let (ended, count) = (progress.ended, |count: u32| if is_over { count } else { 0 });
     let expires_ms = batch.created_unix_ms + batch.submitted.expires_in_ms.unwrap_or(DAY_S as i64 * 1_000);
     let is_cancelled = progress.closed == Some(Closed::Cancelled);
-    let time = |unix_ms: Option<i64>| unix_ms.map(tollgate_runner::rfc3339);
+    let time = |unix_ms: Option<i64>| unix_ms.map(tollgate_job_service::rfc3339);
     json!({
         "id": id,
         "type": "message_batch",

@@ -7,7 +7,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use tollgate_api::{BatchAnswer, BatchList, BatchProgress, MessageList};
-use tollgate_runner::{JobDesk, ResultFormat};
+use tollgate_job_service::{JobDesk, ResultFormat};
 use tollgate_web::place::{Name, Parameters};
 use tollgate_web::respond::{ProblemResponse, bad_field};
 

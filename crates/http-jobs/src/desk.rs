@@ -7,7 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::extract::rejection::ExtensionRejection;
 use axum::http::request::Parts;
 use tollgate_gateway::Grant;
-use tollgate_runner::JobDesk;
+use tollgate_job_service::JobDesk;
 
 /// The batch service, as whoever asks may use it.
 pub(super) struct Desk(pub(super) JobDesk);

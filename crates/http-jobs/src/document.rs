@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 use tollgate_api::{BodyError, JobMessage, Problem, parse_json, parse_value};
-use tollgate_runner::{JobDesk, Upload};
+use tollgate_job_service::{JobDesk, Upload};
 use tollgate_web::respond::{ProblemResponse, bad_field, problem};
 
 use super::lines::MAX_LINE_BYTES;

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use tollgate_api::Problem;
-use tollgate_runner::{Upload, UploadLine};
+use tollgate_job_service::{Upload, UploadLine};
 use tollgate_web::respond::ProblemResponse;
 
 use super::problems::refused;

@@ -7,7 +7,7 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{MAX_WAIT_MS, MessageAnswer, MessageRequest, Problem, parse_json};
-use tollgate_runner::Submitted;
+use tollgate_job_service::Submitted;
 use tollgate_web::body::Raw;
 use tollgate_web::place::Name;
 use tollgate_web::respond::{ProblemResponse, bad_field};

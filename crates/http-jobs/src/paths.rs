@@ -1,7 +1,7 @@
 //! Paths of the batch service, and their scopes.
 
 use axum::http::Method;
-use tollgate_access::Scope;
+use tollgate_auth::Scope;
 
 /// Roots of paths that are of the batch service alone.
 const ROOTS: [&str; 7] = [

@@ -4,9 +4,9 @@ use std::str::FromStr;
 
 use axum::http::StatusCode;
 use tollgate_api::{InvalidLine, Problem};
-use tollgate_cluster::JobError;
+use tollgate_job_service::JobRequestError;
 use tollgate_jobs::Refusal;
-use tollgate_runner::JobRequestError;
+use tollgate_node::JobError;
 
 use tollgate_web::respond::{ProblemResponse, bad_field, problem};
 

@@ -2,7 +2,7 @@
 
 use axum::http::HeaderMap;
 use serde_json::{Value, json};
-use tollgate_runner::JobDesk;
+use tollgate_job_service::JobDesk;
 use tollgate_web::respond::{ProblemResponse, bad_field};
 
 use super::problems::refused;

@@ -1,6 +1,6 @@
 //! Mistakes in the limiter and the cluster.
 
-tollgate_mistakes::planted! {
+tollgate_planted_bugs::planted! {
     /// A takeover does not count as spent what the leader before could have spent up to its horizon.
     TakeoverIgnoresHorizon = "takeover-ignores-horizon",
     /// A takeover does not count as spent what the leader before could have spent up to its ceilings.

@@ -18,7 +18,7 @@ use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, Settlement
 const SWEEP_KEYS: usize = 512;
 
 /// For how long after a takeover a leader that was cut off may still spend what was granted to it, in nanoseconds: the lease of
-/// `tollgate-cluster` under which a node counts by the limits, and what clocks may differ by in their rate.
+/// `tollgate-node` under which a node counts by the limits, and what clocks may differ by in their rate.
 pub const DEPOSED_SPENDS_NS: i64 = 2_600_000_000;
 
 /// The replicated state of one shard.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollgate_api::{AcquireRequest, FieldError, LimitDocument};
-use tollgate_rules::inline_limit_from_document;
+use tollgate_limit_spec::inline_limit_from_document;
 
 /// Limits by the requests that they are for: a method and an endpoint, one of them, or `*`.
 #[derive(Clone, Debug, Default)]

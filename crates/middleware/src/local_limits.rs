@@ -5,11 +5,11 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tollgate_api::headers::{PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, rate_limit, rate_limit_policy};
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitAnswer, LimitDocument};
+use tollgate_limit_spec::{inline_limit_from_document, limit_from_document};
 use tollgate_limiter::{
     Algorithm, BucketId, BucketStatus, Budget, ClockReading, Costs, Grouping, Key, LeaderOptions, Limit, LimitId,
     Limits, Matched, OnUnavailable, Receipt,
 };
-use tollgate_rules::{inline_limit_from_document, limit_from_document};
 use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
 
 /// Settings of a node by default, on which the figures of a decision depend a little.

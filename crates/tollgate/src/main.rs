@@ -9,9 +9,9 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use tollgate_client::command::{self, AnalyticsArguments, Connection};
+use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
-use tollgate_server::{CheckArgs, ServeArgs};
 
 /// An answer allocates and frees a few kilobytes on several threads, which costs less here than in the allocator of the C library.
 #[global_allocator]
@@ -82,14 +82,14 @@ async fn main() -> ExitCode {
         Some(Task::Man { out }) => manual(out.as_deref()),
         Some(Task::Version) => print(if cli.connection.json { version::json() } else { version::text() }),
         Some(Task::Config(ConfigTask::Check(args))) => {
-            tollgate_server::check(&args).map_err(|error| error.to_string()).and_then(print)
+            tollgate_daemon::check(&args).map_err(|error| error.to_string()).and_then(print)
         }
         Some(Task::Replay(args)) => tollgate_replay::run(&args).map_err(|error| error.to_string()),
         Some(Task::ExampleProvider(args)) => {
             tollgate_example_provider::run(args).await.map_err(|error| error.to_string())
         }
-        Some(Task::Serve(args)) => tollgate_server::serve(&args).await.map_err(|error| error.to_string()),
-        None => tollgate_server::serve(&ServeArgs::default()).await.map_err(|error| error.to_string()),
+        Some(Task::Serve(args)) => tollgate_daemon::serve(&args).await.map_err(|error| error.to_string()),
+        None => tollgate_daemon::serve(&ServeArgs::default()).await.map_err(|error| error.to_string()),
     };
     exit_code(result)
 }

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use tollgate_access::Scope;
 use tollgate_api::headers::retry_after;
+use tollgate_auth::Scope;
 use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
 
 use super::respond::{FullResponse, RETRY_AFTER, problem};

@@ -7,9 +7,9 @@ use tollgate_api::headers::{
     PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, rate_limit, rate_limit_policy, retry_after,
 };
 use tollgate_api::{AcquireAnswer, LimitAnswer, Problem, QuotaExceeded};
-use tollgate_cluster::{AcquireError, ChangeError, LimitVerdict, SettleReservationError, Verdict};
 use tollgate_gateway::{BudgetExhausted, NotDecided};
 use tollgate_limiter::{Algorithm, BucketStatus, Unit};
+use tollgate_node::{AcquireError, ChangeError, LimitVerdict, SettleReservationError, Verdict};
 
 /// Name of the header that tells when to ask again.
 pub const RETRY_AFTER: &str = "retry-after";

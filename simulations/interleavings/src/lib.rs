@@ -11,4 +11,4 @@ pub mod lease;
 pub mod routes;
 mod sync;
 
-use tollgate_mesh::{peers, shard, wake};
+use tollgate_peers::{peers, shard, wake};

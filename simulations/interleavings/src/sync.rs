@@ -1,4 +1,4 @@
-//! `tollgate_mesh::sync`, with a switch of threads at each step.
+//! `tollgate_peers::sync`, with a switch of threads at each step.
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use tollgate_interleavings::inbox::Inbox;
 use tollgate_interleavings::lease::Lease;
 use tollgate_interleavings::routes::Routes;
 use tollgate_limiter::{BucketId, BucketStatus, Key, LimitId};
-use tollgate_mesh::peers::wire::{LeadershipInfo, Status};
+use tollgate_peers::peers::wire::{LeadershipInfo, Status};
 use tollgate_shard::ShardRequest;
 
 /// Runs both at once, and returns what the second does.

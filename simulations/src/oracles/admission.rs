@@ -451,7 +451,7 @@ fn aligned(taken: &[Taken], resets: &[Reset], quota: Quota, leaders: &Leaders) -
 
 /// The history as paused virtual machines saw it. Such a machine cannot know that time has passed, so until its lease ends it may give units that
 /// were granted before the pause. They are given once, and count as of then.
-pub(super) fn before_freezes(history: &History, freezes: &[(tollgate_cluster::NodeId, Ms, Ms)]) -> History {
+pub(super) fn before_freezes(history: &History, freezes: &[(tollgate_node::NodeId, Ms, Ms)]) -> History {
     let mut history = history.clone();
     for (node, from, until) in freezes.iter().rev() {
         let is_unaware = |operation: &&mut Operation| {
@@ -529,7 +529,7 @@ fn permitted(taken: &[Taken], resets: &[Reset], permits: u64, ttl_ns: i64) -> Op
 
 #[cfg(test)]
 mod tests {
-    use tollgate_cluster::Event;
+    use tollgate_node::Event;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_alerts::{Content, DeliveryOutcome, Ledger, Message, Status, Waiting};
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 
 use super::Violation;
 use crate::kernel::{Ms, World};

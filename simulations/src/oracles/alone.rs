@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::NodeId;
 use tollgate_limiter::{Algorithm, OnUnavailable, Pace};
+use tollgate_node::NodeId;
 
 use super::Violation;
 use crate::history::{Ask, History};

@@ -1,8 +1,8 @@
 //! Batches are granted within their limit; an upstream that fails is left alone but for a bounded number of probes, whichever node decides;
 //! and a mode that errors have led to is not lost.
 
-use tollgate_cluster::GuardSubject;
-use tollgate_feedback::BreakerState;
+use tollgate_adaptive::BreakerState;
+use tollgate_node::GuardSubject;
 
 use super::Violation;
 use super::admission;

@@ -1,6 +1,6 @@
 //! Days end at midnight of the wall clocks, some seconds after these have all stepped.
 
-use tollgate_cluster::Clock;
+use tollgate_node::Clock;
 
 use super::Violation;
 use crate::history::History;

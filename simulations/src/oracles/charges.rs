@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::Event;
 use tollgate_limiter::Limit;
+use tollgate_node::Event;
 
 use crate::history::{Answer, Ask, History, Operation};
 use crate::kernel::Ms;

@@ -1,8 +1,8 @@
 //! A shard commits entries for requests that take or give something, for changes of limits, and a few a second beside: denials need no
 //! consensus, and an idle shard does not keep its disks busy. Judged while all is well.
 
-use tollgate_cluster::Event;
 use tollgate_limiter::Consistency;
+use tollgate_node::Event;
 
 use super::Violation;
 use super::charges::{CALM, Leaders};

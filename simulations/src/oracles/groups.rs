@@ -1,7 +1,7 @@
 //! A group ends for good only where its disk has failed: one that is slow or full is waited for. And no start finds data missing, for which an
 //! operator would wipe the node: these disks keep what they have acknowledged.
 
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 
 use super::Violation;
 use crate::kernel::World;

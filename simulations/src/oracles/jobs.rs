@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_cluster::NodeId;
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{BatchId, BatchPhase, DeliveryPhase, MessageId, MessagePhase, Outcome};
+use tollgate_node::NodeId;
 
 use super::Violation;
 use crate::callees::ProviderCall;

@@ -4,7 +4,7 @@
 //! Changes of nodes are made in the order of group 0's log, and, unlike those of limits, wait for no node to know of them. While a
 //! change is being made, or one that was not answered may still be made, either state may be seen.
 
-use tollgate_cluster::NodeId;
+use tollgate_node::NodeId;
 
 use super::{GIVEN_UP_AFTER, Violation};
 use crate::history::{Answer, Ask, History, Operation};

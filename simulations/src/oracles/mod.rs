@@ -25,7 +25,7 @@ mod slices;
 
 use std::fmt;
 
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 
 use crate::access::Access;
 use crate::batches::Batches;

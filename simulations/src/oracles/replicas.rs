@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 use tollgate_storage::GroupId;
 
 use super::Violation;
@@ -49,7 +49,7 @@ impl Replicas {
         violations
     }
 
-    fn compare(&mut self, machine: &Machine, node: &tollgate_cluster::Node) -> Vec<Violation> {
+    fn compare(&mut self, machine: &Machine, node: &tollgate_node::Node) -> Vec<Violation> {
         let mut violations = Vec::new();
         let (id, positions) = (machine.id, &mut self.positions);
         let has_moved = |group, index| positions.insert((id, machine.starts, group), index) != Some(index);

@@ -1,6 +1,6 @@
 //! A node whose data was put back from a copy stores no entry, and ends as soon as it hears a peer.
 
-use tollgate_cluster::{Event, NodeId};
+use tollgate_node::{Event, NodeId};
 
 use super::Violation;
 use crate::kernel::World;

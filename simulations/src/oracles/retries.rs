@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_cluster::NodeId;
 use tollgate_limiter::Consistency;
+use tollgate_node::NodeId;
 
 use super::Violation;
 use super::charges::{Bucket, Charge, DEPOSED_KNOWS, Leaders};

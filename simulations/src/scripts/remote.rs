@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, poll_fn};
 use tokio::sync::oneshot;
-use tollgate_cluster::{Label, Node, Request, Verdict};
 use tollgate_limiter::Costs;
+use tollgate_node::{Label, Node, Request, Verdict};
 
 use crate::kernel::{Ms, World};
 use crate::random::Random;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
-use tollgate_mesh::peers::wire::{Notice, Request};
+use tollgate_peers::peers::wire::{Notice, Request};
 use tollgate_raft::codec::{decode, encode};
 use tollgate_transport::{ClusterId, Instance, Introduction, NodeId, PeerTrust, TcpOptions, TcpTransport};
 

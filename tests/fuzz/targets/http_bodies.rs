@@ -2,11 +2,11 @@
 #![no_main]
 
 use serde_json::from_slice;
-use tollgate_access::{Credential, TokenKey, Tokens};
 use tollgate_api::{
     AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ReportRequest,
     ReserveRequest, SettleRequest, SilenceRequest, TokenRequest, frames, parse_json,
 };
+use tollgate_auth::{Credential, TokenKey, Tokens};
 use tollgate_config::{document_from_limit, limit_from_document};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

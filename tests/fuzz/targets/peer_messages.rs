@@ -1,7 +1,7 @@
 //! Messages of other nodes.
 #![no_main]
 
-use tollgate_mesh::peers::wire::{Notice, Request};
+use tollgate_peers::peers::wire::{Notice, Request};
 use tollgate_raft::codec::{decode, encode};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

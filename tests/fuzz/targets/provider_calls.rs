@@ -3,9 +3,7 @@
 
 use serde_json::from_slice;
 use tollgate_api::{ProviderDocument, RouteDocument};
-use tollgate_config::{
-    document_from_provider, document_from_route, provider_from_document, route_from_document,
-};
+use tollgate_config::{document_from_provider, document_from_route, provider_from_document, route_from_document};
 use tollgate_llm::{CallBody, EventMeter, EventSplitter, Operation, retry_after, usage_of_answer};
 
 const OPERATIONS: [Operation; 3] = [Operation::ChatCompletions, Operation::Responses, Operation::Messages];

@@ -2,7 +2,7 @@
 #![no_main]
 
 use tollgate_limiter::State;
-use tollgate_meta::state::ClusterState;
+use tollgate_metadata::state::ClusterState;
 use tollgate_raft::codec::{decode, encode};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

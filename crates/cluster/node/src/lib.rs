@@ -20,15 +20,17 @@ pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
 pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
-pub use tollgate_mesh::census::OutdatedData;
-pub use tollgate_mesh::environment::{Clock, Entropy, Environment, Event, Events, Notifier};
-pub use tollgate_mesh::peers::queue_fill::QueueFill;
-pub use tollgate_mesh::peers::wire::PeerPart;
-pub use tollgate_meta::audit::{AuditEntry, AuditEvent, Author, BucketName};
-pub use tollgate_meta::change::ChangeError;
-pub use tollgate_meta::guard::{BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, ModeChoice, ModeRecord};
-pub use tollgate_meta::limit_files::LimitFile;
-pub use tollgate_meta::state::{Duty, MAX_LIMITS, MAX_NODES};
+pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketName};
+pub use tollgate_metadata::change::ChangeError;
+pub use tollgate_metadata::guard::{
+    BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, ModeChoice, ModeRecord,
+};
+pub use tollgate_metadata::limit_files::LimitFile;
+pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};
+pub use tollgate_peers::census::OutdatedData;
+pub use tollgate_peers::environment::{Clock, Entropy, Environment, Event, Events, Notifier};
+pub use tollgate_peers::peers::queue_fill::QueueFill;
+pub use tollgate_peers::peers::wire::PeerPart;
 pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENCODING_VERSION, decode, encode};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::request::{Label, Request, ReserveOptions};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tollgate_meta::view::meta_voters;
+use tollgate_metadata::view::meta_voters;
 use tollgate_raft::{Founding, NodeId};
 
 use crate::peers::wire::Pong;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
+use tollgate_kv::{Store, StoreError};
 use tollgate_limiter::{Applied, ArrivalWitness, ClockReading, Command, ShardClock, ShardId, ShardTime, State};
-use tollgate_meta::state::ClusterState;
+use tollgate_metadata::state::ClusterState;
 use tollgate_raft::{Arrival, Group, Machine, Replica, StoredGroup, StoredMachine};
-use tollgate_records::{Store, StoreError};
 use tollgate_storage::GroupId;
 
 use crate::environment::Clock;
@@ -92,8 +92,8 @@ impl Deref for MetaState {
 }
 
 impl Machine for MetaState {
-    type Command = tollgate_meta::state::Command;
-    type Applied = tollgate_meta::state::Applied;
+    type Command = tollgate_metadata::state::Command;
+    type Applied = tollgate_metadata::state::Applied;
     /// Group 0 keeps no time.
     type Reading = ();
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_limiter::ShardId;
-use tollgate_meta::view::View;
+use tollgate_metadata::view::View;
 use tollgate_raft::{LeaderId, NodeId};
 
 use crate::groups::{MetaGroup, OpenGroups, group_of};
@@ -194,7 +194,7 @@ mod tests {
 
     use tollgate_raft::leadership;
 
-    use tollgate_meta::placement::Placement;
+    use tollgate_metadata::placement::Placement;
 
     const TIMEOUT: Duration = Duration::from_millis(2_000);
 

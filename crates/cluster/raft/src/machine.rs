@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tollgate_records::{Store, StoreError};
+use tollgate_kv::{Store, StoreError};
 
 /// A deterministic state that commands change: the same commands give the same state on every replica, byte for byte.
 pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'static {

@@ -1,6 +1,6 @@
 //! Mistakes in how a group uses its disk, or openraft.
 
-tollgate_mistakes::planted! {
+tollgate_planted_bugs::planted! {
     /// A vote is told before it is durable.
     VoteNotSynced = "vote-not-synced",
     /// The log is never synced.

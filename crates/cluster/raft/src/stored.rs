@@ -13,7 +13,7 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tollgate_records::{Read, Store, StoreError};
+use tollgate_kv::{Read, Store, StoreError};
 use tollgate_storage::{IncomingRecords, RecordStorage, RecordView, StorageError};
 
 use crate::arrivals::{Arrival, Arrivals};

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{Matched, ShardId};
-use tollgate_mesh::span::duration;
+use tollgate_peers::span::duration;
 use tollgate_shard::{Held, ShardRequest};
 
 use crate::bucket_client::{AcquireOptions, BucketClient};

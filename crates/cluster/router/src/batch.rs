@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 use tollgate_limiter::{Limits, Matched, ShardId};
-use tollgate_mesh::environment::Event;
-use tollgate_mesh::shard::batch_reply::{BatchReplies, BatchSlot};
+use tollgate_peers::environment::Event;
+use tollgate_peers::shard::batch_reply::{BatchReplies, BatchSlot};
 use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
 
 use crate::bucket_client::{AcquireOptions, AskedAt, BucketClient};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, BucketStatus, Matched, Receipt, Refusal, ShardTime};
-use tollgate_mesh::environment::Event;
-use tollgate_mesh::shard::reply::Overloaded;
-use tollgate_mesh::span::{duration, nanos};
+use tollgate_peers::environment::Event;
+use tollgate_peers::shard::reply::Overloaded;
+use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{Acquire, Answer, HOLD_NS, HoldId, Outcome, ShardRequest};
 
 use crate::charging::Charges;

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime};
-use tollgate_mesh::environment::Event;
-use tollgate_mesh::groups::{KeptGroup, OpenGroups, known_time};
-use tollgate_mesh::quorum_watch::QuorumWatch;
+use tollgate_peers::environment::Event;
+use tollgate_peers::groups::{KeptGroup, OpenGroups, known_time};
+use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_shard::{Answer, Outcome};
 
 use crate::denial_cache::DenialCache;

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
-use tollgate_mesh::peers::outbox::Outbox;
-use tollgate_mesh::shard::inbox::Inbox;
+use tollgate_peers::peers::outbox::Outbox;
+use tollgate_peers::shard::inbox::Inbox;
 use tollgate_shard::{Requester, ShardRequest, ShardResponse};
 
 /// The answer to a request for units, or to anything else that was asked of a shard.

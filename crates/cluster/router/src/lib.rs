@@ -24,4 +24,4 @@ pub mod token;
 pub mod unreturned;
 pub mod verdict;
 
-use tollgate_mesh::sync;
+use tollgate_peers::sync;

@@ -12,7 +12,7 @@ use tollgate_limiter::{
     Algorithm, BucketId, BucketStatus, Budget, ClockReading, Key, LeaderOptions, Limits, Pace, Receipt, Refusal,
     Settlement, SettlementId, ShardTime,
 };
-use tollgate_mesh::environment::Clock;
+use tollgate_peers::environment::Clock;
 use tollgate_shard::{Answer, Outcome, SoloAcquire, SoloShard};
 
 /// After how long a client is to ask again whom only the silence of a shard denied, in nanoseconds: nobody knows when it ends, and

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_limiter::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, Limits, Matched};
-use tollgate_mesh::span::nanos;
+use tollgate_peers::span::nanos;
 
 /// A label and its value.
 pub type Label<'a> = (Cow<'a, str>, Cow<'a, str>);

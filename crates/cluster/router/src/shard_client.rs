@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, Consistency, Key, Receipt, ShardId, ShardTime};
-use tollgate_mesh::environment::{Environment, Event};
-use tollgate_mesh::lease::Lease;
-use tollgate_mesh::peers::client::Peers;
-use tollgate_mesh::peers::outbox::Outboxes;
-use tollgate_mesh::peers::routes::Routes;
-use tollgate_mesh::shard::inbox::Inbox;
-use tollgate_mesh::shard::reply::Overloaded;
+use tollgate_peers::environment::{Environment, Event};
+use tollgate_peers::lease::Lease;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::outbox::Outboxes;
+use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::shard::inbox::Inbox;
+use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
 use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 

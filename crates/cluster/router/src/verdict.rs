@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName, ShardId, Unit};
-use tollgate_mesh::shard::reply::Overloaded;
+use tollgate_peers::shard::reply::Overloaded;
 use tollgate_shard::Unavailable;
 
 use crate::request::DEFAULT_TTL_NS;

@@ -5,7 +5,7 @@
 use std::future::Future;
 use std::ops::ControlFlow;
 
-use tollgate_records::{Store, StoreError};
+use tollgate_kv::{Store, StoreError};
 
 use crate::{
     GroupId, IncomingRecords, LogBatch, LogConflict, MetadataKey, RecordStorage, RecordStorages, Snapshot, Storage,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tollgate_records::{MemoryStore, Read, Store, StoreError, Visit};
+use tollgate_kv::{MemoryStore, Read, Store, StoreError, Visit};
 
 use crate::{
     Completion, GroupId, IncomingRecords, RecordChange, RecordStorage, RecordStorages, RecordView, StorageError,

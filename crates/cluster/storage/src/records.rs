@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tollgate_records::{Read, Store, StoreError};
+use tollgate_kv::{Read, Store, StoreError};
 
 use crate::{Completion, GroupId, StorageError};
 

@@ -1,7 +1,7 @@
 //! Properties of every controller, for any outcomes.
 
 use fastrand::Rng;
-use tollgate_feedback::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, UnimodalBandit, Vegas};
+use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, UnimodalBandit, Vegas};
 
 const LIMITS: LaneLimits = LaneLimits { latency_s: 1.0, initial_size: 10, max_size: 512 };
 

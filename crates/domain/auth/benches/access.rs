@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use tollgate_access::{Credential, Scope, Scopes, Token, TokenKey, Tokens};
+use tollgate_auth::{Credential, Scope, Scopes, Token, TokenKey, Tokens};
 
 /// As many as a large company has.
 const TOKENS: u128 = 1_000;

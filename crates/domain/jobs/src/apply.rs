@@ -1,6 +1,6 @@
 //! Changes as they are applied, alike on every replica.
 
-use tollgate_records::{Read, Store, StoreError, Table};
+use tollgate_kv::{Read, Store, StoreError, Table};
 
 use crate::batch::Closed;
 use crate::command::{Applied, Change, Command, Time};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use tollgate_records::{Key, Read, StoreError, Table};
+use tollgate_kv::{Key, Read, StoreError, Table};
 
 use crate::batch::{Batch, BatchPhase, Ended, NewBatch, Progress};
 use crate::files;

@@ -1,6 +1,6 @@
 //! Ends of messages and batches.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::{BatchPhase, Closed, Progress};
 use crate::command::{Applied, Refusal};

@@ -1,6 +1,6 @@
 //! News for whoever submitted a batch: claimed before each attempt, so that an attempt that was not written down was never made.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::command::{Applied, Refusal};
 use crate::ids::BatchId;

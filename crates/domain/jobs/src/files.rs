@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tollgate_records::{Read, StoreError, Table};
+use tollgate_kv::{Read, StoreError, Table};
 
 use crate::batch::MAX_BATCH_BYTES;
 use crate::command::{Applied, Refusal};

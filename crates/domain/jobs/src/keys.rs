@@ -1,6 +1,6 @@
 //! Messages of one key, which are run one after the other.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::{Batch, NewBatch};
 use crate::ids::{BatchId, MessageId, QueueName};

@@ -1,7 +1,7 @@
 //! Messages in the hands of workers.
 
 use bytes::Bytes;
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::BatchPhase;
 use crate::command::{Applied, LeaseRequest, LeasedMessage, Refusal};

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A job group replicates this state: [`apply`](fn@apply) makes each [`Command`] of its log alike on every replica. The state is kept in a
-//! [`Store`](tollgate_records::Store), of which an entry touches little, so that a group may have more than fits into memory. Time and ids are
+//! [`Store`](tollgate_kv::Store), of which an entry touches little, so that a group may have more than fits into memory. Time and ids are
 //! passed in. [`views`] has what can be read, and [`query`] the questions that another node may ask.
 
 #![warn(missing_docs)]

@@ -1,6 +1,6 @@
 //! Mistakes in the state of the batch service.
 
-tollgate_mistakes::planted! {
+tollgate_planted_bugs::planted! {
     /// A report counts whichever lease it is of.
     StaleReportsCount = "stale-reports-count",
     /// A lease that is lost uses up no attempt.

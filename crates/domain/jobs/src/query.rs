@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tollgate_records::{Read, StoreError};
+use tollgate_kv::{Read, StoreError};
 
 use crate::batch::{Batch, NewBatch, Progress};
 use crate::command::DeadPlace;

@@ -1,6 +1,6 @@
 //! Changes of queues.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::{BatchPhase, Closed};
 use crate::command::{Applied, Refusal};

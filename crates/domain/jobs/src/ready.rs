@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::Batch;
 use crate::flow::{Flow, Line};

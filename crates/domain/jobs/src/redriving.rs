@@ -1,6 +1,6 @@
 //! Failed messages that are run again.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::{BatchPhase, Progress};
 use crate::command::{Applied, DeadPlace, Redrive, Refusal, Selection};
@@ -47,7 +47,7 @@ pub(crate) fn redrive(transaction: &mut Transaction<'_>, redrive: &Redrive) -> R
 fn page(
     transaction: &mut Transaction<'_>,
     queue: &QueueName,
-    prefix: &impl tollgate_records::Key,
+    prefix: &impl tollgate_kv::Key,
     after: Option<DeadPlace>,
     is_selected: impl Fn(&str) -> bool,
 ) -> Result<Applied, StoreError> {

@@ -1,6 +1,6 @@
 //! Removal of what is not needed any more, in steps.
 
-use tollgate_records::{Key, StoreError, Table};
+use tollgate_kv::{Key, StoreError, Table};
 
 use crate::batch::BatchPhase;
 use crate::command::{Applied, Refusal};

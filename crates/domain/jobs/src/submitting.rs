@@ -1,7 +1,7 @@
 //! Batches and their messages as they come in.
 
 use bytes::Bytes;
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::batch::{Batch, BatchPhase, Completion, MAX_BATCH_BYTES, MAX_MESSAGES, NewBatch, Progress};
 use crate::command::{Applied, Refusal};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tollgate_records::Table;
+use tollgate_kv::Table;
 
 use crate::batch::{Batch, Progress};
 use crate::flow::{Flow, Line};

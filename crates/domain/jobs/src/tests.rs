@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tollgate_records::MemoryStore;
+use tollgate_kv::MemoryStore;
 
 use crate::webhook::SCHEDULE_MS;
 use crate::*;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use serde::{Deserialize, Serialize};
-use tollgate_records::{Read, StoreError};
+use tollgate_kv::{Read, StoreError};
 
 use crate::batch::Closed;
 use crate::ids::BatchId;

@@ -1,6 +1,6 @@
 //! An entry of the log while it is applied.
 
-use tollgate_records::{Read, Store, StoreError};
+use tollgate_kv::{Read, Store, StoreError};
 
 use crate::batch::{Batch, Progress};
 use crate::command::Time;

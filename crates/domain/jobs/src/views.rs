@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use tollgate_records::{Read, StoreError};
+use tollgate_kv::{Read, StoreError};
 
 use crate::batch::{Batch, BatchPhase, Progress};
 use crate::ids::{BatchId, MessageId, QueueName, WorkerId};

@@ -1,6 +1,6 @@
 //! Workers of queues, as far as the group knows them.
 
-use tollgate_records::StoreError;
+use tollgate_kv::StoreError;
 
 use crate::closing;
 use crate::command::{Applied, Refusal, WorkerBeat};

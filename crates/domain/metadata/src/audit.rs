@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bincode::enc::write::SizeWriter;
 use serde::{Deserialize, Serialize};
-use tollgate_access::Scopes;
+use tollgate_adaptive::Mode;
 use tollgate_alerts::Silence;
-use tollgate_feedback::Mode;
+use tollgate_auth::Scopes;
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_llm::CacheScope;
 

@@ -1,8 +1,8 @@
 //! Changes of the cluster's own state, as callers see them.
 
 use serde::{Deserialize, Serialize};
-use tollgate_access::MAX_TOKENS;
 use tollgate_alerts::{Applied as Ledgered, MAX_SILENCES, MAX_SILENCES_BYTES};
+use tollgate_auth::MAX_TOKENS;
 use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES};
 
 use crate::state::{Applied, MAX_LIMITS, MAX_NODES};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use tollgate_feedback::{BreakerState, Calls, Mode, ModeStatus};
+use tollgate_adaptive::{BreakerState, Calls, Mode, ModeStatus};
 
 /// The most changes that are remembered; older ones are forgotten.
 const MAX_CHANGES: usize = 256;

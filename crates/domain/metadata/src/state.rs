@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tollgate_access::{Token, Tokens};
 use tollgate_alerts::{Applied as Ledgered, Entry, Ledger, Silence};
+use tollgate_auth::{Token, Tokens};
 use tollgate_limiter::{Limit, LimitName, Limits, Planted};
 use tollgate_llm::Catalog;
 
@@ -184,7 +184,7 @@ pub enum Applied {
     TokenRevoked,
     /// There is no token of this id.
     UnknownToken,
-    /// There are [`MAX_TOKENS`](tollgate_access::MAX_TOKENS) already.
+    /// There are [`MAX_TOKENS`](tollgate_auth::MAX_TOKENS) already.
     TooManyTokens,
     /// There is no provider of this id.
     UnknownProvider,
@@ -611,7 +611,7 @@ impl fmt::Display for Change {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_feedback::Mode;
+    use tollgate_adaptive::Mode;
     use tollgate_limiter::{Algorithm, Pace};
 
     use super::*;

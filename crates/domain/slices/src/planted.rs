@@ -1,6 +1,6 @@
 //! Mistakes in clients with slices.
 
-tollgate_mistakes::planted! {
+tollgate_planted_bugs::planted! {
     /// A slice is used after its end.
     SpendsEndedSlice = "spends-ended-slice",
 }

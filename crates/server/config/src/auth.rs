@@ -5,7 +5,7 @@ use std::fmt;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use tollgate_access::{Scope, Scopes};
+use tollgate_auth::{Scope, Scopes};
 
 /// `auth`: which parts of the API are open to clients without a token.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

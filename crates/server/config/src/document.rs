@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use bytesize::ByteSize;
 use serde::Deserialize;
 use tollgate_api::{FieldError, LimitDocument, ProviderDocument, RouteDocument, TierDocument};
+use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
+use tollgate_limit_spec::{limit_from_document, limit_from_tier};
 use tollgate_limiter::{Limit, LimitName};
-use tollgate_rules::DEFAULT_INLINE_LIMITS;
-use tollgate_rules::{limit_from_document, limit_from_tier};
 
 use super::checks::in_range;
 use super::{

@@ -79,7 +79,7 @@ pub use queue::Queue;
 pub use redis::{Redis, RedisMirror, RedisTls};
 pub use secrets::Secrets;
 pub use tls::HttpTls;
-pub use tollgate_rules::{document_from_limit, limit_from_document, limit_from_tier};
+pub use tollgate_limit_spec::{document_from_limit, limit_from_document, limit_from_tier};
 pub use webhooks::Webhooks;
 
 use sources::Sources;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::Deserialize;
+use tollgate_adaptive::{Escalation, ModeRules};
 use tollgate_api::FieldError;
-use tollgate_feedback::{Escalation, ModeRules};
 
 use super::checks::in_range;
 use super::duration;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
+use tollgate_adaptive::Sizing;
 use tollgate_api::FieldError;
-use tollgate_feedback::Sizing;
 
 use super::checks::in_range;
 use super::duration;

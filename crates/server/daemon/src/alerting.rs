@@ -7,8 +7,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tollgate_alerts::sample::{Requests, Sample};
 use tollgate_alerts::{Attempt, Delivery, Severity};
-use tollgate_cluster::{Clock, Node, Notifier};
 use tollgate_config::Alerts;
+use tollgate_node::{Clock, Node, Notifier};
 use tollgate_notify::{Receivers, ReceiversError, Settings};
 use tollgate_telemetry::{ReceiverKind, Samples, Telemetry};
 

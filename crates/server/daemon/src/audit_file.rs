@@ -11,8 +11,8 @@ use tokio::fs::{self, OpenOptions};
 use tokio::io::AsyncWriteExt;
 use tokio::time::interval;
 use tollgate_api::AuditEntryAnswer;
-use tollgate_cluster::Node;
 use tollgate_http::audit_entry;
+use tollgate_node::Node;
 
 /// Interval at which new entries are written.
 const PERIOD: Duration = Duration::from_millis(500);

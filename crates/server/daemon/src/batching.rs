@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use tollgate_adaptive::{BreakerOptions, LoadRule, PenaltyRule};
 use tollgate_alerts::sample::{Sample, quantile_ms};
 use tollgate_config::{CircuitBreaker, Config, Load, LoadSignal, Queue};
-use tollgate_feedback::{BreakerOptions, LoadRule, PenaltyRule};
-use tollgate_lanes::{LaneOptions, Lanes};
 use tollgate_telemetry::Telemetry;
+use tollgate_upstreams::{LaneOptions, Lanes};
 
 /// Settings of the lanes.
 pub(crate) fn lane_options(config: &Config) -> LaneOptions {

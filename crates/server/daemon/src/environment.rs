@@ -3,8 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use tollgate_cluster::{Clock, Entropy};
 use tollgate_limiter::ClockReading;
+use tollgate_node::{Clock, Entropy};
 
 /// The machine's clocks.
 pub(crate) struct SystemClock {

@@ -8,9 +8,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tollgate_api::JoinTokenAnswer;
-use tollgate_cluster::{Clock, Entropy, Node};
 use tollgate_config::Address;
 use tollgate_gateway::{JoinTokenError, JoinTokens};
+use tollgate_node::{Clock, Entropy, Node};
 use tollgate_transport::{ClusterKey, ClusterKeys, Gatekeeper, HelloRefusal, Instance, PeerTrust, TcpTransport};
 
 use crate::trust;

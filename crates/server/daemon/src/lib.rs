@@ -30,7 +30,7 @@ pub use serve::{ServeArgs, ServeError, serve};
 pub const FORMATS: [(&str, u32); 5] = [
     ("backup", tollgate_api::BACKUP_FORMAT),
     ("data_directory", tollgate_storage::FORMAT_VERSION),
-    ("encoding", tollgate_cluster::ENCODING_VERSION as u32),
-    ("extensions", tollgate_cluster::ENCODING_EXTENSIONS),
+    ("encoding", tollgate_node::ENCODING_VERSION as u32),
+    ("extensions", tollgate_node::ENCODING_EXTENSIONS),
     ("peer_protocol", tollgate_transport::PROTOCOL_VERSION),
 ];

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_ok;
-use tollgate_cluster::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of};
 use tollgate_config::{Address, Cluster};
 use tollgate_credentials::{CredentialError, read_private};
+use tollgate_node::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of};
 use tollgate_storage::Storage;
 use tollgate_transport::{
     BindError, ClusterId, ClusterKeys, Inbound, Instance, Introduction, JoinToken, KeyError, NodeId, PeerTrust,

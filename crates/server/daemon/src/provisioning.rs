@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
-use tollgate_cluster::{Author, ChangeError, acting_for};
 use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
 use tollgate_gateway::{Gateway, ProviderError};
 use tollgate_llm::{Catalog, Configured, Route};
+use tollgate_node::{Author, ChangeError, acting_for};
 
 /// The first pause before what the cluster did not take is offered again, and the longest. Each is twice as long as the one before.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -8,11 +8,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use tollgate_cluster::{Clock, LimitFile};
 use tollgate_config::Config;
 use tollgate_credentials::{FileWatch, check_validity};
 use tollgate_gateway::{Gateway, SecretStore};
 use tollgate_http::Tls;
+use tollgate_node::{Clock, LimitFile};
 use tollgate_telemetry::Telemetry;
 use tollgate_transport::TcpTransport;
 

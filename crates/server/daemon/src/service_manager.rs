@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sd_notify::NotifyState;
-use tollgate_cluster::Node;
+use tollgate_node::Node;
 
 /// Interval of readiness checks during the start.
 const POLL: Duration = Duration::from_millis(50);

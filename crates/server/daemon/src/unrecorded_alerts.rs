@@ -13,7 +13,7 @@ use tollgate_alerts::{
     AlertOptions, Attempt, Content, Delivery, Entry, Evaluator, InheritedAttempts, Ledger, Readings, RecordedOutcome,
     RetryLater, Signal, Transition, Waiting, retry,
 };
-use tollgate_cluster::{Duty, Entropy, Node, NodeId, Notifier};
+use tollgate_node::{Duty, Entropy, Node, NodeId, Notifier};
 use tollgate_storage::StorageHealth;
 
 use crate::environment::OsEntropy;

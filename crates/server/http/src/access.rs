@@ -8,10 +8,10 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use tollgate_access::{Credential, Scope};
-use tollgate_cluster::acting_for;
+use tollgate_auth::{Credential, Scope};
 use tollgate_gateway::{AccessError, Caller, Gateway};
 use tollgate_http_jobs::paths::{self, has_messages, is_upload};
+use tollgate_node::acting_for;
 use tollgate_web::confirmation::Confirmation;
 pub(crate) use tollgate_web::confirmation::refusal;
 

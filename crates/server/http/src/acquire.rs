@@ -9,7 +9,7 @@ use tollgate_api::{
     AcquireAnswer, AcquireManyAnswer, AcquireManyRequest, AcquireRequest, AcquireResult, BodyError, FieldError,
     MAX_REQUESTS, Problem, QuotaExceeded, SliceAnswer, parse_json,
 };
-use tollgate_cluster::{Slice, Verdict};
+use tollgate_node::{Slice, Verdict};
 
 use super::access::refusal;
 use super::body::Raw;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::extract::State;
 use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
-use tollgate_cluster::{AuditEntry, AuditEvent, BucketName};
 use tollgate_config::document_from_limit;
 use tollgate_gateway::Gateway;
 use tollgate_limiter::Limit;
 use tollgate_llm::CacheScope;
+use tollgate_node::{AuditEntry, AuditEvent, BucketName};
 
 use super::place::Parameters;
 use super::respond::{ProblemResponse, bad_field};

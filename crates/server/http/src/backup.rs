@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem};
-use tollgate_cluster::Definitions;
 use tollgate_config::{document_from_limit, document_from_provider, document_from_route};
 use tollgate_gateway::Gateway;
 use tollgate_llm::Provider;
+use tollgate_node::Definitions;
 
 use super::respond::{ProblemResponse, problem};
 use super::tokens;

@@ -11,7 +11,7 @@ use tollgate_api::{
     AcquireBatchAnswer, AcquireBatchRequest, HoldReason, Problem, ReportAnswer, ReportRequest, parse_json,
 };
 use tollgate_gateway::{BatchNotDecided, Gateway, Grant, NotReported};
-use tollgate_lanes::{BatchError, BatchGrant, Hold, ReportError};
+use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
 
 use super::access::refusal;
 use super::body::{Json, Raw};

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{AddNodeRequest, ClusterAnswer, JoinTokenAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer};
-use tollgate_cluster::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus};
+use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus};
 
 use super::body::Json;
 use super::place::Name;

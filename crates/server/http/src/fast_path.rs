@@ -14,7 +14,7 @@ use httparse::{Header, Request, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
-use tollgate_access::Scope;
+use tollgate_auth::Scope;
 use tollgate_gateway::{Caller, Gateway, Grant, HeldBytes};
 
 use crate::access::{credential_among, refusal};

@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{LimitDocument, LimitList, LimitSource, Problem};
-use tollgate_cluster::ChangeError;
 use tollgate_limiter::{Limit, LimitName};
+use tollgate_node::ChangeError;
 
 use super::body::Json;
 use super::place::Name;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use tollgate_adaptive::Mode;
 use tollgate_analytics::documents;
 use tollgate_api::{ModeAnswer, ModeRequest, NodeMode, Problem, SizingRequest};
-use tollgate_feedback::Mode;
 use tollgate_gateway::Gateway;
 
 use super::body::Json;

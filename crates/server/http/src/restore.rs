@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use tollgate_api::{Backup, BackupProvider, FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
-use tollgate_cluster::Definitions;
 use tollgate_config::{
     ConfiguredProvider, document_from_limit, document_from_provider, limit_from_document, provider_from_document,
     route_from_document,
@@ -14,6 +13,7 @@ use tollgate_config::{
 use tollgate_gateway::Gateway;
 use tollgate_limiter::Limit;
 use tollgate_llm::Route;
+use tollgate_node::Definitions;
 use tollgate_web::provider_changes::refused;
 
 use super::body::Raw;

@@ -7,7 +7,7 @@ use axum::extract::{Extension, State};
 use tollgate_api::{
     AcquireAnswer, Problem, QuotaExceeded, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json,
 };
-use tollgate_cluster::{ReserveOptions, Settled};
+use tollgate_node::{ReserveOptions, Settled};
 
 use super::access::refusal;
 use super::acquire::with_reservation;

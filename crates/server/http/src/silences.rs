@@ -8,7 +8,7 @@ use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use tollgate_alerts::{Matcher, Silence};
 use tollgate_api::{LabelPatterns, Problem, SilenceAnswer, SilenceList, SilenceRequest};
-use tollgate_cluster::ChangeError;
+use tollgate_node::ChangeError;
 
 use super::body::Json;
 use super::place::Name;

@@ -13,8 +13,8 @@ use tollgate_api::{
 use super::place::Parameters;
 use super::respond::{ProblemResponse, not_found};
 use tollgate_gateway::Gateway;
-use tollgate_lanes::{LaneName, LaneStatus};
 use tollgate_telemetry::{History, PartsStatus, Rolling, Window};
+use tollgate_upstreams::{LaneName, LaneStatus};
 
 /// Recent measurements of this node: of all requests that it was asked to decide, or of those to one endpoint.
 ///

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use tollgate_access::{Scope, Scopes, Token};
 use tollgate_api::{Problem, TokenAnswer, TokenList, TokenRequest, TokenScope};
+use tollgate_auth::{Scope, Scopes, Token};
 use tollgate_gateway::Gateway;
 
 use super::body::Json;

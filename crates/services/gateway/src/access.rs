@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_access::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
 use tollgate_api::{DEFAULT_PREFIX, Labels};
-use tollgate_cluster::{Author, ChangeError, Clock, Entropy, Node};
+use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
 use tollgate_limiter::Limit;
+use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
 use crate::Gateway;
 
@@ -294,7 +294,7 @@ impl Gateway {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_access::TokenKey;
+    use tollgate_auth::TokenKey;
     use tollgate_limiter::{Algorithm, LimitName, Pace, Pattern, Selector};
 
     use super::*;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tollgate_api::{AcquireBatchRequest, FieldError, ItemCosts as WrittenCosts, ReportRequest};
-use tollgate_cluster::Request;
-use tollgate_lanes::{BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, ReportError};
 use tollgate_limiter::Costs;
+use tollgate_node::Request;
 use tollgate_telemetry::BatchOutcome;
+use tollgate_upstreams::{BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, ReportError};
 
 use crate::{Decided, Gateway, Grant};
 

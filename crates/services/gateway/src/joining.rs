@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use tollgate_api::JoinTokenAnswer;
-use tollgate_cluster::ChangeError;
+use tollgate_node::ChangeError;
 
 use crate::Gateway;
 

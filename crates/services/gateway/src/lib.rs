@@ -20,11 +20,11 @@ use shared::Counted;
 use tokio::time::Instant;
 use tollgate_analytics::Analytics;
 use tollgate_api::{AcquireRequest, FieldError};
-use tollgate_cluster::{AcquireError, ChangeError, Node, Request, ReserveOptions, TimeSlice, Verdict};
-use tollgate_lanes::Lanes;
+use tollgate_limit_spec::{DEFAULT_INLINE_LIMITS, inline_limit_from_document};
 use tollgate_limiter::{Costs, Limit, LimitId};
-use tollgate_rules::{DEFAULT_INLINE_LIMITS, inline_limit_from_document};
+use tollgate_node::{AcquireError, ChangeError, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_telemetry::Telemetry;
+use tollgate_upstreams::Lanes;
 use tracing::Instrument;
 
 pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL};

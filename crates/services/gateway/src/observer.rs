@@ -1,6 +1,6 @@
 //! Decisions, for those who pass them on.
 
-use tollgate_cluster::{Request, Verdict};
+use tollgate_node::{Request, Verdict};
 use tollgate_telemetry::BatchOutcome;
 
 /// Hears of each decision.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tollgate_api::{FieldError, Secret};
-use tollgate_cluster::ChangeError;
 use tollgate_llm::{Provider, StoredKey};
+use tollgate_node::ChangeError;
 use tollgate_secrets::UnsealError;
 
 use crate::{Gateway, SecretError};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use tollgate_cluster::Entropy;
 use tollgate_llm::StoredKey;
+use tollgate_node::Entropy;
 use tollgate_secrets::{MasterKeys, SealedSecret, UnsealError};
 use zeroize::Zeroizing;
 

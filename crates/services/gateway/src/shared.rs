@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::time::Instant;
-use tollgate_cluster::{AcquireError, LimitVerdict, Request, Verdict};
 use tollgate_limiter::{BucketStatus, Limit, Matched, OnUnavailable, ShardId};
+use tollgate_node::{AcquireError, LimitVerdict, Request, Verdict};
 
 use crate::Gateway;
 
@@ -141,7 +141,7 @@ impl Gateway {
         let is_any_shared = self.node.limits().iter().any(|(_, limit)| limit.is_shared);
         let decided: Vec<Counted> = if is_any_shared {
             let decisions: Vec<_> = requests.iter().map(|request| self.decide(request)).collect();
-            tollgate_cluster::join_in_turns(decisions).await
+            tollgate_node::join_in_turns(decisions).await
         } else {
             self.node.acquire_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
         };

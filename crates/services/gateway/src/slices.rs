@@ -1,7 +1,7 @@
 //! Slices for clients, as they ask for them.
 
 use tollgate_api::AcquireRequest;
-use tollgate_cluster::{Slice, Verdict};
+use tollgate_node::{Slice, Verdict};
 
 use super::{Decided, Gateway, to_decide};
 

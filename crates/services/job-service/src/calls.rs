@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tollgate_api::{JobMessage, Labels};
-use tollgate_cluster::{AcquireError, Clock, Entropy};
 use tollgate_gateway::NotDecided;
+use tollgate_job_workers::Task;
 use tollgate_jobs::{CallResult, CallSummary, OnLimit};
 use tollgate_llm::{CacheControl, Failure, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy};
+use tollgate_node::{AcquireError, Clock, Entropy};
 use tollgate_telemetry::JobOutcome;
-use tollgate_workers::Task;
 
 use crate::conversation::{error_of, request};
 

@@ -10,15 +10,15 @@ use tollgate_api::{
     FieldError, MessageAnswer, QueueAnswer, QueueChange, RedriveRequest, WorkerAnswer, WorkerList, WorkerLog,
     WorkerLogLine,
 };
-use tollgate_cluster::Node;
 use tollgate_gateway::{Gateway, Grant};
+use tollgate_job_workers::read_messages;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
     Applied, Change, DeadPlace, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal,
     Selection, WorkerId,
 };
+use tollgate_node::Node;
 use tollgate_notify::BatchNotifier;
-use tollgate_workers::read_messages;
 
 pub use self::batches::Submitted;
 use self::batches::{batch_id, message_id};

@@ -1,9 +1,9 @@
 //! Why a request to the batch service is refused.
 
 use tollgate_api::{FieldError, InvalidLine};
-use tollgate_cluster::{JobError, Node};
 use tollgate_gateway::{AccessError, SecretError};
 use tollgate_jobs::Refusal;
+use tollgate_node::{JobError, Node};
 use tollgate_storage::StorageHealth;
 
 /// Why a request to the batch service is refused.

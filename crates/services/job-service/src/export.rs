@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use tollgate_api::MessageAnswer;
-use tollgate_cluster::Node;
 use tollgate_jobs::BatchId;
 use tollgate_jobs::query::{Found, FoundMessage, MAX_PAGE, Query};
+use tollgate_node::Node;
 
 use crate::documents;
 use crate::error::JobRequestError;

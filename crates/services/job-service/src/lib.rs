@@ -1,7 +1,7 @@
 //! The batch service.
 //!
 //! [`JobDesk`] takes queues and batches in the words of the HTTP API, and gives results. The workers that [`start_workers`] starts are
-//! `tollgate_workers`'; here is what a message means to a provider, and what the receiver of a webhook is told. The state of it all is
+//! `tollgate_job_workers`'; here is what a message means to a provider, and what the receiver of a webhook is told. The state of it all is
 //! `tollgate_jobs`'.
 
 #![warn(missing_docs)]

@@ -1,12 +1,12 @@
 //! News of batches that have ended, as the receivers of webhooks are told.
 
 use serde_json::json;
-use tollgate_cluster::{Node, decode};
 use tollgate_gateway::{Gateway, SecretStore};
+use tollgate_job_workers::News;
 use tollgate_jobs::{AttemptOutcome, Webhook};
 use tollgate_llm::StoredKey;
+use tollgate_node::{Node, decode};
 use tollgate_notify::{BatchNews, BatchNotifier, NewsOutcome, WebhookSecret};
-use tollgate_workers::News;
 
 use crate::documents;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tollgate_cluster::{Clock, Entropy};
+use tollgate_job_workers::{News, ObservedQueue, Outside, Task, WorkerPool};
 use tollgate_jobs::{AttemptOutcome, CallResult, QueueName};
 use tollgate_llm_proxy::LlmProxy;
+use tollgate_node::{Clock, Entropy};
 use tollgate_notify::BatchNotifier;
 use tollgate_telemetry::JobLoad;
-use tollgate_workers::{News, ObservedQueue, Outside, Task, WorkerPool};
 
 use crate::calls::MessageCalls;
 use crate::news;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tollgate_api::{FieldError, InvalidLine, JobMessage};
-use tollgate_cluster::Node;
 use tollgate_jobs::{
     Applied, BatchId, Change, Completion, IdempotencyKey, MAX_MESSAGE_BYTES, MAX_MESSAGES, NewBatch, NewMessage,
     QueueSettings, Refusal,
 };
+use tollgate_node::Node;
 
 use crate::conversation::{model_of, operation_of};
 use crate::documents;

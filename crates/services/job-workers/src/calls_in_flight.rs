@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
-use tollgate_feedback::Concurrency;
+use tollgate_adaptive::Concurrency;
 use tollgate_jobs::CallResult;
 
 /// Latency above which a call counts as late: far above any useful answer, since no client waits for one.

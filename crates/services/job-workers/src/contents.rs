@@ -1,8 +1,8 @@
 //! Messages with what they ask and their answers.
 
-use tollgate_cluster::{JobError, Node};
 use tollgate_jobs::MessageId;
 use tollgate_jobs::query::{Found, FoundMessage, Query};
+use tollgate_node::{JobError, Node};
 
 /// Reads messages of a group, as far as they are there, in pages that fit between nodes.
 ///

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use tollgate_cluster::{JobError, Node};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, AttemptOutcome, BatchId, Change, DueDelivery};
+use tollgate_node::{JobError, Node};
 
 use crate::outside::{News, Outside};
 

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
-use tollgate_cluster::{Clock, Entropy, Node, NodeId};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Change, Queue, QueueLoad, QueueName, QueueSettings, WorkerBeat, WorkerId, Workers};
+use tollgate_node::{Clock, Entropy, Node, NodeId};
 
 use crate::calls_in_flight::CallsInFlight;
 use crate::courier::Courier;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
-use tollgate_cluster::Node;
 use tollgate_jobs::{CallResult, Change, Report, WorkerId};
+use tollgate_node::Node;
 
 use crate::calls_in_flight::CallInFlight;
 

@@ -11,12 +11,12 @@ use futures::FutureExt;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tollgate_cluster::{Clock, Node};
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{
     Applied, CallResult, CallSummary, Change, LeaseRequest, LeasedMessage, QueueName, QueueSettings, Refusal, Report,
     WorkerBeat, WorkerId,
 };
+use tollgate_node::{Clock, Node};
 
 use crate::calls_in_flight::{CallInFlight, CallsInFlight};
 use crate::contents;

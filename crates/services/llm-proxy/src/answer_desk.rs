@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tollgate_cluster::NodeId;
+use tollgate_node::NodeId;
 
 use crate::millis;
 use crate::shared_answer::{Origin, SharedAnswer};

@@ -9,11 +9,11 @@ use reqwest::Response;
 use reqwest::header::CONTENT_TYPE;
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::{AcquireRequest, MAX_WAIT_MS};
-use tollgate_lanes::{CallReport, LaneName};
 use tollgate_llm::{
     CallBody, Candidate, Estimate, EventMeter, EventSplitter, Failure, Fault, FunctionHistory, MODEL_LABEL, OnLimit,
     Operation, ROUTE_LABEL, Usage, retry_after, retry_delay, usage_of_answer,
 };
+use tollgate_upstreams::{CallReport, LaneName};
 
 use crate::answer::{Answer, AnswerBody};
 use crate::call::{Call, CallError};

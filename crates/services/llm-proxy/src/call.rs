@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tollgate_api::Labels;
-use tollgate_cluster::Verdict;
 use tollgate_gateway::NotDecided;
 use tollgate_llm::{CacheControl, CallBodyError, CallFailure, Operation, ResolveError};
+use tollgate_node::Verdict;
 
 /// A call of a client.
 #[derive(Debug)]

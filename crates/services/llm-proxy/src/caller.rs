@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tollgate_cluster::{Clock, Entropy};
 use tollgate_gateway::Gateway;
 use tollgate_llm::Estimator;
+use tollgate_node::{Clock, Entropy};
 
 use crate::budgets::Budgets;
 use crate::feedback::Feedback;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use reqwest::header::HeaderMap;
 use tokio::time::Instant;
-use tollgate_cluster::{Author, Node, acting_for};
 use tollgate_limiter::{Algorithm, Limit, LimitName};
 use tollgate_llm::{Allowance, Candidate, Provider, allowances};
+use tollgate_node::{Author, Node, acting_for};
 
 use crate::reserved::Reserved;
 

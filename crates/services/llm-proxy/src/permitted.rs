@@ -5,9 +5,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tollgate_feedback::CallKind;
+use tollgate_adaptive::CallKind;
 use tollgate_gateway::Gateway;
-use tollgate_lanes::{CallReport, LaneName};
+use tollgate_upstreams::{CallReport, LaneName};
 
 /// A call that the circuit breaker of its lane has let through. Dropped before it has ended, as when its client leaves, it says nothing of the
 /// provider, and another may find out whether that works again.

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
+use tollgate_adaptive::Mode;
 use tollgate_api::AcquireRequest;
-use tollgate_cluster::{Clock, Entropy};
-use tollgate_feedback::Mode;
 use tollgate_gateway::{Gateway, costs_of};
-use tollgate_lanes::admits;
 use tollgate_llm::{
     Backoff, CacheEpochs, CallBody, CallFailure, CallRecord, CallStats, Candidate, Catalog, OnLimit, Resolved,
     RetryRules, Route, Sharers, WireForm, call_identity, order,
 };
+use tollgate_node::{Clock, Entropy};
+use tollgate_upstreams::admits;
 
 use crate::answer::{Answer, AnswerBody};
 use crate::answer_desk::Wishes;

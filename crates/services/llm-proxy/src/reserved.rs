@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tollgate_cluster::{Node, SettleReservationError};
 use tollgate_limiter::{Costs, Limit, LimitName};
 use tollgate_llm::{Estimate, Prices, Usage};
+use tollgate_node::{Node, SettleReservationError};
 
 use crate::feedback::{Feedback, Lowered};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::{MAX_TTL_MS, MIN_TTL_MS};
-use tollgate_cluster::{AcquireError, ReserveOptions};
 use tollgate_gateway::{NotDecided, costs_of};
 use tollgate_llm::{Candidate, Estimate, Failure, Operation, PROVIDER_LABEL, ProviderKind, Usage};
+use tollgate_node::{AcquireError, ReserveOptions};
 
 use crate::attempt::{Failed, Plan};
 use crate::call::CallError;

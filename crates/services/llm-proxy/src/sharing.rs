@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
-use tollgate_cluster::{Entropy, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 use tollgate_llm::{Usage, WireForm};
+use tollgate_node::{Entropy, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
 use crate::answer::{Answer, AnswerBody};
 use crate::answer_desk::{AnswerDesk, Followed, Joined, Progress, RENEWAL, ROUND, Wishes};

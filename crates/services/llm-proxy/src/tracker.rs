@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::Clock;
 use tollgate_gateway::Gateway;
 use tollgate_llm::{AnswerSource, CallFailure, CallRecord, CallStats};
+use tollgate_node::Clock;
 use tollgate_telemetry::LlmCall;
 
 use crate::millis;

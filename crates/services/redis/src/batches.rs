@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use redis::Pipeline;
-use tollgate_cluster::Node;
 use tollgate_jobs::BatchId;
 use tollgate_jobs::query::{Found, Query};
+use tollgate_node::Node;
 
 /// Time to live of a hash, in seconds: seven days, as results are kept.
 const TTL_S: u64 = 7 * 86_400;

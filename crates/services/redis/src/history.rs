@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use redis::Pipeline;
 use serde::Serialize;
+use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::{Labels, Ledger};
-use tollgate_cluster::{Guard, GuardSubject, NodeId};
-use tollgate_feedback::{BreakerState, Mode};
+use tollgate_node::{Guard, GuardSubject, NodeId};
 
 use crate::schema::{ENDPOINT, Subject, set_string};
 

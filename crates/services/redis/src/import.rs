@@ -9,9 +9,9 @@ use futures::future::{BoxFuture, join_all};
 use redis::{FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
 use tokio::time::timeout;
 use tollgate_api::{FieldError, RedisImportAnswer, RedisImportRequest, RedisKey, validate_labels, validate_prefix};
-use tollgate_cluster::{Clock, Node};
 use tollgate_gateway::{ImportError, RedisImport};
 use tollgate_limiter::{Algorithm, BucketId, Costs, Limit, Limits, Matched};
+use tollgate_node::{Clock, Node};
 
 use crate::commands;
 use crate::connection::{Connection, has_moved, is_of_server};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tollgate_cluster::Clock;
 use tollgate_gateway::{Decided, DecisionObserver};
+use tollgate_node::Clock;
 use tollgate_telemetry::BatchOutcome;
 
 use crate::schema::{Subject, now_us};

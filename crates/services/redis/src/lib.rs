@@ -37,8 +37,8 @@ use redis::{ClientTlsConfig, TlsCertificates};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
-use tollgate_cluster::{Clock, Node};
 use tollgate_gateway::{DecisionObserver, RedisImport, SharedLimits};
+use tollgate_node::{Clock, Node};
 use tollgate_telemetry::Telemetry;
 
 use crate::actor::{RedisActor, Told};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
-use tollgate_cluster::Node;
 use tollgate_limiter::{BucketId, Matched};
+use tollgate_node::Node;
 
 use crate::charges::Charges;
 use crate::schema::{Subject, WINDOW_US, is_own, time_of};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use redis::{Cmd, ToRedisArgs, cmd};
-use tollgate_cluster::Clock;
+use tollgate_node::Clock;
 
 /// Label by which requests and alerts name their endpoint.
 pub(crate) const ENDPOINT: &str = "endpoint";

@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use redis::{Pipeline, cmd};
 use tokio::time::{Instant, timeout};
-use tollgate_cluster::{Clock, Request};
 use tollgate_gateway::{SharedDecision, SharedLimits, SharedUnits};
 use tollgate_limiter::{BucketStatus, Limit};
+use tollgate_node::{Clock, Request};
 
 use crate::connection::Connection;
 use crate::schema::{KEY_TTL_S, Subject, WINDOW_US, now_us, own_member, score, time_of};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use redis::Pipeline;
 use tokio::time::Instant;
-use tollgate_cluster::{Request, Verdict};
 use tollgate_limiter::Unit;
+use tollgate_node::{Request, Verdict};
 
 use crate::schema::set_string;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use tokio::time::Instant;
-use tollgate_cluster::{LimitVerdict, Request, Verdict};
 use tollgate_limiter::{Algorithm, BucketStatus, Costs, Limit, LimitName, Limits, Pace, Pattern, Selector};
+use tollgate_node::{LimitVerdict, Request, Verdict};
 use tollgate_telemetry::Telemetry;
 
 /// As many endpoints and tiers as a large configuration names.

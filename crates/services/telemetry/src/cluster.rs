@@ -2,7 +2,7 @@
 
 use metrics::{Counter, Gauge};
 use tollgate_alerts::sample::{Disk, LATENCY_BOUNDS_US};
-use tollgate_cluster::{ClusterStatus, Event, NodeId};
+use tollgate_node::{ClusterStatus, Event, NodeId};
 
 use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;

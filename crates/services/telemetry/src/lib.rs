@@ -47,11 +47,11 @@ use request_counts::Totals;
 use series::Series;
 use stream::Stream;
 use tokio::time::Instant;
+use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{DeliveryOutcome, Severity};
-use tollgate_cluster::{AcquireError, Event, Events, Request, Verdict};
-use tollgate_feedback::{BreakerState, Mode};
 use tollgate_limiter::Limits;
+use tollgate_node::{AcquireError, Event, Events, Request, Verdict};
 
 pub use alerts::ReceiverKind;
 pub use history::{History, Rolling, Window};

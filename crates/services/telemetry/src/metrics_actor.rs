@@ -9,8 +9,8 @@ use futures::FutureExt;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_alerts::sample::{Batches, Disk, Requests, Sample};
-use tollgate_cluster::{ClusterStatus, Node};
 use tollgate_limiter::ShardId;
+use tollgate_node::{ClusterStatus, Node};
 use tollgate_storage::StorageHealth;
 
 use super::Telemetry;
@@ -186,10 +186,10 @@ impl Sampler {
 #[cfg(test)]
 mod tests {
     use tollgate_alerts::sample::Redis;
-    use tollgate_cluster::ShardStatus;
+    use tollgate_node::ShardStatus;
 
     use super::*;
-    use tollgate_feedback::{BreakerState, Mode};
+    use tollgate_adaptive::{BreakerState, Mode};
 
     use crate::BatchOutcome;
 
@@ -224,7 +224,7 @@ mod tests {
     #[tokio::test]
     async fn a_sample_has_what_happened_since_the_one_before() {
         let (telemetry, mut sampler) = (Telemetry::new(true), Sampler::default());
-        telemetry.refused("e", &tollgate_cluster::AcquireError::NoRoom);
+        telemetry.refused("e", &tollgate_node::AcquireError::NoRoom);
         telemetry.batch(BatchOutcome::Partial, 7, 0.7);
         telemetry.queue(30, 40);
         telemetry.breakers(BreakerState::Open, 1);

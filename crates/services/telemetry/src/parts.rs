@@ -9,8 +9,8 @@ use arc_swap::ArcSwapOption;
 use metrics::{Counter, Gauge};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::sample::{Batches, Redis};
-use tollgate_feedback::{BreakerState, Mode};
 
 use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;

@@ -1,7 +1,7 @@
 //! The metrics of a node as a whole.
 
-use tollgate_cluster::LimitVerdict;
 use tollgate_limiter::{BucketStatus, Costs, Limit, Pattern, Selector};
+use tollgate_node::LimitVerdict;
 
 use super::*;
 use tollgate_config::limit_from_tier;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::{BreakerRecord, GuardEntry};
-use tollgate_feedback::{BreakerState, CallKind, Permission};
+use tollgate_adaptive::{BreakerState, CallKind, Permission};
 use tollgate_limiter::Planted;
+use tollgate_node::{BreakerRecord, GuardEntry};
 
 use crate::request::LaneName;
 use crate::table::LaneTable;

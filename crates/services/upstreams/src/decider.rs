@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_cluster::Node;
-use tollgate_feedback::{CallKind, DEFAULT_PRIORITY, LOWEST_PRIORITY, Mode};
+use tollgate_adaptive::{CallKind, DEFAULT_PRIORITY, LOWEST_PRIORITY, Mode};
 use tollgate_limiter::Costs;
+use tollgate_node::Node;
 
 use crate::ID_PREFIX;
 use crate::breakers::Breakers;

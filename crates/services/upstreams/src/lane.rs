@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tollgate_cluster::BreakerRecord;
-use tollgate_feedback::{
+use tollgate_adaptive::{
     Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, FairQueue, LaneLimits, Outcome,
     PenaltyBox, PenaltyRule, Reason, Sizing,
 };
+use tollgate_node::BreakerRecord;
 
 use crate::request::{BatchCounts, CallReport, LaneName, ReportError};
 
@@ -311,7 +311,7 @@ impl<W> Lane<W> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use tollgate_feedback::Permission;
+    use tollgate_adaptive::Permission;
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! Lanes: batches of items for one upstream.
 //!
 //! A caller asks for units for many items at once, sends those that are granted in calls of the advised size, and reports how each call
-//! ended. From the reports follow the size (`tollgate_feedback`), the circuit breaker of the lane, and the mode of the cluster.
+//! ended. From the reports follow the size (`tollgate_adaptive`), the circuit breaker of the lane, and the mode of the cluster.
 //!
 //! The node that leads the shard of a lane's name decides for the lane: its sizes, its queue and its breaker are there, and other nodes ask it.
-//! State of a lane is lost with that node, but for breakers and modes, which group 0 keeps (`tollgate_meta::guard`).
+//! State of a lane is lost with that node, but for breakers and modes, which group 0 keeps (`tollgate_metadata::guard`).
 
 #![warn(missing_docs)]
 
@@ -22,10 +22,8 @@ mod turns;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tollgate_cluster::{
-    ChangeError, Clock, Entropy, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode,
-};
-use tollgate_feedback::{BreakerState, CallKind, Mode, ModeRules};
+use tollgate_adaptive::{BreakerState, CallKind, Mode, ModeRules};
+use tollgate_node::{ChangeError, Clock, Entropy, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode};
 
 use crate::actor::BatchActor;
 use crate::decider::Decider;

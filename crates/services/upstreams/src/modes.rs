@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_cluster::{GuardEntry, ModeRecord, NodeId};
-use tollgate_feedback::{CallWindow, ModeChange, ModeRules, next_part};
+use tollgate_adaptive::{CallWindow, ModeChange, ModeRules, next_part};
 use tollgate_limiter::Planted;
+use tollgate_node::{GuardEntry, ModeRecord, NodeId};
 
 use crate::peers::{PeerCalls, Question, SHOWN};
 use crate::table::LaneTable;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tollgate_cluster::PeerMessage;
-use tollgate_feedback::{CallKind, CallWindow};
+use tollgate_adaptive::{CallKind, CallWindow};
+use tollgate_node::PeerMessage;
 
 use crate::lane::BatchId;
 use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, ReportError};
@@ -40,4 +40,4 @@ pub(crate) const SHOWN: Duration = Duration::from_secs(3_600);
 pub(crate) type Message = PeerMessage<Question, Reply>;
 
 /// Questions to other nodes, and those of others.
-pub(crate) type PeerCalls = tollgate_cluster::PeerCalls<Question, Reply>;
+pub(crate) type PeerCalls = tollgate_node::PeerCalls<Question, Reply>;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tollgate_feedback::{BreakerState, Mode, Reason};
+use tollgate_adaptive::{BreakerState, Mode, Reason};
 
 /// A lane: the calls to one upstream, all of one kind of work.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tollgate_cluster::{Clock, Entropy, Node, NodeId};
-use tollgate_feedback::BreakerState;
+use tollgate_adaptive::BreakerState;
 use tollgate_limiter::{Key, LimitName, Planted};
+use tollgate_node::{Clock, Entropy, Node, NodeId};
 
 use crate::lane::{Lane, LaneOptions};
 use crate::request::LaneName;

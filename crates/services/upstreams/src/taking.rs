@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tollgate_cluster::{AcquireError, Label, Node, Request, Verdict};
 use tollgate_limiter::{BucketStatus, Costs, UnitCost};
+use tollgate_node::{AcquireError, Label, Node, Request, Verdict};
 
 use crate::request::{BatchRequest, Hold};
 

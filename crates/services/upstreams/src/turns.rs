@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
-use tollgate_feedback::{DEFAULT_PRIORITY, LOWEST_PRIORITY, Waiting};
+use tollgate_adaptive::{DEFAULT_PRIORITY, LOWEST_PRIORITY, Waiting};
 
 use crate::request::{BatchError, LaneName};
 use crate::table::LaneTable;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tollgate_testing::Message;
+use tollgate_test_support::Message;
 
 /// Deadline of an answer.
 const DEADLINE: Duration = Duration::from_secs(5);

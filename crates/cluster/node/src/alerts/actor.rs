@@ -16,12 +16,12 @@ use tollgate_alerts::{
     AlertOptions, Applied as Ledgered, Content, Entry, Evaluator, InheritedAttempts, Message, Subject, Transition,
     Watch, Window,
 };
-use tollgate_mesh::census::Census;
-use tollgate_mesh::environment::{Environment, Event};
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_mesh::peers::client::Peers;
-use tollgate_mesh::peers::wire::Notice;
-use tollgate_meta::view::View;
+use tollgate_metadata::view::View;
+use tollgate_peers::census::Census;
+use tollgate_peers::environment::{Environment, Event};
+use tollgate_peers::groups::MetaGroup;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::wire::Notice;
 use tollgate_raft::{LeaderId, NodeId};
 
 use crate::alerts::attempts::Attempts;

@@ -9,8 +9,8 @@ use tollgate_alerts::{
     Applied as Ledgered, Attempt, Delivery, Entry, Message, Policy, RecordedOutcome, RetryLater, Waiting,
 };
 use tollgate_limiter::Planted;
-use tollgate_mesh::environment::{Environment, Event};
-use tollgate_mesh::groups::MetaGroup;
+use tollgate_peers::environment::{Environment, Event};
+use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::LeaderId;
 
 use crate::alerts::ledger::{LedgerClock, write};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use tollgate_alerts::{Applied as Ledgered, Entry};
-use tollgate_mesh::environment::Clock;
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_meta::state::{Applied, Command};
+use tollgate_metadata::state::{Applied, Command};
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::LeaderId;
 
 /// Tells the ledger's time: Unix time as this node had it when it began to lead, or just after the last entry if that is later, and from

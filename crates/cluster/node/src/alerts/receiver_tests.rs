@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tollgate_alerts::{Attempt, Content, Delivery, Message, RetryLater};
-use tollgate_mesh::environment::Notifier;
+use tollgate_peers::environment::Notifier;
 
 /// Pause between two tests of one receiver.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_alerts::sample::Sample;
-use tollgate_meta::state::MAX_NODES;
+use tollgate_metadata::state::MAX_NODES;
 use tollgate_raft::NodeId;
 
 /// The most samples that wait: a minute's of this node while nobody leads group 0, and a few seconds' of all others. One more drives

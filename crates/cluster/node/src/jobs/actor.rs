@@ -6,8 +6,8 @@ use std::time::Duration;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::environment::Clock;
-use tollgate_mesh::groups::JobGroup;
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::JobGroup;
 use tollgate_raft::{LeaderId, NodeId};
 
 use crate::jobs::leader::{JobLeader, JobLeaders};

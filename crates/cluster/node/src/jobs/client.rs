@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, BatchId, Change, FileId, LeaseRequest, QueueName};
 use tollgate_limiter::ShardId;
-use tollgate_mesh::peers::wire::{JobFailure, JobRequest, JobResponse, Request};
+use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse, Request};
 
 use crate::Node;
 

@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use tollgate_jobs::query::{self, Found, Query};
 use tollgate_jobs::{Applied, Change, Command, LeaseRequest, Refusal, Time, last_time, next_timer, views};
 use tollgate_limiter::ShardId;
-use tollgate_mesh::environment::Clock;
-use tollgate_mesh::groups::JobGroup;
-use tollgate_mesh::peers::wire::{JobFailure, JobRequest, JobResponse};
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::JobGroup;
+use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse};
 use tollgate_raft::{LeaderId, NodeId, ProposeError};
 use tollgate_storage::RecordView;
 

@@ -3,8 +3,8 @@
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_mesh::lease::LeaseTable;
+use tollgate_peers::groups::MetaGroup;
+use tollgate_peers::lease::LeaseTable;
 
 /// The leases given by the leader of group 0.
 #[derive(Default)]

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ractor::ActorRef;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_mesh::peers::client::{PeerError, Peers};
-use tollgate_mesh::peers::routes::Routes;
-use tollgate_mesh::peers::wire::{MoveFailure, Request};
-use tollgate_meta::change::ChangeFailure;
-use tollgate_meta::moves::{self, KeptShard, MetaMembers, Step};
-use tollgate_meta::state::Command;
-use tollgate_meta::view::View;
+use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::moves::{self, KeptShard, MetaMembers, Step};
+use tollgate_metadata::state::Command;
+use tollgate_metadata::view::View;
+use tollgate_peers::groups::MetaGroup;
+use tollgate_peers::peers::client::{PeerError, Peers};
+use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::peers::wire::{MoveFailure, Request};
 use tollgate_raft::{MembershipError, NodeId};
 
 use crate::alerts::attempts::Attempts;

@@ -1,10 +1,10 @@
 //! Messages of the meta actor.
 
 use tokio::sync::oneshot;
-use tollgate_mesh::peers::wire::LeaseGrant;
-use tollgate_meta::change::ChangeFailure;
-use tollgate_meta::moves::Step;
-use tollgate_meta::state::{Applied, Change};
+use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::moves::Step;
+use tollgate_metadata::state::{Applied, Change};
+use tollgate_peers::peers::wire::LeaseGrant;
 use tollgate_raft::NodeId;
 
 /// Where the answer to a change goes.

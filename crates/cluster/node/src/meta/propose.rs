@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_meta::change::ChangeFailure;
-use tollgate_meta::state::{Applied, Command};
+use tollgate_metadata::change::ChangeFailure;
+use tollgate_metadata::state::{Applied, Command};
+use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::{LeaderId, ProposeError};
 
 /// Deadline for a change to be committed and to hold on every node: as long as the leases of two failovers.

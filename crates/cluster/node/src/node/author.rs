@@ -1,6 +1,6 @@
 //! On whose behalf a task changes the cluster.
 
-use tollgate_meta::audit::Author;
+use tollgate_metadata::audit::Author;
 
 tokio::task_local! {
     static AUTHOR: Author;

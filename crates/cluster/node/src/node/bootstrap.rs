@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use tollgate_mesh::founding::{self, FoundingStep};
-use tollgate_mesh::groups::MetaGroup;
-use tollgate_mesh::peers::client::{PeerError, Peers};
-use tollgate_mesh::peers::wire::{Pong, Request};
-use tollgate_meta::change::{ChangeFailure, checked};
-use tollgate_meta::state::{Applied, Change, Command, Identity};
+use tollgate_metadata::change::{ChangeFailure, checked};
+use tollgate_metadata::state::{Applied, Change, Command, Identity};
+use tollgate_peers::founding::{self, FoundingStep};
+use tollgate_peers::groups::MetaGroup;
+use tollgate_peers::peers::client::{PeerError, Peers};
+use tollgate_peers::peers::wire::{Pong, Request};
 use tollgate_raft::{Founding, NodeId};
 use tollgate_transport::{HelloRefusal, Instance, PeerAddress};
 

@@ -11,20 +11,20 @@ use ractor::ActorRef;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tollgate_limiter::{BucketId, ShardId};
-use tollgate_mesh::census::Census;
-use tollgate_mesh::environment::Clock;
-use tollgate_mesh::groups::{ShardGroup, seen_time};
-use tollgate_mesh::peers::dedup_window::DedupWindow;
-use tollgate_mesh::peers::heard_invalidations::HeardInvalidations;
-use tollgate_mesh::peers::outbox::{Outbox, Outboxes, ReturnAddress};
-use tollgate_mesh::peers::routes::Routes;
-use tollgate_mesh::peers::wire::{
+use tollgate_metadata::change::ChangeFailure;
+use tollgate_peers::census::Census;
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::{ShardGroup, seen_time};
+use tollgate_peers::peers::dedup_window::DedupWindow;
+use tollgate_peers::peers::heard_invalidations::HeardInvalidations;
+use tollgate_peers::peers::outbox::{Outbox, Outboxes, ReturnAddress};
+use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
     QuorumAge, RemoteAsk, Request, Status,
 };
-use tollgate_mesh::quorum_watch::QuorumWatch;
-use tollgate_mesh::shard::inbox::Inbox;
-use tollgate_meta::change::ChangeFailure;
+use tollgate_peers::quorum_watch::QuorumWatch;
+use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{HostedGroups, NodeId};
 use tollgate_router::denial_cache::DenialCache;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval};
-use tollgate_mesh::groups::{MetaGroup, OpenGroups};
+use tollgate_peers::groups::{MetaGroup, OpenGroups};
 
 use crate::node::hosting::GroupHost;
 

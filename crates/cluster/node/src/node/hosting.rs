@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use tollgate_limiter::ShardId;
-use tollgate_mesh::census::Census;
-use tollgate_mesh::environment::{Environment, Event, Events};
-use tollgate_mesh::founding::SECOND_CHANCE;
-use tollgate_mesh::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
-use tollgate_mesh::peers::client::Peers;
-use tollgate_meta::placement::Placement;
-use tollgate_meta::state::Identity;
-use tollgate_meta::view::View;
+use tollgate_metadata::placement::Placement;
+use tollgate_metadata::state::Identity;
+use tollgate_metadata::view::View;
+use tollgate_peers::census::Census;
+use tollgate_peers::environment::{Environment, Event, Events};
+use tollgate_peers::founding::SECOND_CHANCE;
+use tollgate_peers::groups::{JobGroup, KeptGroup, MetaGroup, ShardGroup, group_of};
+use tollgate_peers::peers::client::Peers;
 use tollgate_raft::{CallFailure, Calls, Founding, GroupEvent, GroupStartError, Host, HostOptions, NodeId, RaftCall};
 use tollgate_storage::GroupId;
 

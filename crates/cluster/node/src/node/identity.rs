@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tollgate_mesh::environment::Entropy;
+use tollgate_peers::environment::Entropy;
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::{DecodeError, decode, encode};
 use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::groups::KeptGroup;
-use tollgate_mesh::peers::wire::MoveFailure;
+use tollgate_peers::groups::KeptGroup;
+use tollgate_peers::peers::wire::MoveFailure;
 use tollgate_raft::{GroupStartError, LeaderId, NodeId};
 
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tollgate_alerts::AlertOptions;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::census::OutdatedData;
-use tollgate_meta::change::{ChangeError, ChangeFailure};
-use tollgate_meta::limit_files::LimitFile;
+use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::limit_files::LimitFile;
+use tollgate_peers::census::OutdatedData;
 use tollgate_raft::{GroupStartError, NodeId};
 use tollgate_transport::{Inbound, Transport};
 

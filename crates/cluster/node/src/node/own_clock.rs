@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use tollgate_limiter::{ClockReading, Planted};
-use tollgate_mesh::environment::Clock;
+use tollgate_peers::environment::Clock;
 
 /// The machine's clock, with the node's data as a part of its origin.
 pub(crate) struct OwnClock {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
-use tollgate_mesh::peers::wire::PeerPart;
+use tollgate_peers::peers::wire::PeerPart;
 use tollgate_raft::NodeId;
 
 use crate::Node;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tollgate_limiter::ShardId;
-use tollgate_mesh::environment::Environment;
-use tollgate_mesh::groups::KeptGroup;
+use tollgate_peers::environment::Environment;
+use tollgate_peers::groups::KeptGroup;
 use tollgate_raft::LeadershipWatch;
 
 use crate::node::msg::SupervisorMsg;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use ractor::{ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::environment::Event;
-use tollgate_mesh::groups::{KeptGroup, OpenGroups};
-use tollgate_mesh::peers::routes::Routes;
-use tollgate_mesh::peers::wire::MoveFailure;
-use tollgate_meta::view::View;
+use tollgate_metadata::view::View;
+use tollgate_peers::environment::Event;
+use tollgate_peers::groups::{KeptGroup, OpenGroups};
+use tollgate_peers::peers::routes::Routes;
+use tollgate_peers::peers::wire::MoveFailure;
 use tollgate_raft::{Founding, GroupStartError, NodeId};
 
 use crate::node::hosting::GroupHost;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use tollgate_limiter::ShardId;
-use tollgate_mesh::environment::Clock;
-use tollgate_mesh::groups::{KeptGroup, MetaGroup, OpenGroups, group_of};
-use tollgate_mesh::lease::Lease;
-use tollgate_mesh::peers::client::Peers;
-use tollgate_mesh::peers::routes::Routes;
-use tollgate_meta::state::Member;
-use tollgate_meta::view::View;
+use tollgate_metadata::state::Member;
+use tollgate_metadata::view::View;
+use tollgate_peers::environment::Clock;
+use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups, group_of};
+use tollgate_peers::lease::Lease;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::routes::Routes;
 use tollgate_raft::NodeId;
 
 use crate::node::options::NotReady;

@@ -1,7 +1,7 @@
 //! State of a cluster, as one of its nodes reports it.
 
 use tollgate_limiter::ShardId;
-use tollgate_meta::state::Duty;
+use tollgate_metadata::state::Duty;
 use tollgate_raft::NodeId;
 
 /// State of the cluster.

@@ -11,12 +11,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tollgate_limiter::ShardId;
-use tollgate_mesh::groups::{KeptGroup, group_of};
-use tollgate_mesh::peers::wire::{Fill, Notice, QuorumAge, Status};
-use tollgate_mesh::quorum_watch::QuorumWatch;
-use tollgate_meta::handovers::handovers;
-use tollgate_meta::state::Duty;
-use tollgate_meta::view::View;
+use tollgate_metadata::handovers::handovers;
+use tollgate_metadata::state::Duty;
+use tollgate_metadata::view::View;
+use tollgate_peers::groups::{KeptGroup, group_of};
+use tollgate_peers::peers::wire::{Fill, Notice, QuorumAge, Status};
+use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_raft::NodeId;
 use tollgate_transport::{Instance, PeerAddress};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
-use tollgate_mesh::peers::client::Peers;
-use tollgate_mesh::peers::outbox::Outbox;
-use tollgate_mesh::peers::wire::Notice;
-use tollgate_mesh::wake::Wake;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::outbox::Outbox;
+use tollgate_peers::peers::wire::Notice;
+use tollgate_peers::wake::Wake;
 use tollgate_raft::NodeId;
 
 use crate::peers::msg::PeerMsg;

@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_limiter::{ShardId, Stamp};
-use tollgate_mesh::groups::ShardGroup;
-use tollgate_mesh::peers::client::Peers;
-use tollgate_mesh::peers::wire::{Request, SeenTime};
+use tollgate_peers::groups::ShardGroup;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::wire::{Request, SeenTime};
 use tollgate_raft::NodeId;
 use tollgate_shard::RecoveredTime;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tollgate_cluster::{AcquireError, Request, Verdict};
 use tollgate_limiter::{Algorithm, Costs, Limit};
+use tollgate_node::{AcquireError, Request, Verdict};
 
 use crate::harness::{Fixture, SECOND, leaky_bucket, limit, quota, token_bucket};
 

@@ -114,7 +114,7 @@ async fn a_node_that_is_full_refuses_new_buckets_and_keeps_spent_ones() {
         assert!(fixture.acquire(&user.to_string(), 1).await.allowed, "user {user}");
     }
     let refused = fixture.try_acquire("one too many", 1, std::time::Duration::ZERO).await;
-    assert_eq!(refused.err(), Some(tollgate_cluster::AcquireError::NoRoom));
+    assert_eq!(refused.err(), Some(tollgate_node::AcquireError::NoRoom));
     for user in 0..10 {
         assert!(!fixture.acquire(&user.to_string(), 1).await.allowed, "user {user} is remembered");
     }

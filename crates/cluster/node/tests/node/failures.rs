@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_cluster::{AcquireError, SettleReservationError, Settled};
 use tollgate_limiter::{Algorithm, Limit, OnUnavailable};
+use tollgate_node::{AcquireError, SettleReservationError, Settled};
 
 use crate::harness::{Fixture, QUORUM_TIMEOUT, SECOND, limit, token_bucket};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_alerts::{AlertOptions, Attempt, Delivery};
-use tollgate_cluster::{
+use tollgate_limiter::{Algorithm, ClockReading, Costs, Limit, LimitName, Pace, Pattern, Quota, Selector, Unit};
+use tollgate_node::{
     AcquireError, Bootstrap, Clock, Entropy, Environment, Event, Events, Link, Node, NodeIdentity, NodeOptions,
     Notifier, Request, SNAPSHOT_LOG_BYTES, SettleReservationError, Settled, Verdict,
 };
-use tollgate_limiter::{Algorithm, ClockReading, Costs, Limit, LimitName, Pace, Pattern, Quota, Selector, Unit};
 use tollgate_storage::{
     Completion, GroupId, LogBatch, MemoryRecords, MemoryStorage, MetadataKey, Promise, Snapshot, Storage, StorageError,
     StorageHealth,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::future::{join_all, poll_immediate};
-use tollgate_cluster::ChangeError;
 use tollgate_limiter::{Algorithm, LimitName};
+use tollgate_node::ChangeError;
 
 use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 

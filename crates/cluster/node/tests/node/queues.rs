@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tollgate_cluster::{AcquireError, Verdict};
 use tollgate_limiter::Algorithm;
+use tollgate_node::{AcquireError, Verdict};
 
 use crate::harness::{Fixture, SECOND, leaky_bucket, limit, quota, token_bucket};
 

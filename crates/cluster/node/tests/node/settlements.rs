@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tollgate_cluster::{Request, ReserveOptions, SettleReservationError, Verdict};
 use tollgate_limiter::{Algorithm, Costs, Limit, Unit};
+use tollgate_node::{Request, ReserveOptions, SettleReservationError, Verdict};
 
 use crate::harness::{Fixture, SECOND, limit, quota, settled, token_bucket};
 

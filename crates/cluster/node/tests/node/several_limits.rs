@@ -6,7 +6,7 @@ use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;
 
-fn remaining(verdict: &tollgate_cluster::Verdict) -> Vec<(String, u64)> {
+fn remaining(verdict: &tollgate_node::Verdict) -> Vec<(String, u64)> {
     verdict.limits.iter().map(|limit| (limit.limit.name.to_string(), limit.status.remaining)).collect()
 }
 

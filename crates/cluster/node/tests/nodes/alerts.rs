@@ -9,7 +9,7 @@ use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{
     AlertOptions, Content, Delivery, DigestSchedule, Matcher, Policy, Rule, Severity, Signal, Silence, Status,
 };
-use tollgate_cluster::{ChangeError, NodeId};
+use tollgate_node::{ChangeError, NodeId};
 
 use crate::cluster::Cluster;
 use crate::harness::SECOND;

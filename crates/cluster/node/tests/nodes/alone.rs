@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::Instant;
-use tollgate_cluster::{AcquireError, Node, Request};
 use tollgate_limiter::{Algorithm, Costs, Limit, OnUnavailable};
+use tollgate_node::{AcquireError, Node, Request};
 
 use crate::cluster::Cluster;
 use crate::harness::{QUORUM_TIMEOUT, SECOND, limit, quota, token_bucket};

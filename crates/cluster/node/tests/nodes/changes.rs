@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tollgate_cluster::Request;
 use tollgate_limiter::{Costs, Limit, OnUnavailable};
+use tollgate_node::Request;
 
 use crate::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};

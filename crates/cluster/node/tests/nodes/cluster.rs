@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tollgate_alerts::AlertOptions;
-use tollgate_cluster::{
+use tollgate_limiter::{Costs, Limit};
+use tollgate_node::{
     AcquireError, Bootstrap, Clock, Entropy, Environment, Events, Link, Node, NodeId, NodeIdentity, NodeOptions,
     Request, SNAPSHOT_LOG_BYTES, Verdict,
 };
-use tollgate_limiter::{Costs, Limit};
-use tollgate_mesh::groups::group_of;
+use tollgate_peers::groups::group_of;
 use tollgate_storage::{MemoryRecords, Storage};
 use tollgate_transport::{Inbound, MemoryNetwork};
 

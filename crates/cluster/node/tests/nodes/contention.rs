@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tollgate_cluster::{Request, Verdict};
 use tollgate_limiter::{Algorithm, Costs, Limit};
+use tollgate_node::{Request, Verdict};
 
 use crate::cluster::Cluster;
 use crate::harness::{SECOND, limit, quota, token_bucket};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use tollgate_cluster::{AcquireError, Node, Request, Verdict};
 use tollgate_limiter::{Algorithm, Costs};
+use tollgate_node::{AcquireError, Node, Request, Verdict};
 
 use crate::cluster::Cluster;
 use crate::harness::{SECOND, leaky_bucket, limit, token_bucket};

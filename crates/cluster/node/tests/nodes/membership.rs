@@ -1,6 +1,6 @@
 //! Nodes that join, drain and leave.
 
-use tollgate_cluster::{ChangeError, NodeId};
+use tollgate_node::{ChangeError, NodeId};
 
 use crate::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};

@@ -1,8 +1,8 @@
 //! Reservations that are settled at several nodes at once.
 
 use futures::future::join_all;
-use tollgate_cluster::SettleReservationError;
 use tollgate_limiter::Costs;
+use tollgate_node::SettleReservationError;
 
 use crate::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};

@@ -8,7 +8,7 @@ use tollgate_alerts::sample::Sample;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, Change, LeaseRequest};
 use tollgate_limiter::{BucketId, ShardId, ShardTime};
-use tollgate_meta::state::Change as ClusterChange;
+use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use serde::{Deserialize, Serialize};
+use tollgate_kv::{Read, Store, StoreError, Table};
 use tollgate_raft::{Machine, ProposeError, StoredGroup, StoredMachine, leadership};
-use tollgate_records::{Read, Store, StoreError, Table};
 
 use cluster::{Cluster, InMemory, InRecords};
 

@@ -13,7 +13,7 @@ use redb::{
     Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition,
     WriteTransaction,
 };
-use tollgate_records::{Read, Store, StoreError, Visit};
+use tollgate_kv::{Read, Store, StoreError, Visit};
 
 use super::data_directory::DataDirectory;
 use super::durable;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use tollgate_adaptive::ModeRules;
 use tollgate_alerts::Severity;
-use tollgate_feedback::ModeRules;
 use tollgate_limiter::Algorithm;
 
 use super::load_yaml;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use tokio::time::{Instant, sleep};
 use tollgate_api::{BatchAnswer, BatchProgress, BatchRequest, BatchWebhook, FieldError, MessageAnswer};
-use tollgate_cluster::encode;
 use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_jobs::{Batch, BatchId, Change, MessageId, MessagePhase, NewBatch, Progress, Refusal, Selection, Webhook};
+use tollgate_node::encode;
 use tollgate_notify::WebhookSecret;
 
 use super::{JobDesk, MAX_LISTED, queue_name};

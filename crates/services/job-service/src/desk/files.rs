@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream;
 use tollgate_api::FieldError;
-use tollgate_cluster::Node;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, Change, File, FileId, NewFile, QueueName, QueueSettings, Refusal};
+use tollgate_node::Node;
 
 use super::{JobDesk, MAX_LISTED};
 use crate::error::JobRequestError;

@@ -22,7 +22,8 @@ fn an_alert_of_any_signal_names_a_section_that_the_guide_has() {
     for alerts in named.into_iter().chain([unnamed]) {
         let link = section(None, &Content::Alerts(alerts)).expect("an alert has a section");
         let (path, anchor) = link.split_once('#').expect("it has an anchor");
-        let guide = std::fs::read_to_string(format!("{}/../../../{path}", env!("CARGO_MANIFEST_DIR"))).expect("it exists");
+        let guide =
+            std::fs::read_to_string(format!("{}/../../../{path}", env!("CARGO_MANIFEST_DIR"))).expect("it exists");
         assert!(guide.to_lowercase().contains(&format!("## {anchor}\n")), "{link} leads nowhere");
     }
 }

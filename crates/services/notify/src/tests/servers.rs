@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tollgate_testing::Message;
+use tollgate_test_support::Message;
 
 /// A request as it arrived.
 #[derive(Clone, Debug)]

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tollgate_alerts::{AlertOptions, Attempt, Delivery};
-use tollgate_cluster::{
+use tollgate_limiter::{ClockReading, Costs, Limit, ShardTime};
+use tollgate_node::{
     Bootstrap, Clock, Entropy, Environment, Event, Events, Link, Node, NodeIdentity, NodeOptions, Notifier, Request,
     SNAPSHOT_LOG_BYTES, Verdict,
 };
-use tollgate_limiter::{ClockReading, Costs, Limit, ShardTime};
 use tollgate_storage::{MemoryRecords, MemoryStorage};
 use tollgate_transport::{MemoryNetwork, NodeId};
 

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use clap::Args;
-use tollgate_feedback::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, Sizing, UnimodalBandit, Vegas};
+use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, Sizing, UnimodalBandit, Vegas};
 use tollgate_table::{Column, Style, render};
 
 use super::plot;

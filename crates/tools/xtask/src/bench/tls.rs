@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
-use tollgate_testing::{Authority, CertificateFiles};
+use tollgate_test_support::{Authority, CertificateFiles};
 
 use super::load::{ACQUIRE, Load, Measured, Target, Way, bodies_of};
 use super::{median, node_server, print_table};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_limiter::Planted;
-use tollgate_mesh::lease::LEASE;
-use tollgate_mesh::peers::wire::{LeaseGrant, Request};
-use tollgate_mesh::span::nanos;
-use tollgate_meta::view::View;
+use tollgate_metadata::view::View;
+use tollgate_peers::lease::LEASE;
+use tollgate_peers::peers::wire::{LeaseGrant, Request};
+use tollgate_peers::span::nanos;
 use tollgate_raft::NodeId;
 
 use super::MetaState;

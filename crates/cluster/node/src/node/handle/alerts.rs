@@ -2,8 +2,8 @@
 
 use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{AlertOptions, Applied as Ledgered, Attempt, Ledger, Silence};
-use tollgate_meta::change::{ChangeError, ChangeFailure};
-use tollgate_meta::state::{Applied, Change};
+use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::state::{Applied, Change};
 
 use super::Node;
 use crate::alerts::receiver_tests::TestedAlready;

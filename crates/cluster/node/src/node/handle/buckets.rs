@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_limiter::{BucketId, BucketStatus, Matched};
-use tollgate_mesh::peers::wire::Request as PeerRequest;
-use tollgate_meta::audit::BucketName;
-use tollgate_meta::state::Change;
+use tollgate_metadata::audit::BucketName;
+use tollgate_metadata::state::Change;
+use tollgate_peers::peers::wire::Request as PeerRequest;
 use tollgate_raft::NodeId;
 use tollgate_router::verdict::AcquireError;
 

@@ -1,6 +1,6 @@
 //! A consistent copy of the definitions that group 0 holds.
 
-use tollgate_access::Tokens;
+use tollgate_auth::Tokens;
 use tollgate_limiter::Limits;
 use tollgate_llm::Catalog;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
-use tollgate_mesh::census::OutdatedData;
-use tollgate_mesh::groups::group_of;
+use tollgate_peers::census::OutdatedData;
+use tollgate_peers::groups::group_of;
 use tollgate_raft::NodeId;
 
 use super::{Node, PAUSE};

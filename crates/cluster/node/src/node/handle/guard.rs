@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tollgate_feedback::Mode;
+use tollgate_adaptive::Mode;
 use tollgate_limiter::Key;
-use tollgate_mesh::peers::wire::PeerPart;
-use tollgate_meta::change::ChangeError;
-use tollgate_meta::guard::{BreakerRecord, Guard, GuardEntry};
-use tollgate_meta::state::Change;
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::guard::{BreakerRecord, Guard, GuardEntry};
+use tollgate_metadata::state::Change;
+use tollgate_peers::peers::wire::PeerPart;
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::encode;
 use tollgate_router::token;

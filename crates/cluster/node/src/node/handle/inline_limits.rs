@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tollgate_limiter::LimitId;
-use tollgate_meta::change::ChangeError;
-use tollgate_meta::inline_limits::InlineLimitUse;
-use tollgate_meta::state::Change;
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::inline_limits::InlineLimitUse;
+use tollgate_metadata::state::Change;
 
 use super::Node;
 

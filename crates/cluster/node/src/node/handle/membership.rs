@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use tollgate_limiter::{Limit, LimitName};
-use tollgate_meta::audit::{AuditEntry, Author};
-use tollgate_meta::change::ChangeError;
-use tollgate_meta::join_tokens::JoinTokenUse;
-use tollgate_meta::limit_files::LimitFile;
-use tollgate_meta::state::{Applied, Change};
+use tollgate_metadata::audit::{AuditEntry, Author};
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::join_tokens::JoinTokenUse;
+use tollgate_metadata::limit_files::LimitFile;
+use tollgate_metadata::state::{Applied, Change};
 use tollgate_raft::NodeId;
 
 use super::Node;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tollgate_limiter::Limit;
 use tollgate_llm::{CacheScope, Catalog, Configured, Provider, Route};
-use tollgate_meta::change::ChangeError;
-use tollgate_meta::provider_change::{ProviderChange, ProviderUpdate};
-use tollgate_meta::state::{Applied, Change};
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::provider_change::{ProviderChange, ProviderUpdate};
+use tollgate_metadata::state::{Applied, Change};
 
 use super::Node;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tollgate_access::{TokenKey, Tokens};
-use tollgate_meta::change::ChangeError;
-use tollgate_meta::state::Change;
+use tollgate_auth::{TokenKey, Tokens};
+use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::state::Change;
 
 use super::Node;
 
@@ -23,7 +23,7 @@ impl Node {
     ///
     /// # Errors
     /// Too many tokens, or a group that cannot commit.
-    pub async fn add_token(&self, id: String, token: tollgate_access::Token) -> Result<(), ChangeError> {
+    pub async fn add_token(&self, id: String, token: tollgate_auth::Token) -> Result<(), ChangeError> {
         self.changes.change(Change::AddToken(id, Box::new(token))).await.map(drop)
     }
 

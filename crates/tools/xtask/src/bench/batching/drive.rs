@@ -5,7 +5,7 @@ use std::io::{BufRead, Write};
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
-use tollgate_feedback::Sizing;
+use tollgate_adaptive::Sizing;
 
 /// The algorithm of this name in the configuration.
 pub(super) fn parse_sizing(name: &str) -> Result<Sizing, Error> {

@@ -3,7 +3,7 @@
 use std::f64::consts::TAU;
 
 use fastrand::Rng;
-use tollgate_feedback::{Controller, LaneLimits, Outcome};
+use tollgate_adaptive::{Controller, LaneLimits, Outcome};
 
 use super::upstream::{MAX_SIZE, exponential};
 use super::workload::{Call, Kind, Workload};

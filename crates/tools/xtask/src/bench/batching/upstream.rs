@@ -1,7 +1,7 @@
 //! An upstream: how long a call takes, and what becomes of its items.
 
 use fastrand::Rng;
-use tollgate_feedback::normal::cumulative;
+use tollgate_adaptive::normal::cumulative;
 
 /// The largest size of a call.
 pub(super) const MAX_SIZE: u32 = 512;
