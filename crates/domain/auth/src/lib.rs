@@ -9,6 +9,7 @@ mod anonymous;
 mod credential;
 mod failures;
 mod scope;
+pub mod secrets;
 mod token;
 mod tokens;
 

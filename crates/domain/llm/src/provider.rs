@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tollgate_auth::secrets::SealedSecret;
 use tollgate_limiter::{Algorithm, Limit, LimitError, LimitName, Pace, Pattern, Selector, Unit};
-use tollgate_secrets::SealedSecret;
 
 use crate::WireForm;
 

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::credentials::{CredentialError, authorities, certified_key};
 use tollgate_config::HttpTls;
-use tollgate_credentials::{CredentialError, authorities, certified_key};
 use tollgate_http::Tls;
 
 /// Reads the certificates that the configuration names.

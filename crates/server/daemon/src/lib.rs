@@ -5,6 +5,7 @@ mod audit_file;
 mod batching;
 mod check;
 mod copied_data;
+mod credentials;
 mod environment;
 mod greeting;
 mod https;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::credentials::{CredentialError, read_private};
+use tollgate_auth::secrets::{MasterKeyError, MasterKeys};
 use tollgate_config::Secrets;
-use tollgate_credentials::{CredentialError, read_private};
-use tollgate_secrets::{MasterKeyError, MasterKeys};
 
 /// Folder of the credentials that systemd passes to a service, and the name of ours in it.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::credentials::{CredentialError, read_private};
 use futures::future::select_ok;
 use tollgate_config::{Address, Cluster};
-use tollgate_credentials::{CredentialError, read_private};
 use tollgate_node::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of};
 use tollgate_storage::Storage;
 use tollgate_transport::{

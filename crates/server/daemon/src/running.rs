@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::credentials::{FileWatch, check_validity};
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_config::Config;
-use tollgate_credentials::{FileWatch, check_validity};
 use tollgate_gateway::{Gateway, SecretStore};
 use tollgate_http::Tls;
 use tollgate_node::{Clock, LimitFile};

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::credentials::{CredentialError, authorities, certified_key, read_private};
 use tollgate_config::{Cluster, PeerTls};
-use tollgate_credentials::{CredentialError, authorities, certified_key, read_private};
 use tollgate_transport::{ClusterKeys, PeerCertificates, PeerTrust};
 
 /// In the data directory, the key of a cluster that was joined by a token, or founded by a node that made one.

@@ -3,6 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::confirmation::Confirmation;
+pub(crate) use crate::confirmation::refusal;
+use crate::jobs::paths::{self, has_messages, is_upload};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method};
@@ -10,13 +13,10 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tollgate_auth::{Credential, Scope};
 use tollgate_gateway::{AccessError, Caller, Gateway};
-use tollgate_http_jobs::paths::{self, has_messages, is_upload};
 use tollgate_node::acting_for;
-use tollgate_web::confirmation::Confirmation;
-pub(crate) use tollgate_web::confirmation::refusal;
 
 use crate::body;
-use crate::llm;
+use crate::llm::calls;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
 use crate::respond::ProblemResponse;
 
@@ -77,7 +77,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
             | "/v1/settle",
         ) => Some(Scope::Acquire),
-        _ if llm::is_call(path) => Some(Scope::Llm),
+        _ if calls::is_call(path) => Some(Scope::Llm),
         // They tell of people, or are secret.
         (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
         (&Method::GET | &Method::HEAD, _) => Some(Scope::Read),
@@ -136,7 +136,7 @@ async fn answer(
     }
 
     let path = request.uri().path();
-    let is_large = llm::is_call(path) || has_messages(path) || path == "/v1/restore";
+    let is_large = calls::is_call(path) || has_messages(path) || path == "/v1/restore";
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
     // The body may take seconds to come, and whoever sends it may have lost its token by then.

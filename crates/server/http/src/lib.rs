@@ -1,39 +1,18 @@
 //! The HTTP API and its listener.
 
 mod access;
-mod acquire;
-mod admin_socket;
-mod alerts;
-mod analytics;
-mod attended;
-mod audit;
-mod backup;
-mod batches;
-mod buckets;
-mod checked_heads;
-mod cluster;
-mod connection_table;
-mod fast_path;
+mod admin;
+mod body;
+mod confirmation;
+mod conn;
+mod jobs;
+mod legacy;
 mod limits;
-mod listener;
 mod llm;
-mod llm_stats;
-mod mode;
-mod observe;
-mod open_files;
 mod pages;
-mod pipeline;
-mod protocol;
-mod providers;
+mod place;
 mod proxies;
-mod redis;
-mod restore;
-mod settle;
-mod shared_stream;
-mod silences;
-mod stats;
-mod tls;
-mod tokens;
+mod respond;
 
 use std::sync::Arc;
 
@@ -43,22 +22,24 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
-use tollgate_http_jobs as jobs;
 use tollgate_job_service::JobDesk;
 use tollgate_llm_proxy::LlmProxy;
-use tollgate_web::{body, place, respond};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
+use conn::protocol;
+use limits::{acquire, batches, buckets, definitions, mode, pipeline, settle, stats};
+use llm::{calls, providers};
 use respond::ProblemResponse;
 
-pub use admin_socket::AdminSocket;
-pub use audit::audit_entry;
-pub use listener::Listener;
+pub use admin::audit::audit_entry;
+pub use conn::admin_socket::AdminSocket;
+pub use conn::listener::Listener;
+pub use conn::tls::Tls;
 pub use pages::Pages;
 pub use proxies::TrustedProxies;
-pub use tls::Tls;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -88,11 +69,11 @@ impl Api {
     /// behind `proxies`.
     pub fn new(llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies) -> Self {
         let (gateway, pages, proxies) = (Arc::clone(llm.gateway()), Arc::new(pages), Arc::new(proxies));
-        let router = llm::router(Arc::clone(&llm))
+        let router = calls::router(Arc::clone(&llm))
             .merge(router(Arc::clone(&gateway)).layer(Extension(llm)).layer(Extension(Arc::new(jobs))));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
         let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
-        let router = llm::with_errors_of_providers(protocol::guard(router));
+        let router = calls::with_errors_of_providers(protocol::guard(router));
         Self { router, gateway: Some(gateway), pages, proxies }
     }
 
@@ -112,8 +93,8 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .routes(routes!(batches::report))
         .routes(routes!(settle::reserve))
         .routes(routes!(settle::settle))
-        .routes(routes!(limits::list))
-        .routes(routes!(limits::get, limits::put, limits::delete))
+        .routes(routes!(definitions::list))
+        .routes(routes!(definitions::get, definitions::put, definitions::delete))
         .routes(routes!(buckets::get, buckets::reset))
         .routes(routes!(cluster::get))
         .routes(routes!(cluster::add))
@@ -131,9 +112,9 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .routes(routes!(providers::get_route, providers::put_route, providers::delete_route))
         .routes(routes!(providers::rotate_secrets))
         .routes(routes!(providers::invalidate_answers))
-        .routes(routes!(llm::call_neutrally))
-        .routes(routes!(llm_stats::get))
-        .routes(routes!(llm_stats::clean_up))
+        .routes(routes!(calls::call_neutrally))
+        .routes(routes!(llm::stats::get))
+        .routes(routes!(llm::stats::clean_up))
         .routes(routes!(audit::get))
         .routes(routes!(stats::get))
         .routes(routes!(analytics::get))
@@ -154,7 +135,8 @@ fn router(gateway: Arc<Gateway>) -> Router {
     let document = Arc::new(observe::openapi_document(document));
     router
         .route("/openapi.json", axum::routing::get(move || observe::openapi(Arc::clone(&document))))
-        .merge(jobs::other_protocols())
+        .merge(jobs::provider_protocols())
+        .merge(legacy::router().layer(jobs::compression()))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(not_found)
         .with_state(gateway)

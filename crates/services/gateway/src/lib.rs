@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use shared::Counted;
 use tokio::time::Instant;
-use tollgate_analytics::Analytics;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::{DEFAULT_INLINE_LIMITS, inline_limit_from_document};
 use tollgate_limiter::{Costs, Limit, LimitId};
 use tollgate_node::{AcquireError, ChangeError, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_telemetry::Telemetry;
+use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
 use tracing::Instrument;
 

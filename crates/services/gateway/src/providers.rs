@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use tollgate_api::{FieldError, Secret};
+use tollgate_auth::secrets::UnsealError;
 use tollgate_llm::{Provider, StoredKey};
 use tollgate_node::ChangeError;
-use tollgate_secrets::UnsealError;
 
 use crate::{Gateway, SecretError};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use tollgate_auth::secrets::{MasterKeys, SealedSecret, UnsealError};
 use tollgate_llm::StoredKey;
 use tollgate_node::Entropy;
-use tollgate_secrets::{MasterKeys, SealedSecret, UnsealError};
 use zeroize::Zeroizing;
 
 /// Characters of a key that are shown, at its beginning and at its end. Of a short key none are.

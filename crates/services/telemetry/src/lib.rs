@@ -10,6 +10,7 @@
 //! ```
 
 mod alerts;
+pub mod analytics;
 mod cluster;
 mod denials;
 mod histogram;

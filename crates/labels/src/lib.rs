@@ -1,8 +1,0 @@
-//! Values of a request's labels: whether they fit a limit's `match` ([`Selector`]), and how they count in its `by` ([`Grouping`]).
-#![deny(missing_docs)]
-
-mod grouping;
-mod selector;
-
-pub use grouping::Grouping;
-pub use selector::{Pattern, Patterns, Selector};

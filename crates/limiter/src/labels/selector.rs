@@ -1,0 +1,139 @@
+//! Conditions on the labels of a request.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use crate::labels::Grouping;
+
+/// A condition on one label of a request.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Selector {
+    /// The label's name.
+    pub label: String,
+    /// The label's value must fit one of these.
+    pub any_of: Patterns,
+}
+
+impl Selector {
+    /// True if a request can have this value of the label.
+    pub fn takes(&self, value: &str) -> bool {
+        let fits = |value: &str| self.any_of.matches(value);
+        fits(value)
+            || matches!(Grouping::new(&self.label).normalised(value), Cow::Owned(normalised) if fits(&normalised))
+    }
+}
+
+/// A value with `*` for any run of characters.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Pattern(String);
+
+impl Pattern {
+    /// The pattern as it is written in a limit's document.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+
+    /// As it was written.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// True if `value` fits, in time linear in its length for each `*`.
+    pub fn matches(&self, value: &str) -> bool {
+        let mut parts = self.0.split('*');
+        let first = parts.next().unwrap_or("");
+        let Some(mut rest) = value.strip_prefix(first) else { return false };
+        let Some(last) = parts.next_back() else { return rest.is_empty() };
+        for part in parts {
+            let Some(found) = rest.find(part) else { return false };
+            rest = &rest[found + part.len()..];
+        }
+        rest.ends_with(last)
+    }
+}
+
+/// Patterns in the order in which they were written. Those without a `*` are found by binary search.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "Vec<Pattern>", into = "Vec<Pattern>")]
+pub struct Patterns {
+    written: Vec<Pattern>,
+    /// Places in `written` of the patterns without a `*`, ordered by their text.
+    literal: Vec<usize>,
+    /// Places of the others.
+    wildcard: Vec<usize>,
+}
+
+impl Patterns {
+    /// The patterns as they were written.
+    pub fn iter(&self) -> impl Iterator<Item = &Pattern> {
+        self.written.iter()
+    }
+
+    fn matches(&self, value: &str) -> bool {
+        self.literal.binary_search_by_key(&value, |place| self.written[*place].as_str()).is_ok()
+            || self.wildcard.iter().any(|place| self.written[*place].matches(value))
+    }
+}
+
+impl From<Vec<Pattern>> for Patterns {
+    fn from(written: Vec<Pattern>) -> Self {
+        let (wildcard, mut literal): (Vec<_>, _) =
+            (0..written.len()).partition(|place| written[*place].0.contains('*'));
+        literal.sort_by_key(|place| written[*place].as_str());
+        Self { written, literal, wildcard }
+    }
+}
+
+impl FromIterator<Pattern> for Patterns {
+    fn from_iter<I: IntoIterator<Item = Pattern>>(patterns: I) -> Self {
+        Vec::from_iter(patterns).into()
+    }
+}
+
+impl From<Patterns> for Vec<Pattern> {
+    fn from(patterns: Patterns) -> Self {
+        patterns.written
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_run_of_characters() {
+        let cases = [
+            ("search", "search", true),
+            ("search", "searching", false),
+            ("search", "", false),
+            ("", "", true),
+            ("*", "", true),
+            ("*", "anything", true),
+            ("reports/*", "reports/", true),
+            ("reports/*", "reports/daily", true),
+            ("reports/*", "report", false),
+            ("*/daily", "reports/daily", true),
+            ("a*b", "ab", true),
+            ("a*b", "a", false),
+            ("a*a", "a", false),
+            ("a*b*c", "a1b2c", true),
+            ("a*b*c", "acb", false),
+            ("*a*a*", "a", false),
+            ("*a*a*", "banana", true),
+            ("**", "x", true),
+            ("ü*é", "über é", true),
+        ];
+        for (pattern, value, expected) in cases {
+            assert_eq!(Pattern::new(pattern).matches(value), expected, "{pattern:?} on {value:?}");
+        }
+    }
+
+    #[test]
+    fn a_list_matches_whatever_its_order() {
+        let patterns = Patterns::from_iter(["z", "m*", "y", "b", "a"].map(Pattern::new));
+        let matched: Vec<_> =
+            ["a", "b", "c", "mm", "y", "z", "zz"].into_iter().filter(|value| patterns.matches(value)).collect();
+        assert_eq!(matched, ["a", "b", "mm", "y", "z"]);
+    }
+}

@@ -1,0 +1,56 @@
+//! Notices that files were replaced.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Some files, and which versions of them were seen last.
+#[derive(Debug)]
+pub(crate) struct FileWatch {
+    files: Vec<PathBuf>,
+    seen: Vec<Option<Version>>,
+}
+
+/// Tells a file from the one that takes its place: its inode, its size, and when it was changed last.
+type Version = (u64, u64, i64, i64);
+
+impl FileWatch {
+    /// Watches `files` from now on. Any may be absent.
+    pub(crate) fn new(files: Vec<PathBuf>) -> Self {
+        let seen = files.iter().map(|file| version(file)).collect();
+        Self { files, seen }
+    }
+
+    /// True if one of them is another than when this was asked last.
+    pub(crate) fn has_changed(&mut self) -> bool {
+        let now: Vec<_> = self.files.iter().map(|file| version(file)).collect();
+        let has_changed = now != self.seen;
+        self.seen = now;
+        has_changed
+    }
+}
+
+fn version(file: &Path) -> Option<Version> {
+    let file = fs::metadata(file).ok()?;
+    Some((file.ino(), file.size(), file.ctime(), file.ctime_nsec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_noticed_once() {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let (file, new) = (folder.path().join("file"), folder.path().join("new"));
+        let mut watch = FileWatch::new(vec![file.clone()]);
+        assert!(!watch.has_changed());
+        fs::write(&file, "one").expect("it is written");
+        assert_eq!([watch.has_changed(), watch.has_changed()], [true, false]);
+        fs::write(&new, "two").expect("it is written");
+        fs::rename(&new, &file).expect("it is replaced");
+        assert_eq!([watch.has_changed(), watch.has_changed()], [true, false]);
+        fs::remove_file(&file).expect("it is removed");
+        assert!(watch.has_changed());
+    }
+}

@@ -1,0 +1,124 @@
+//! `GET /v1/audit`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use serde_json::{Value, json};
+use tollgate_api::{AuditEntryAnswer, AuditList};
+use tollgate_config::document_from_limit;
+use tollgate_gateway::Gateway;
+use tollgate_limiter::Limit;
+use tollgate_llm::CacheScope;
+use tollgate_node::{AuditEntry, AuditEvent, BucketName};
+
+use crate::place::Parameters;
+use crate::respond::{ProblemResponse, bad_field};
+
+/// The most entries of an answer, and how many there are if none is asked for.
+const MAX_ENTRIES: usize = 1_000;
+const DEFAULT_ENTRIES: usize = 100;
+
+/// An entry as it is shown, and as it stands in a file.
+pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
+    let (action, subject, before, after) = event(&entry.event);
+    AuditEntryAnswer {
+        number: entry.number,
+        at_ms: entry.at_ms,
+        by: entry.author.name.clone(),
+        address: entry.author.address.clone(),
+        action: action.to_owned(),
+        subject,
+        before,
+        after,
+    }
+}
+
+type Shown = (&'static str, String, Option<Value>, Option<Value>);
+
+fn event(event: &AuditEvent) -> Shown {
+    let says_all = |action, subject: String| (action, subject, None, None);
+    let with_after = |action, subject: String, after| (action, subject, None, Some(after));
+    match event {
+        AuditEvent::Limit { name, before, after } => {
+            let action = match (before, after) {
+                (None, _) => "limit_created",
+                (_, None) => "limit_deleted",
+                _ => "limit_changed",
+            };
+            (action, name.to_string(), limit(before.as_deref()), limit(after.as_deref()))
+        }
+        AuditEvent::Reset(BucketName { limit, prefix, labels }) => {
+            with_after("bucket_reset", limit.clone(), json!({"prefix": prefix, "labels": labels}))
+        }
+        AuditEvent::NodeExpected(node, peer) => with_after("node_added", node.to_string(), json!({"peer": peer})),
+        AuditEvent::JoinTokenMade(token) => says_all("join_token_created", format!("{token:032x}")),
+        AuditEvent::NodeJoined(token, instance) => {
+            with_after("join_token_used", format!("{token:032x}"), json!({"instance": format!("{instance:032x}")}))
+        }
+        AuditEvent::NodeRemoved(node) => says_all("node_removed", node.to_string()),
+        AuditEvent::NodeDrained(node, true) => says_all("node_drained", node.to_string()),
+        AuditEvent::NodeDrained(node, false) => says_all("node_undrained", node.to_string()),
+        AuditEvent::TokenMade(id, name, scopes) => {
+            let scopes: Vec<&str> = scopes.iter().map(|scope| scope.name()).collect();
+            with_after("token_created", id.clone(), json!({"name": name, "scopes": scopes}))
+        }
+        AuditEvent::TokenRevoked(id, name) => ("token_revoked", id.clone(), Some(json!({"name": name})), None),
+        AuditEvent::ProviderPut(id) => says_all("provider_set", id.clone()),
+        AuditEvent::ProviderDeleted(id) => says_all("provider_deleted", id.clone()),
+        AuditEvent::RoutePut(name) => says_all("route_set", name.clone()),
+        AuditEvent::RouteDeleted(name) => says_all("route_deleted", name.clone()),
+        AuditEvent::AnswersInvalidated(CacheScope::All) => says_all("answers_invalidated", String::new()),
+        AuditEvent::AnswersInvalidated(CacheScope::Context(name) | CacheScope::Tag(name)) => {
+            says_all("answers_invalidated", name.clone())
+        }
+        AuditEvent::Silenced(silence) => {
+            let matchers =
+                silence.matchers.iter().map(|matcher| format!("{}={}", matcher.label, matcher.any_of.join("|")));
+            let matchers: Vec<String> = matchers.collect();
+            let after = json!({"from_ms": silence.from_ms, "until_ms": silence.until_ms, "comment": silence.comment});
+            with_after("silence_created", matchers.join(" "), after)
+        }
+        AuditEvent::SilenceEnded(silence) => says_all("silence_ended", silence.to_string()),
+        AuditEvent::ModeChosen(mode, until_ms) => {
+            with_after("mode_chosen", format!("{mode:?}").to_lowercase(), json!({"until_ms": until_ms}))
+        }
+        AuditEvent::SizesFrozen(true) => says_all("sizes_frozen", String::new()),
+        AuditEvent::SizesFrozen(false) => says_all("sizes_adapt", String::new()),
+    }
+}
+
+fn limit(limit: Option<&Limit>) -> Option<Value> {
+    limit.and_then(|limit| serde_json::to_value(document_from_limit(limit)).ok())
+}
+
+/// The audit trail, the latest entry first. The cluster keeps 10,000 entries.
+#[utoipa::path(
+    get, path = "/v1/audit",
+    params(
+        ("before" = Option<u64>, Query, description = "Only entries with a smaller number: for the next page"),
+        ("limit" = Option<u64>, Query, description = "The most entries, 1 to 1000; default 100", minimum = 1, maximum = 1000),
+    ),
+    responses(
+        (status = 200, description = "The changes", body = AuditList),
+        (status = 400, description = "The query is invalid"),
+    )
+)]
+pub(crate) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    parameters: Parameters,
+) -> Result<axum::Json<AuditList>, ProblemResponse> {
+    let [before, limit] = parameters.only(["before", "limit"])?;
+    let number = |field, text: Option<String>| match text.map(|text| text.parse::<u64>()).transpose() {
+        Ok(number) => Ok(number),
+        Err(_) => Err(bad_field(field, "must be a whole number")),
+    };
+    let before = number("before", before)?.unwrap_or(u64::MAX);
+    let limit = number("limit", limit)?.map_or(DEFAULT_ENTRIES, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    if !(1..=MAX_ENTRIES).contains(&limit) {
+        return Err(bad_field("limit", format!("must be from 1 to {MAX_ENTRIES}")));
+    }
+    let entries = gateway
+        .node()
+        .audited(|entries| entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect());
+    Ok(axum::Json(AuditList { entries }))
+}

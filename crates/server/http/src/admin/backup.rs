@@ -1,0 +1,56 @@
+//! `GET /v1/backup`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem};
+use tollgate_config::{document_from_limit, document_from_provider, document_from_route};
+use tollgate_gateway::Gateway;
+use tollgate_llm::Provider;
+use tollgate_node::Definitions;
+
+use crate::admin::tokens;
+use crate::respond::{ProblemResponse, problem};
+
+/// A consistent backup of the limits, providers, routes and tokens, with every change that was answered before. It holds no buckets and no jobs.
+#[utoipa::path(
+    get, path = "/v1/backup",
+    responses(
+        (status = 200, description = "The backup", body = Backup),
+        (status = 422, description = "This node cannot read the key of a provider"),
+        (status = 503, description = "This node is cut off, so its copy may be stale"),
+    )
+)]
+pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Json<Backup>, ProblemResponse> {
+    let Definitions { at_ms, limits, tokens, catalog } = definitions(&gateway)?;
+
+    // A provider brings its own limits back, and a route that has lost all providers cannot be put again.
+    let limits = limits.iter().filter(|(_, limit)| limit.name.provider().is_none());
+    let routes = catalog.routes().iter().filter(|(_, route)| !route.providers.is_empty());
+    let providers = catalog.providers().iter().map(|(id, provider)| backup_provider(&gateway, id, provider));
+    Ok(axum::Json(Backup {
+        format: BACKUP_FORMAT,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        taken_ms: at_ms,
+        limits: limits.map(|(_, limit)| document_from_limit(limit)).collect(),
+        providers: providers.collect::<Result<_, _>>()?,
+        routes: routes.map(|(name, route)| document_from_route(name, route)).collect(),
+        tokens: tokens.iter().map(|(id, token)| tokens::answer(id, token)).collect(),
+    }))
+}
+
+/// The cluster's current definitions.
+pub(crate) fn definitions(gateway: &Gateway) -> Result<Definitions, Problem> {
+    let stale = |reason| problem(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}: ask a node that is ready"));
+    gateway.node().definitions().map_err(stale)
+}
+
+fn backup_provider(gateway: &Gateway, id: &str, provider: &Provider) -> Result<BackupProvider, Problem> {
+    let key = gateway.export_key(id, provider).map_err(|error| {
+        let detail = format!("cannot read the key of provider {id}: {error}; ask another node, or set the key again");
+        problem(StatusCode::UNPROCESSABLE_ENTITY, detail)
+    })?;
+    let sealed_key = key.map(|key| serde_json::to_string(&key).expect("a sealed key is JSON"));
+    Ok(BackupProvider { provider: document_from_provider(id, provider), sealed_key })
+}

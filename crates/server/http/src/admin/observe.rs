@@ -1,0 +1,195 @@
+//! Endpoints for operators and machines: health, readiness, metrics, the OpenAPI document.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::{CONNECTION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use tollgate_alerts::sample::Redis;
+use tollgate_api::{ComponentHealth, Health, HealthStatus, Problem};
+use tollgate_gateway::Gateway;
+use tollgate_node::{Node, NotReady, ShardStatus};
+use tollgate_storage::StorageHealth;
+use tollgate_telemetry::Figures;
+use utoipa::openapi::{Content, OpenApi, Ref, RefOr};
+
+use crate::respond::ProblemResponse;
+
+/// True if the node can serve, and how each part of it stands.
+#[utoipa::path(
+    get, path = "/health",
+    responses(
+        (status = 200, description = "It can serve", body = Health),
+        (status = 503, description = "It cannot", body = Health),
+    )
+)]
+pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
+    let health = node_health(&gateway);
+    let status = match health.status {
+        HealthStatus::Ok | HealthStatus::Degraded => StatusCode::OK,
+        HealthStatus::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, axum::Json(health)).into_response()
+}
+
+/// Health of a node that takes part in no cluster yet.
+pub(crate) async fn health_at_start() -> Response {
+    let waiting = component(Some("the node is starting: it waits for the other nodes of its cluster".to_owned()));
+    let components = BTreeMap::from([("raft".to_owned(), waiting)]);
+    let health = Health { status: HealthStatus::Unavailable, components };
+    (StatusCode::SERVICE_UNAVAILABLE, [(CONNECTION, "close")], axum::Json(health)).into_response()
+}
+
+fn node_health(gateway: &Gateway) -> Health {
+    let node = gateway.node();
+    let needed = [("raft", raft_health(node)), ("store", store_health(node))];
+    let can_serve = needed.iter().all(|(_, component)| component.status == HealthStatus::Ok);
+
+    // No decision waits for Redis, so without it the node serves on.
+    let redis = gateway.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
+    // Nor does any for a queue of the batch service.
+    let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(gateway)));
+    // A full node serves the buckets that it has.
+    let memory = node.is_full().then(|| ("memory", no_room(node)));
+    let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).collect();
+    let misses_one = beside.iter().any(|(_, component)| component.status != HealthStatus::Ok);
+    let status = match (can_serve, misses_one) {
+        (false, _) => HealthStatus::Unavailable,
+        (true, true) => HealthStatus::Degraded,
+        (true, false) => HealthStatus::Ok,
+    };
+
+    let components = needed.into_iter().chain(beside).map(|(name, component)| (name.to_owned(), component)).collect();
+    Health { status, components }
+}
+
+fn no_room(node: &Node) -> ComponentHealth {
+    let (buckets, bytes) = (node.buckets_held(), node.bucket_bytes());
+    let detail = format!("max_buckets or max_memory is reached: {buckets} buckets, about {bytes} bytes");
+    ComponentHealth { status: HealthStatus::Degraded, detail: Some(detail) }
+}
+
+fn redis_health(redis: Redis) -> ComponentHealth {
+    let seconds = redis.unavailable_ms / 1_000;
+    component((redis.unavailable_ms > 0).then(|| format!("not reached for {seconds} s; decisions go on without it")))
+}
+
+fn component(wrong: Option<String>) -> ComponentHealth {
+    let status = if wrong.is_none() { HealthStatus::Ok } else { HealthStatus::Unavailable };
+    ComponentHealth { status, detail: wrong }
+}
+
+/// Groups that can commit nothing, as far as this node knows.
+fn silent(groups: &[ShardStatus]) -> Vec<u32> {
+    groups.iter().filter(|group| group.leader.is_none() || !group.running).map(|group| group.id).collect()
+}
+
+fn job_health(gateway: &Gateway) -> ComponentHealth {
+    let silent = silent(&gateway.node().job_status()).len();
+    let wrong = if silent > 0 {
+        Some(format!("{silent} groups of queues have no leader that can commit"))
+    } else {
+        let queue = gateway.telemetry().queue_without_workers();
+        queue.map(|queue| format!("messages of the queue {queue} wait, and none of its workers is alive"))
+    };
+    component(wrong)
+}
+
+fn raft_health(node: &Node) -> ComponentHealth {
+    let silent = silent(&node.shard_status());
+    if !node.holds_limits() {
+        return component(Some("group 0, which holds the limits, has stopped".to_owned()));
+    }
+    if !node.has_lease() {
+        return component(Some(
+            "cut off: no leader of group 0 confirms that the limits here are the latest".to_owned(),
+        ));
+    }
+    component((!silent.is_empty()).then(|| format!("shards without a leader that can commit: {silent:?}")))
+}
+
+fn store_health(node: &Node) -> ComponentHealth {
+    match node.storage_health() {
+        StorageHealth::Healthy => component(None),
+        StorageHealth::Full { reason } => component(Some(format!("the disk is full: {reason}"))),
+        StorageHealth::Failed { reason } => component(Some(format!("the disk has failed: {reason}"))),
+    }
+}
+
+/// True if every shard has a leader, the limits are loaded, and the disk has not failed.
+#[utoipa::path(
+    get, path = "/ready",
+    responses(
+        (status = 200, description = "It is ready"),
+        (status = 503, description = "Not yet"),
+    )
+)]
+pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
+    let status = StatusCode::SERVICE_UNAVAILABLE.as_u16();
+    let not_ready = |reason: NotReady| Problem::new(status, "Not ready", reason.to_string());
+    Ok(gateway.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
+}
+
+/// The metrics, as Prometheus reads them. As long with ten million buckets as with ten.
+#[utoipa::path(
+    get, path = "/metrics",
+    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
+)]
+pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
+    let figures = Figures {
+        buckets: gateway.node().buckets_held(),
+        bucket_bytes: gateway.node().bucket_bytes(),
+        is_full: gateway.node().is_full(),
+        limits: gateway.node().limits().len(),
+        shards_led: gateway.node().shard_status().iter().filter(|shard| shard.leads).count(),
+        store_healthy: gateway.node().storage_health().is_healthy(),
+    };
+    gateway.telemetry().know(&gateway.node().limits());
+    let text = gateway.telemetry().render(&figures);
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+}
+
+/// The document as JSON. OpenAPI 3.1 has no other.
+pub(crate) fn openapi_document(mut document: OpenApi) -> String {
+    name_operations(&mut document);
+    add_problems(&mut document);
+    document.to_pretty_json().expect("a document made of our own types is JSON")
+}
+
+/// Names each operation after its method and path, such as `get_limits_by_name`. The default is the handler's name, which is not unique, and
+/// client generators refuse such a document.
+fn name_operations(document: &mut OpenApi) {
+    for (path, item) in &mut document.paths.paths {
+        let name = path.trim_start_matches("/v1").replace('/', "_").replace('{', "by_").replace('}', "");
+        let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+        for (method, operation) in ["get", "put", "post", "patch", "delete"].into_iter().zip(operations) {
+            if let Some(operation) = operation {
+                operation.operation_id = Some(format!("{method}{name}"));
+            }
+        }
+    }
+}
+
+/// Gives every error the body that it has: a problem document, where the call names no other.
+fn add_problems(document: &mut OpenApi) {
+    for path in document.paths.paths.values_mut() {
+        let operations = [&mut path.get, &mut path.put, &mut path.post, &mut path.patch, &mut path.delete];
+        let responses = operations.into_iter().flatten().flat_map(|operation| &mut operation.responses.responses);
+        for (status, response) in responses {
+            // Errors that declare no body of their own answer with a problem document (RFC 9457).
+            if let RefOr::T(response) = response
+                && status.starts_with(['4', '5'])
+                && response.content.is_empty()
+            {
+                let problem = Content::new(Some(Ref::from_schema_name("Problem")));
+                response.content.insert(Problem::MEDIA_TYPE.to_owned(), RefOr::T(problem));
+            }
+        }
+    }
+}
+
+pub(crate) async fn openapi(document: Arc<String>) -> Response {
+    ([(CONTENT_TYPE, "application/json")], document.as_str().to_owned()).into_response()
+}

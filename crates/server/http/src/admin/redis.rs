@@ -1,0 +1,34 @@
+//! `POST /v1/redis/import`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use tollgate_api::{Problem, RedisImportAnswer, RedisImportRequest};
+use tollgate_gateway::{Gateway, ImportError};
+
+use crate::body::Json;
+use crate::respond::{ProblemResponse, problem};
+
+/// Charges what older limiters have counted in Redis to the buckets of the same requests. Whatever is charged already is not charged again.
+#[utoipa::path(
+    post, path = "/v1/redis/import", request_body = RedisImportRequest,
+    responses(
+        (status = 200, description = "Keys that were read, and the limits that were charged", body = RedisImportAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 409, description = "The node has no Redis, or another import is under way"),
+        (status = 503, description = "Redis does not answer as it should"),
+    )
+)]
+pub(crate) async fn import(
+    State(gateway): State<Arc<Gateway>>,
+    Json(request): Json<RedisImportRequest>,
+) -> Result<axum::Json<RedisImportAnswer>, ProblemResponse> {
+    gateway.import(&request).await.map(axum::Json).map_err(|error| match error {
+        ImportError::Invalid(error) => Problem::from(error).into(),
+        ImportError::Absent | ImportError::Busy => problem(StatusCode::CONFLICT, error.to_string()).into(),
+        ImportError::Unavailable | ImportError::Late | ImportError::Failed(_) => {
+            problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()
+        }
+    })
+}

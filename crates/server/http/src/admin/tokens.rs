@@ -1,0 +1,96 @@
+//! `POST/GET /v1/tokens` and `DELETE /v1/tokens/{id}`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use tollgate_api::{Problem, TokenAnswer, TokenList, TokenRequest, TokenScope};
+use tollgate_auth::{Scope, Scopes, Token};
+use tollgate_gateway::Gateway;
+
+use crate::body::Json;
+use crate::place::Name;
+use crate::respond::{ProblemResponse, change_problem};
+
+pub(crate) fn scope(scope: TokenScope) -> Scope {
+    match scope {
+        TokenScope::Acquire => Scope::Acquire,
+        TokenScope::Read => Scope::Read,
+        TokenScope::Admin => Scope::Admin,
+        TokenScope::Jobs => Scope::Jobs,
+        TokenScope::Llm => Scope::Llm,
+    }
+}
+
+fn written(scope: Scope) -> TokenScope {
+    match scope {
+        Scope::Acquire => TokenScope::Acquire,
+        Scope::Read => TokenScope::Read,
+        Scope::Admin => TokenScope::Admin,
+        Scope::Jobs => TokenScope::Jobs,
+        Scope::Llm => TokenScope::Llm,
+    }
+}
+
+pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
+    TokenAnswer {
+        id: id.to_owned(),
+        name: token.name.clone(),
+        scopes: token.scopes.iter().map(written).collect(),
+        prefixes: token.prefixes.iter().cloned().collect(),
+        labels: token.labels.clone(),
+        created_ms: token.created_ms,
+        expires_ms: token.expires_ms,
+        last_used_ms: token.last_used_ms,
+        token: None,
+    }
+}
+
+/// Makes a token. The answer is the only place where it is ever shown.
+#[utoipa::path(
+    post, path = "/v1/tokens", request_body = TokenRequest,
+    responses(
+        (status = 201, description = "It is made, and good at every node", body = TokenAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 409, description = "There are too many tokens"),
+        (status = 413, description = "The body is too large"),
+        (status = 503, description = "It could not be committed"),
+    )
+)]
+pub(crate) async fn create(
+    State(gateway): State<Arc<Gateway>>,
+    Json(request): Json<TokenRequest>,
+) -> Result<Response, ProblemResponse> {
+    request.validate().map_err(Problem::from)?;
+    let scopes: Scopes = request.scopes.into_iter().map(scope).collect();
+    let made = gateway.make_token(request.name, scopes, |token| {
+        token.prefixes = request.prefixes.into_iter().collect();
+        token.labels = request.labels;
+        token.expires_ms = request.ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
+    });
+    let (text, id, token) = made.await.map_err(|error| change_problem(&error))?;
+    let answer = TokenAnswer { token: Some(text), ..answer(&id, &token) };
+    Ok((StatusCode::CREATED, axum::Json(answer)).into_response())
+}
+
+/// All tokens, without their secrets.
+#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, description = "All tokens", body = TokenList)))]
+pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<TokenList> {
+    let tokens = gateway.node().tokens();
+    axum::Json(TokenList { tokens: tokens.iter().map(|(id, token)| answer(id, token)).collect() })
+}
+
+/// Revokes a token: from the answer on, no node lets anybody in who has it.
+#[utoipa::path(
+    delete, path = "/v1/tokens/{id}", params(("id" = String, Path, description = "The token's id")),
+    responses(
+        (status = 204, description = "It is revoked"),
+        (status = 404, description = "There is no such token"),
+        (status = 503, description = "It could not be committed"),
+    )
+)]
+pub(crate) async fn revoke(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
+    gateway.node().revoke_token(id).await.map_err(|error| change_problem(&error))?;
+    Ok(StatusCode::NO_CONTENT)
+}

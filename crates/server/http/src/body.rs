@@ -1,0 +1,120 @@
+//! Reads a request's body, up to a size and for a time.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{FromRequest, Request};
+use axum::http::header::{CONTENT_LENGTH, EXPECT};
+use axum::http::{StatusCode, Version};
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use serde::de::DeserializeOwned;
+use tollgate_api::{Problem, parse_json};
+use tollgate_gateway::{ByteBudget, HeldBytes};
+
+use crate::respond::{ProblemResponse, over_budget, problem};
+
+/// The largest body that is read, but for calls to AI providers.
+pub(crate) const MAX_BYTES: usize = 1 << 20;
+
+/// The largest body of a call to an AI provider, or of messages for one: pictures come in it.
+pub(crate) const MAX_CALL_BYTES: usize = 32 << 20;
+
+/// Part of a body that is too large which is read before the answer: a client that only reads once it has written still
+/// sees the answer, and one that never ends does not keep us.
+const MAX_DISCARDED_BYTES: usize = 32 << 20;
+
+/// Least share of the budget of a request by HTTP/2: the bound of connections does not bound their number.
+const STREAM_BYTES: usize = 20 << 10;
+
+/// Deadline of a body. A client that is slower holds a connection for nothing.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// Deadline for the rest of a body that is too large before it is refused.
+const DISCARD_DEADLINE: Duration = Duration::from_secs(1);
+
+/// A body that is JSON of type `T`, whatever its content type: `curl -d` sends none that fits.
+pub(crate) struct Json<T>(pub T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
+    type Rejection = ProblemResponse;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ProblemResponse> {
+        let Raw(body) = Raw::from_request(request, state).await?;
+        parse_json(&body).map(Self).map_err(|error| ProblemResponse(error.into()))
+    }
+}
+
+/// A body as it came.
+pub(crate) struct Raw(pub Bytes);
+
+impl<S: Send + Sync> FromRequest<S> for Raw {
+    type Rejection = ProblemResponse;
+
+    async fn from_request(request: Request, _state: &S) -> Result<Self, ProblemResponse> {
+        let body = request.into_body().collect().await;
+        body.map(|body| Self(body.to_bytes())).map_err(|error| ProblemResponse(broken_off(&error)))
+    }
+}
+
+/// Waits for the body of a request, which may have so many bytes. The request has it at hand from then on; its share of the budget is to be
+/// kept until it is answered.
+pub(crate) async fn receive(
+    request: Request,
+    max_bytes: usize,
+    budget: &ByteBudget,
+) -> Result<(Request, HeldBytes<'_>), Problem> {
+    let (head, body) = request.into_parts();
+    let announced = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
+    if announced > max_bytes {
+        // A client with `Expect: 100-continue` is refused at once. Any other sends the body anyway, and sees no answer before it is read.
+        if !head.headers.contains_key(EXPECT) {
+            tokio::time::timeout(DISCARD_DEADLINE, discard(body, 0)).await.ok();
+        }
+        return Err(too_large(max_bytes));
+    }
+
+    // Bytes count as they arrive, so that heads alone cannot use the budget up.
+    let mut held = budget.hold(if head.version == Version::HTTP_2 { STREAM_BYTES } else { 0 }).map_err(over_budget)?;
+    let make_room =
+        |bytes| if bytes > max_bytes { Err(too_large(max_bytes)) } else { held.grow_to(bytes).map_err(over_budget) };
+    let late =
+        |_| problem(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {} s", DEADLINE.as_secs()));
+    let body = tokio::time::timeout(DEADLINE, collect(body, announced, make_room)).await.map_err(late)??;
+    Ok((Request::from_parts(head, Body::from(body)), held))
+}
+
+fn broken_off(error: &axum::Error) -> Problem {
+    problem(StatusCode::BAD_REQUEST, format!("the body broke off: {error}"))
+}
+
+fn too_large(max_bytes: usize) -> Problem {
+    let detail = format!("a body may have {max_bytes} bytes");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE.as_u16(), "Content Too Large", detail)
+}
+
+async fn collect(
+    mut body: Body,
+    announced: usize,
+    mut make_room: impl FnMut(usize) -> Result<(), Problem>,
+) -> Result<Bytes, Problem> {
+    let mut bytes = BytesMut::with_capacity(announced.min(MAX_BYTES));
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| broken_off(&error))?;
+        let Ok(data) = frame.into_data() else { continue };
+        if let Err(problem) = make_room(bytes.len() + data.len()) {
+            let read = std::mem::take(&mut bytes).len() + data.len();
+            tokio::time::timeout(DISCARD_DEADLINE, discard(body, read)).await.ok();
+            return Err(problem);
+        }
+        bytes.extend_from_slice(&data);
+    }
+    Ok(bytes.freeze())
+}
+
+async fn discard(mut body: Body, mut read: usize) {
+    while read < MAX_DISCARDED_BYTES {
+        let Some(Ok(frame)) = body.frame().await else { return };
+        read += frame.data_ref().map_or(0, Bytes::len);
+    }
+}

@@ -1,0 +1,58 @@
+//! Refusals of requests that are not let in, and the check of those whose bodies take their time.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use tollgate_api::headers::retry_after;
+use tollgate_auth::Scope;
+use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
+
+use crate::respond::{FullResponse, RETRY_AFTER, problem};
+
+/// Answer to a request that is not let in.
+pub(crate) fn refusal(error: &AccessError) -> FullResponse {
+    let (status, header) = match error {
+        AccessError::Rejected(_) | AccessError::TokenRequired(_) => {
+            (StatusCode::UNAUTHORIZED, Some(("www-authenticate", "Bearer".to_owned())))
+        }
+        AccessError::TooManyFailures(wait) => {
+            let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+            (StatusCode::TOO_MANY_REQUESTS, Some((RETRY_AFTER, retry_after(wait_ms))))
+        }
+        AccessError::CutOff => (StatusCode::SERVICE_UNAVAILABLE, Some((RETRY_AFTER, "1".to_owned()))),
+        AccessError::NoTokenYet | AccessError::Scope(_) | AccessError::Bound => (StatusCode::FORBIDDEN, None),
+    };
+    let response = FullResponse::from(problem(status, error.to_string()));
+    FullResponse { headers: header.into_iter().collect(), ..response }
+}
+
+/// Judges the sender of an upload anew, once it has come.
+#[derive(Clone)]
+pub(crate) struct Confirmation {
+    gateway: Arc<Gateway>,
+    grant: Grant,
+    /// Credential and address; `None` for the operator.
+    client: Option<(Option<String>, IpAddr)>,
+    scope: Scope,
+}
+
+impl Confirmation {
+    /// Notes who has sent a request.
+    pub(crate) fn new(gateway: &Arc<Gateway>, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Self {
+        let client = match caller {
+            Caller::Operator => None,
+            Caller::Client { credential, address } => Some((credential.map(str::to_owned), address)),
+        };
+        Self { gateway: Arc::clone(gateway), grant: grant.clone(), client, scope }
+    }
+
+    /// Checks that the sender may still do what it asks for.
+    pub(crate) fn confirm(&self) -> Result<(), AccessError> {
+        let caller = match &self.client {
+            None => Caller::Operator,
+            Some((credential, address)) => Caller::Client { credential: credential.as_deref(), address: *address },
+        };
+        self.gateway.confirm(&self.grant, caller, self.scope)
+    }
+}

@@ -1,0 +1,12 @@
+//! Connections: listeners, TLS, bounds, and the fast path that bypasses hyper.
+
+pub(crate) mod admin_socket;
+pub(crate) mod attended;
+pub(crate) mod checked_heads;
+pub(crate) mod connection_table;
+pub(crate) mod fast_path;
+pub(crate) mod listener;
+pub(crate) mod open_files;
+pub(crate) mod protocol;
+pub(crate) mod shared_stream;
+pub(crate) mod tls;

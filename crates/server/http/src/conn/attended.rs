@@ -1,0 +1,242 @@
+//! The service of one connection: ends a request whose client has gone.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::RouterIntoService;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
+use hyper::body::Incoming;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tollgate_api::Problem;
+
+use crate::access::Origin;
+use crate::conn::connection_table::Admission;
+use crate::conn::shared_stream::SharedStream;
+use crate::respond::{ProblemResponse, problem};
+
+/// Grace period of a request whose client has closed its side: a client may do so and still read an answer that is nearly there. One
+/// that waits for its turn is given up then, and is noticed to have gone within 100 ms.
+const GRACE: Duration = Duration::from_millis(50);
+
+/// The router, and the connection whose requests it answers.
+pub(crate) struct Attended {
+    router: TowerToHyperService<RouterIntoService<Incoming>>,
+    stream: SharedStream,
+    admission: Admission,
+}
+
+impl Attended {
+    pub(crate) fn new(router: &Router, stream: SharedStream, admission: Admission) -> Self {
+        Self { router: TowerToHyperService::new(router.clone().into_service()), stream, admission }
+    }
+}
+
+impl Service<Request<Incoming>> for Attended {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
+
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        request.extensions_mut().insert(Origin::Client(self.stream.client_address()));
+        request.extensions_mut().insert(self.admission);
+        let (answer, stream) = (self.router.call(request), self.stream.clone());
+        async move {
+            stream.begin_answer();
+            let answer = attend(&stream, answer).await;
+            stream.end_answer();
+            let response = answer.unwrap_or_else(|| Ok(ProblemResponse(given_up()).into_response()));
+            response.map(|response| until_gone(response, stream))
+        }
+        .boxed()
+    }
+}
+
+/// Ends a stream whose client has gone, which hyper notices only when it writes: the next part may be long in coming.
+fn until_gone(response: Response, stream: SharedStream) -> Response {
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let in_use = stream.in_use();
+    let gone = async move {
+        gone(&stream).await;
+        drop(in_use);
+    }
+    .boxed();
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(gone)))
+}
+
+/// Waits for the answer to a request of this connection; `None` if the client has gone before.
+pub(crate) async fn attend<T>(stream: &SharedStream, answer: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        answer = answer => Some(answer),
+        () = gone(stream) => None,
+    }
+}
+
+/// Waits until the client has gone, and a moment longer.
+async fn gone(stream: &SharedStream) {
+    stream.closed().await;
+    tokio::time::sleep(GRACE).await;
+}
+
+/// For a client that has only closed its side, and reads on.
+pub(crate) fn given_up() -> Problem {
+    let detail = "given up: the client closed its side of the connection while the request waited";
+    problem(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_types, reason = "a client that closes its side needs a socket")]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use axum::routing::get;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+    use tokio::sync::{oneshot, watch};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::{Api, Listener};
+
+    /// Deadline of whatever these tests wait for, on a busy machine.
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    /// Requests that are never answered, within half of the grace, and at once.
+    const WAIT: &str = "GET /wait HTTP/1.1\r\nhost: a\r\n\r\n";
+    const SOON: &str = "GET /soon HTTP/1.1\r\nhost: a\r\n\r\n";
+    const QUICK: &str = "GET /quick HTTP/1.1\r\nhost: a\r\n\r\n";
+
+    /// Counts the requests that wait.
+    #[derive(Clone, Default)]
+    struct Waiting(Arc<AtomicUsize>);
+
+    struct Counted(Waiting);
+
+    impl Waiting {
+        fn count(&self) -> Counted {
+            self.0.fetch_add(1, Ordering::SeqCst);
+            Counted(self.clone())
+        }
+
+        async fn until(&self, expected: usize) {
+            let is_so = async {
+                while self.0.load(Ordering::SeqCst) != expected {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+            };
+            timeout(PATIENCE, is_so).await.unwrap_or_else(|_| panic!("{expected} requests were to wait"));
+        }
+    }
+
+    impl Drop for Counted {
+        fn drop(&mut self) {
+            self.0.0.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+
+    /// A server, until the sender is dropped, that counts who waits; and a connection to it.
+    async fn connected() -> (Waiting, TcpStream, oneshot::Sender<()>) {
+        let waiting = Waiting::default();
+        let counted = waiting.clone();
+        let wait = async move || {
+            let _counted = counted.count();
+            std::future::pending::<()>().await;
+        };
+
+        let soon = async || {
+            tokio::time::sleep(GRACE / 2).await;
+            "soon"
+        };
+
+        let quick = async || "quick";
+        let router = Router::new().route("/wait", get(wait)).route("/soon", get(soon)).route("/quick", get(quick));
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), None, tollgate_config::Connections::default())
+            .await
+            .expect("loopback can be listened on");
+        let address = listener.address().expect("it is bound");
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (_, apis) = watch::channel(Api { router, gateway: None, pages: Arc::default(), proxies: Arc::default() });
+        tokio::spawn(listener.serve(apis, async { stopped.await.unwrap_or_default() }, Duration::ZERO));
+        (waiting, TcpStream::connect(address).await.expect("it listens"), stop)
+    }
+
+    /// Answers to a client that sends these requests and closes its side while one of them waits, or none.
+    async fn read_after_half_close(requests: &[&str], waits: bool) -> String {
+        let (waiting, mut client, _stop) = connected().await;
+        client.write_all(requests.concat().as_bytes()).await.expect("it takes a few bytes");
+        waiting.until(usize::from(waits)).await;
+        client.shutdown().await.expect("it is connected");
+        waiting.until(0).await;
+        let mut text = String::new();
+        let read = timeout(PATIENCE, client.read_to_string(&mut text)).await;
+        read.expect("the server closes its side, too").expect("in order");
+        text
+    }
+
+    #[tokio::test]
+    async fn a_client_that_closes_its_side_is_noticed_whatever_it_has_sent_before() {
+        for (requests, statuses) in [(&[WAIT][..], &["503"][..]), (&[WAIT, QUICK], &["503", "200"])] {
+            let text = read_after_half_close(requests, true).await;
+            let answered: Vec<&str> = text.split("HTTP/1.1 ").skip(1).map(|answer| &answer[..3]).collect();
+            assert_eq!(answered, statuses, "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_closes_its_connection_is_noticed_whatever_it_has_sent_before() {
+        for requests in [&[WAIT][..], &[WAIT, QUICK]] {
+            let (waiting, mut client, _stop) = connected().await;
+            client.write_all(requests.concat().as_bytes()).await.expect("it takes a few bytes");
+            waiting.until(1).await;
+            drop(client);
+            waiting.until(0).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_is_nearly_there_reaches_a_client_that_has_closed_its_side() {
+        for (request, body) in [(QUICK, "quick"), (SOON, "soon")] {
+            let text = read_after_half_close(&[request], false).await;
+            assert!(text.starts_with("HTTP/1.1 200") && text.ends_with(body), "{text}");
+        }
+    }
+
+    /// On a clock that runs ahead whenever nothing else is to be done.
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_asks_nothing_or_does_not_end_its_head_is_cut_off_and_one_that_pauses_stays() {
+        let (_waiting, mut client, _stop) = connected().await;
+        let mut answer = [0; 12];
+        for pause_s in [5, 60, 60] {
+            tokio::time::sleep(Duration::from_secs(pause_s)).await;
+            client.write_all(QUICK.as_bytes()).await.expect("it is connected");
+            client.read_exact(&mut answer).await.expect("it is answered");
+            assert_eq!(&answer, b"HTTP/1.1 200");
+            while client.read(&mut [0; 1_024]).now_or_never().is_some() {}
+        }
+        client.write_all(&QUICK.as_bytes()[..10]).await.expect("it is connected");
+        let (_waiting, silent, _stop) = connected().await;
+        for mut client in [client, silent] {
+            let ended = timeout(Duration::from_secs(30), client.read(&mut answer)).await.expect("it is cut off");
+            assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_sends_more_requests_and_stays_is_not_taken_to_have_gone() {
+        let (waiting, mut client, _stop) = connected().await;
+        client.write_all([WAIT, QUICK].concat().as_bytes()).await.expect("it takes a few bytes");
+        waiting.until(1).await;
+        tokio::time::sleep(4 * GRACE).await;
+        waiting.until(1).await;
+    }
+}

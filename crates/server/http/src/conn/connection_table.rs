@@ -1,0 +1,137 @@
+//! The open connections, bounded in all and for each address.
+//!
+//! At a bound, a new connection takes the place of an idle one. If none is idle, it joins a small reserve in which only probes are answered.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tollgate_config::Connections;
+
+use crate::conn::open_files::room_for_connections;
+use crate::conn::shared_stream::SharedStream;
+
+/// Most connections of the reserve. One more closes the oldest.
+const RESERVE: usize = 32;
+
+/// Idle time after which a connection may be closed for another. One that is in steady use never is.
+const MIN_IDLE: Duration = Duration::from_secs(1);
+
+/// Least time between two log lines that say that a bound is reached.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Connections by their numbers, the oldest first.
+type Streams = BTreeMap<u64, SharedStream>;
+
+/// The open connections of a listener.
+pub(crate) struct ConnectionTable {
+    max: usize,
+    max_per_address: usize,
+    max_reserve: usize,
+    open: Arc<Mutex<Open>>,
+    next: u64,
+    warned: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Open {
+    all: Streams,
+    by_address: BTreeMap<IpAddr, Streams>,
+    reserve: Streams,
+}
+
+/// The kind of place that a connection has.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Admission {
+    /// Within the bounds.
+    Regular,
+    /// Beyond them: for one request, which is answered only if it is a probe.
+    Reserve,
+}
+
+/// The place of a connection, until it is dropped.
+pub(crate) struct Slot {
+    pub(crate) admission: Admission,
+    number: u64,
+    open: Arc<Mutex<Open>>,
+}
+
+impl ConnectionTable {
+    /// A table for as many of the wanted connections as files may be open.
+    pub(crate) fn new(bounds: &Connections) -> Self {
+        let room = room_for_connections(bounds.max + RESERVE);
+        let max = bounds.max.min(room - RESERVE.min(room / 4));
+        let max_per_address = bounds.max_per_address.unwrap_or(max - max / 10);
+        Self { max, max_per_address, max_reserve: room - max, open: Arc::default(), next: 0, warned: None }
+    }
+
+    /// Number of sockets that may be open: all places, and a new one that takes the place of another.
+    pub(crate) fn sockets(&self) -> usize {
+        self.max + self.max_reserve + 1
+    }
+
+    /// Finds a place for a new connection.
+    pub(crate) fn admit(&mut self, stream: &SharedStream) -> Slot {
+        self.next += 1;
+        let (number, address, now) = (self.next, stream.client_address(), Instant::now());
+        let mut open = self.open.lock();
+
+        // An address at its own bound displaces only its own connections.
+        let own = open.by_address.get(&address).filter(|own| own.len() >= self.max_per_address);
+        let rivals = own.or((open.all.len() >= self.max).then_some(&open.all));
+        if rivals.is_some() && self.warned.is_none_or(|warned| now - warned > WARN_EVERY) {
+            self.warned = Some(now);
+            tracing::warn!(%address, open = open.all.len(), "connections.max or connections.max_per_address is reached");
+        }
+        let (admission, displaced) = match rivals.map(|rivals| oldest_idle(rivals, now)) {
+            None => (Admission::Regular, None),
+            Some(Some(idle)) => (Admission::Regular, Some(idle)),
+            Some(None) => (
+                Admission::Reserve,
+                open.reserve.keys().next().copied().filter(|_| open.reserve.len() >= self.max_reserve),
+            ),
+        };
+
+        if let Some(displaced) = displaced.and_then(|number| open.remove(number)) {
+            displaced.close();
+        }
+        open.insert(number, stream, admission);
+        debug_assert!(open.all.len() <= self.max, "{} connections are open", open.all.len());
+        Slot { admission, number, open: Arc::clone(&self.open) }
+    }
+}
+
+fn oldest_idle(streams: &Streams, now: Instant) -> Option<u64> {
+    streams.iter().find(|(_, stream)| stream.idle_time(now) >= MIN_IDLE).map(|(number, _)| *number)
+}
+
+impl Open {
+    fn insert(&mut self, number: u64, stream: &SharedStream, admission: Admission) {
+        if admission == Admission::Reserve {
+            self.reserve.insert(number, stream.clone());
+        } else {
+            self.all.insert(number, stream.clone());
+            self.by_address.entry(stream.client_address()).or_default().insert(number, stream.clone());
+        }
+    }
+
+    fn remove(&mut self, number: u64) -> Option<SharedStream> {
+        let Some(stream) = self.all.remove(&number) else { return self.reserve.remove(&number) };
+        let own = self.by_address.entry(stream.client_address()).or_default();
+        own.remove(&number);
+        if own.is_empty() {
+            self.by_address.remove(&stream.client_address());
+        }
+        Some(stream)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        // Dropped after the lock, for that closes the socket.
+        let _stream = self.open.lock().remove(self.number);
+    }
+}

@@ -1,0 +1,161 @@
+//! Connections by TLS, with HTTP/1.1 or HTTP/2 as the client likes (ALPN, RFC 7301).
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::HeaderValue;
+use axum::http::header::STRICT_TRANSPORT_SECURITY;
+use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::response::Response;
+use futures::stream::{StreamExt, unfold};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{Error, RootCertStore, ServerConfig};
+
+use crate::Api;
+use crate::access::Origin;
+use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
+use crate::conn::connection_table::Admission;
+use crate::conn::shared_stream::SharedStream;
+
+/// Deadline of a handshake, and then of the first request.
+const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
+
+/// The most requests at once on a connection by HTTP/2.
+const MAX_STREAMS: u32 = 250;
+
+/// Browsers are to come by TLS from then on, for a year (RFC 6797).
+const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
+
+/// The certificate that clients are shown. Clones are the same.
+#[derive(Clone, Debug)]
+pub struct Tls(Arc<ArcSwap<ServerConfig>>);
+
+impl Tls {
+    /// Shows `own`. With `clients`, takes only clients whose certificate one of these authorities vouches for.
+    ///
+    /// # Errors
+    /// No authorities.
+    pub fn new(own: CertifiedKey, clients: Option<RootCertStore>) -> Result<Self, Error> {
+        Ok(Self(Arc::new(ArcSwap::from_pointee(settings(own, clients)?))))
+    }
+
+    /// The same, from the next connection on. Those that there are stay.
+    ///
+    /// # Errors
+    /// As [`Tls::new`].
+    pub fn renew(&self, own: CertifiedKey, clients: Option<RootCertStore>) -> Result<(), Error> {
+        self.0.store(Arc::new(settings(own, clients)?));
+        Ok(())
+    }
+
+    /// Answers requests until the connection ends. Once the node stops, or has started, it ends with the requests that are under way.
+    ///
+    /// # Errors
+    /// The handshake failed, or the connection broke off.
+    pub(crate) async fn serve(
+        &self,
+        socket: SharedStream,
+        admission: Admission,
+        mut apis: watch::Receiver<Api>,
+        mut stopping: watch::Receiver<bool>,
+    ) -> io::Result<()> {
+        let accepting = timeout(HANDSHAKE_DEADLINE, TlsAcceptor::from(self.0.load_full()).accept(socket.clone()));
+        let stream = tokio::select! {
+            accepted = accepting => accepted??,
+            _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
+        };
+
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let (reader, writer) = tokio::io::split(stream);
+        let reader = if is_http2 {
+            CheckedHeads::unchecked(reader)
+        } else {
+            CheckedHeads::new(Default::default(), None, reader)
+        };
+        let stream = tokio::io::join(reader, writer);
+
+        let api = apis.borrow_and_update().clone();
+        let router = api.router.layer(from_fn_with_state((socket.clone(), admission), attend));
+        let router = router.layer(map_response(with_hsts));
+        let builder = auto::Builder::new(TokioExecutor::new());
+        let mut builder = if is_http2 { builder.http2_only() } else { builder.http1_only() };
+        builder.http1().max_buf_size(BUFFER_BYTES);
+        builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
+        let service = TowerToHyperService::new(router.into_service::<Incoming>());
+        let connection = builder.serve_connection(TokioIo::new(stream), service);
+        tokio::pin!(connection);
+        tokio::select! {
+            biased;
+            ended = &mut connection => return ended.map_err(io::Error::other),
+            () = never_used(&socket) => return Ok(()),
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            // By HTTP/2 a client would go on asking the answers of a node that starts.
+            _ = apis.changed(), if api.gateway.is_none() => {}
+        }
+        connection.as_mut().graceful_shutdown();
+        connection.await.map_err(io::Error::other)
+    }
+}
+
+/// Resolves if the first request does not come in time.
+async fn never_used(stream: &SharedStream) {
+    tokio::time::sleep(HANDSHAKE_DEADLINE).await;
+    if !stream.is_unused() {
+        std::future::pending().await
+    }
+}
+
+/// Tells a request where it came from, and keeps its connection in use until it is answered, or its stream has ended.
+async fn attend(
+    State((stream, admission)): State<(SharedStream, Admission)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    request.extensions_mut().insert(Origin::Client(stream.client_address()));
+    request.extensions_mut().insert(admission);
+    let _in_use = stream.in_use();
+    let response = next.run(request).await;
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+
+    // Only the wait for the next part counts. By HTTP/2 a client can take nothing without blocking the socket, and then it is idle.
+    let next_part = async |(mut parts, stream): (BodyDataStream, SharedStream)| {
+        let _in_use = stream.in_use();
+        Some((parts.next().await?, (parts, stream)))
+    };
+    response.map(|body| Body::from_stream(unfold((body.into_data_stream(), stream), next_part).fuse()))
+}
+
+async fn with_hsts(mut response: Response) -> Response {
+    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HSTS);
+    response
+}
+
+fn settings(own: CertifiedKey, clients: Option<RootCertStore>) -> Result<ServerConfig, Error> {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions()?;
+    let builder = match clients {
+        None => builder.with_no_client_auth(),
+        Some(authorities) => {
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider).build();
+            builder.with_client_cert_verifier(verifier.map_err(|error| Error::General(error.to_string()))?)
+        }
+    };
+    let mut settings = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+    settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(settings)
+}

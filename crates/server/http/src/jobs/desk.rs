@@ -1,0 +1,23 @@
+//! The batch service, as handlers find it in a request.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::FromRequestParts;
+use axum::extract::rejection::ExtensionRejection;
+use axum::http::request::Parts;
+use tollgate_gateway::Grant;
+use tollgate_job_service::JobDesk;
+
+/// The batch service, as whoever asks may use it.
+pub(crate) struct Desk(pub(crate) JobDesk);
+
+impl<S: Send + Sync> FromRequestParts<S> for Desk {
+    type Rejection = ExtensionRejection;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ExtensionRejection> {
+        let Extension(desk) = Extension::<Arc<JobDesk>>::from_request_parts(parts, state).await?;
+        let Extension(grant) = Extension::<Grant>::from_request_parts(parts, state).await?;
+        Ok(Self(desk.open_for(grant)))
+    }
+}

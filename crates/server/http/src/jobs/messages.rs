@@ -1,0 +1,82 @@
+//! `/v1/messages`.
+
+use std::time::Duration;
+
+use crate::body::Raw;
+use crate::place::Name;
+use crate::respond::{ProblemResponse, bad_field};
+use axum::Json;
+use axum::http::header::LOCATION;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use tollgate_api::{MAX_WAIT_MS, MessageAnswer, MessageRequest, Problem, parse_json};
+use tollgate_job_service::Submitted;
+
+use super::desk::Desk;
+use super::problems::refused;
+use super::upload::idempotency_key;
+
+/// Submits one message, which survives any crash from the answer on, and waits for its result if that is asked for.
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/messages", params(("queue" = String, Path, description = "Name of the queue")),
+    request_body = MessageRequest,
+    responses(
+        (status = 201, description = "The message, with its result if it came in time", body = MessageAnswer),
+        (status = 400, description = "The message is invalid"),
+        (status = 404, description = "There is no such queue"),
+        (status = 409, description = "The queue is draining, or the idempotency key was used for another submission"),
+        (status = 413, description = "The body is too large"),
+        (status = 422, description = "It is larger than the tenant's quota"),
+        (status = 429, description = "The tenant's quota is used up"),
+        (status = 503, description = "It could not be committed"),
+        (status = 507, description = "The disk is full"),
+    )
+)]
+pub(super) async fn submit(
+    Desk(desk): Desk,
+    Name(queue): Name,
+    headers: HeaderMap,
+    Raw(body): Raw,
+) -> Result<Response, ProblemResponse> {
+    let key = idempotency_key(&headers)?;
+    let MessageRequest { message, wait_ms } = parse_json(&body).map_err(Problem::from)?;
+    if wait_ms > MAX_WAIT_MS {
+        return Err(bad_field("wait_ms", format!("must be at most {MAX_WAIT_MS}")));
+    }
+    let submitted = Submitted { queue, key, ..Submitted::default() };
+    let mut upload = desk.submit(submitted).await.map_err(refused)?;
+    if let Err(error) = upload.push(message).await {
+        upload.discard().await;
+        return Err(refused(error));
+    }
+    let (batch, _) = upload.finish(*blake3::hash(&body).as_bytes()).await.map_err(refused)?;
+    let answer = desk.first_message(batch, Duration::from_millis(wait_ms)).await.map_err(refused)?;
+    let place = format!("/v1/messages/{}", answer.message_id);
+    Ok((StatusCode::CREATED, [(LOCATION, place)], Json(answer)).into_response())
+}
+
+/// A message, and its result as soon as there is one.
+#[utoipa::path(
+    get, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
+    responses(
+        (status = 200, description = "The message", body = MessageAnswer),
+        (status = 404, description = "There is no such message"),
+        (status = 503, description = "Its group has no leader"),
+    )
+)]
+pub(super) async fn get(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {
+    desk.message(&message).await.map(Json).map_err(refused)
+}
+
+/// Cancels a message, also one that a worker has: its answer will not count.
+#[utoipa::path(
+    delete, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
+    responses(
+        (status = 200, description = "The message as it is now", body = MessageAnswer),
+        (status = 404, description = "There is no such message"),
+        (status = 503, description = "It could not be committed"),
+    )
+)]
+pub(super) async fn cancel(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {
+    desk.cancel_message(&message).await.map(Json).map_err(refused)
+}

@@ -1,0 +1,36 @@
+//! Shared parts of foreign protocols: queue selection, and pages of lists.
+
+use crate::respond::{ProblemResponse, bad_field};
+use axum::http::HeaderMap;
+use serde_json::{Value, json};
+use tollgate_job_service::JobDesk;
+
+use super::problems::refused;
+
+/// The header that names a queue, and the one where there is none.
+const QUEUE: &str = "x-tollgate-queue";
+const DEFAULT_QUEUE: &str = "default";
+
+/// A day in seconds.
+pub(super) const DAY_S: u64 = 24 * 60 * 60;
+
+/// A page of a list, with the ids of its first and last entry.
+pub(super) fn page(entries: &[Value], has_more: bool) -> Value {
+    let id = |entry: Option<&Value>| entry.map(|entry| entry["id"].clone());
+    let (first_id, last_id) = (id(entries.first()), id(entries.last()));
+    json!({"data": entries, "first_id": first_id, "last_id": last_id, "has_more": has_more})
+}
+
+/// The queue of a request. The default one is made when it is needed.
+pub(super) async fn queue_of(desk: &JobDesk, headers: &HeaderMap) -> Result<String, ProblemResponse> {
+    match headers.get(QUEUE) {
+        Some(queue) => {
+            let queue = queue.to_str().map_err(|_| bad_field(QUEUE, "must be the name of a queue"))?;
+            Ok(queue.to_owned())
+        }
+        None => {
+            desk.ensure_queue(DEFAULT_QUEUE).await.map_err(refused)?;
+            Ok(DEFAULT_QUEUE.to_owned())
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Messages and batches.
+
+use crate::body::Raw;
+use crate::place::{Name, Parameters};
+use crate::respond::{ProblemResponse, bad_field};
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tollgate_api::{BatchEvent, BatchRequest, BatchWebhook, JobMessage, Problem, parse_json};
+use tollgate_job_service::{JobDesk, ResultFormat, Submitted};
+use tollgate_jobs::BatchId;
+
+use super::forms::{done, or_default};
+use crate::jobs::batches::download;
+use crate::jobs::desk::Desk;
+use crate::jobs::problems::refused;
+use crate::jobs::upload::within;
+
+/// Ends of a batch that a webhook wants to hear of.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+enum Event {
+    #[default]
+    #[serde(rename = "on_complete")]
+    Complete,
+    #[serde(rename = "on_error")]
+    Error,
+    #[serde(rename = "on_partial")]
+    Partial,
+}
+
+impl Event {
+    /// The ends of a batch that it stands for; none for all.
+    fn ends(self) -> Vec<BatchEvent> {
+        match self {
+            Self::Complete => Vec::new(),
+            Self::Error => vec![BatchEvent::Partial, BatchEvent::Failed],
+            Self::Partial => vec![BatchEvent::Partial],
+        }
+    }
+}
+
+/// A batch, or one message: `prompt` with what stands beside it.
+#[derive(Default, Deserialize)]
+#[serde(default, expecting = "an object with `queue_id` and `messages`")]
+struct NewMessages {
+    queue_id: String,
+    messages: Option<Vec<JobMessage>>,
+    prompt: Option<String>,
+    /// For all messages without one of their own.
+    system_prompt: Option<String>,
+    supportive_variable: Value,
+    model: Option<String>,
+    webhook_url: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    webhook_event: Event,
+    #[serde(deserialize_with = "or_default")]
+    metadata: Map<String, Value>,
+}
+
+/// Submits messages. Returns the batch and how many it has.
+async fn take(desk: &JobDesk, body: &[u8]) -> Result<(BatchId, u32), ProblemResponse> {
+    let new: NewMessages = parse_json(body).map_err(Problem::from)?;
+    if new.queue_id.is_empty() {
+        return Err(bad_field("queue_id", "is missing"));
+    }
+    let NewMessages { prompt, system_prompt, supportive_variable, model, .. } = new;
+    let messages = match (new.messages, prompt) {
+        (Some(messages), None) => messages,
+        (None, Some(prompt)) => vec![JobMessage { prompt: Some(prompt), supportive_variable, ..JobMessage::default() }],
+        (Some(_), Some(_)) => return Err(bad_field("prompt", "stands beside `messages`: keep one of them")),
+        (None, None) => return Err(bad_field("messages", "is missing")),
+    };
+    let webhook = new.webhook_url.map(|url| BatchWebhook { url, secret: None, events: new.webhook_event.ends() });
+    let request = BatchRequest { webhook, metadata: new.metadata, ..BatchRequest::default() };
+    let submitted = Submitted { queue: new.queue_id, request, ..Submitted::default() };
+    let mut upload = desk.submit(submitted).await.map_err(refused)?;
+    let count = messages.len() as u32;
+    for (index, mut message) in messages.into_iter().enumerate() {
+        if message.prompt.is_some() {
+            message.system_prompt = message.system_prompt.or_else(|| system_prompt.clone());
+        }
+        message.model = message.model.or_else(|| model.clone());
+        if let Err(error) = upload.push(message).await {
+            upload.discard().await;
+            return Err(refused(within(error, "messages", index)));
+        }
+    }
+    let (batch, _) = upload.finish(*blake3::hash(body).as_bytes()).await.map_err(refused)?;
+    Ok((batch, count))
+}
+
+fn created(batch: BatchId, count: u32, message: &str) -> Response {
+    let ids: Vec<String> = (0..count).map(|index| batch.message(index).to_string()).collect();
+    let fields = json!({
+        "batch_id": batch.to_string(),
+        "message_id": ids.first(),
+        "message_ids": ids,
+        "request_count": count,
+        "response_count": 0,
+    });
+    (StatusCode::CREATED, done(message, fields)).into_response()
+}
+
+/// Submits a batch.
+pub(super) async fn submit_batch(Desk(desk): Desk, Raw(body): Raw) -> Result<Response, ProblemResponse> {
+    let (batch, count) = take(&desk, &body).await?;
+    Ok(created(batch, count, "the batch is queued"))
+}
+
+/// Submits one message, or a list of them.
+pub(super) async fn submit(Desk(desk): Desk, Raw(body): Raw) -> Result<Response, ProblemResponse> {
+    let (batch, count) = take(&desk, &body).await?;
+    Ok(created(batch, count, if count == 1 { "the message is queued" } else { "the messages are queued" }))
+}
+
+/// A message with its result.
+pub(super) async fn read(Desk(desk): Desk, Name(message): Name) -> Result<Json<Value>, ProblemResponse> {
+    let answer = desk.message(&message).await.map_err(refused)?;
+    Ok(done("", serde_json::to_value(answer).expect("a message is JSON")))
+}
+
+/// Cancels a message.
+pub(super) async fn delete(Desk(desk): Desk, Name(message): Name) -> Result<Json<Value>, ProblemResponse> {
+    let answer = desk.cancel_message(&message).await.map_err(refused)?;
+    Ok(done("the message runs no more", json!({"message_id": message, "status": answer.status})))
+}
+
+/// All messages of a batch.
+pub(super) async fn of_batch(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
+    download(&desk, &batch, ResultFormat::Json("messages")).await
+}
+
+/// All results of a batch.
+pub(super) async fn results(
+    Desk(desk): Desk,
+    Name(batch): Name,
+    parameters: Parameters,
+) -> Result<Response, ProblemResponse> {
+    let [format] = parameters.only(["format"])?;
+    let format = match format.as_deref().unwrap_or("json") {
+        "json" => ResultFormat::Json("results"),
+        "csv" => ResultFormat::Csv,
+        _ => return Err(bad_field("format", "must be json or csv")),
+    };
+    download(&desk, &batch, format).await
+}

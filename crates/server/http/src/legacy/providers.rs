@@ -1,0 +1,309 @@
+//! Providers, with the names of fields that they had.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::body::Raw;
+use crate::llm::provider_changes::{add_provider, replace_provider};
+use crate::place::Name;
+use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tollgate_api::{
+    ModelDocument, Problem, ProviderDocument, ProviderKind, ProviderLimitsDocument, QueueAnswer, QueueChange, Secret,
+    parse_json,
+};
+use tollgate_config::document_from_provider;
+use tollgate_gateway::Gateway;
+
+use super::forms::{done, or_default};
+use crate::jobs::desk::Desk;
+use crate::jobs::problems::refused;
+
+/// Seconds of a limit that names no window.
+const DEFAULT_WINDOW_S: u64 = 60;
+
+/// The longest id that is made of a name: there is room for a number behind it.
+const MAX_ID_CHARACTERS: usize = 28;
+
+/// Fields of our own among the notes of a provider.
+const NAME: &str = "provider_name";
+const QUEUE: &str = "queue_id";
+
+/// A provider.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(expecting = "an object with `provider_name` and `provider_type`")]
+pub(super) struct OlderProvider {
+    provider_name: String,
+    #[serde(default, deserialize_with = "or_default")]
+    provider_type: String,
+    #[serde(default)]
+    api_key: Option<Secret>,
+    /// Requests in each `time_window`, which is in seconds.
+    #[serde(default)]
+    limit: Option<u64>,
+    #[serde(default)]
+    time_window: Option<u64>,
+    #[serde(default, deserialize_with = "or_default")]
+    config: Map<String, Value>,
+    #[serde(default)]
+    queue_id: Option<String>,
+}
+
+impl OlderProvider {
+    /// The model of messages that name none.
+    pub(super) fn model(&self) -> Option<&str> {
+        self.config.get("model").and_then(Value::as_str)
+    }
+
+    /// Tollgate's document of the provider. `model` is the name by which messages of its queue ask for the model of each of its providers.
+    fn document(&self, id: String, queue: &str, model: Option<&str>) -> Result<ProviderDocument, ProblemResponse> {
+        let endpoint = self.config.get("endpoint").and_then(Value::as_str);
+        let kind = kind_of(&self.provider_type, endpoint.is_some()).ok_or_else(|| {
+            bad_field("provider_type", "is unknown: name its `config.endpoint` if it speaks OpenAI's form")
+        })?;
+        let own = |name: &str| ModelDocument { name: name.to_owned(), ..ModelDocument::default() };
+        let models = match (model, self.model()) {
+            (Some(asked), Some(name)) if asked != name => {
+                BTreeMap::from([(asked.to_owned(), own(name)), (name.to_owned(), own(name))])
+            }
+            _ => BTreeMap::new(),
+        };
+        let mut notes = self.config.clone();
+        let key_in_notes = notes.remove("api_key").and_then(|key| serde_json::from_value(key).ok());
+        notes.insert(NAME.to_owned(), self.provider_name.as_str().into());
+        notes.insert(QUEUE.to_owned(), queue.into());
+        Ok(ProviderDocument {
+            id,
+            kind,
+            base_url: endpoint.map(|endpoint| base_url(kind, endpoint)),
+            api_key: self.api_key.clone().or(key_in_notes),
+            models,
+            limits: limits(self.limit, self.time_window),
+            timeout_ms: None,
+            headers: BTreeMap::new(),
+            // Clients of other protocols know nothing of it, and their models stay theirs.
+            private: true,
+            config: Some(notes.into()),
+        })
+    }
+}
+
+fn limits(limit: Option<u64>, time_window: Option<u64>) -> ProviderLimitsDocument {
+    let time_window = limit.map(|_| time_window.unwrap_or(DEFAULT_WINDOW_S));
+    ProviderLimitsDocument { limit, time_window, ..ProviderLimitsDocument::default() }
+}
+
+/// The kind that a type stands for; `None` for one that nobody knows, and that has no address.
+fn kind_of(provider_type: &str, has_endpoint: bool) -> Option<ProviderKind> {
+    Some(match provider_type.to_ascii_lowercase().as_str() {
+        "openai" | "" => ProviderKind::OpenAi,
+        "azure" | "azure_openai" | "azureopenai" => ProviderKind::AzureOpenAi,
+        "anthropic" | "claude" => ProviderKind::Anthropic,
+        "gemini" | "google" => ProviderKind::Gemini,
+        "deepseek" => ProviderKind::DeepSeek,
+        _ if has_endpoint => ProviderKind::OpenAiCompatible,
+        _ => return None,
+    })
+}
+
+/// The address as the provider's own client takes it. Here it was given without its version.
+fn base_url(kind: ProviderKind, endpoint: &str) -> String {
+    let endpoint = endpoint.trim_end_matches('/');
+    let version = match kind {
+        ProviderKind::AzureOpenAi => "/openai/v1",
+        ProviderKind::Anthropic | ProviderKind::Gemini => "",
+        ProviderKind::OpenAi | ProviderKind::DeepSeek | ProviderKind::OpenAiCompatible => "/v1",
+    };
+    if endpoint.ends_with("/v1") { endpoint.to_owned() } else { format!("{endpoint}{version}") }
+}
+
+/// An id for a provider of this name that no other has.
+fn new_id(gateway: &Gateway, name: &str) -> String {
+    let fits = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
+    let id = name.chars().take(MAX_ID_CHARACTERS).map(|character| if fits(character) { character } else { '-' });
+    let id = id.collect::<String>().to_ascii_lowercase();
+    let id = if id.is_empty() { "provider".to_owned() } else { id };
+    let catalog = gateway.node().catalog();
+    let numbered = (2..).map(|number| format!("{id}-{number}"));
+    let mut ids = [id.clone()].into_iter().chain(numbered);
+    ids.find(|id| !catalog.providers().contains_key(id)).expect("there are fewer providers than numbers")
+}
+
+/// Adds a provider for a queue, whose messages ask for `model`; returns its id.
+pub(super) async fn add(
+    gateway: &Gateway,
+    provider: &OlderProvider,
+    queue: &str,
+    model: Option<&str>,
+) -> Result<String, ProblemResponse> {
+    let document = provider.document(new_id(gateway, &provider.provider_name), queue, model)?;
+    add_provider(gateway, &document).await
+}
+
+/// Removes providers. One that cannot be removed now stays, and can be deleted by itself.
+pub(super) async fn remove(gateway: &Gateway, ids: &[String]) {
+    for id in ids {
+        if let Err(error) = gateway.node().delete_provider(id.clone()).await {
+            tracing::warn!(provider = id, %error, "a provider without its queue was not removed");
+        }
+    }
+}
+
+fn shown(gateway: &Gateway, id: &str) -> Option<Value> {
+    let catalog = gateway.node().catalog();
+    let document = document_from_provider(id, catalog.provider(id)?);
+    let mut config = document.config.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
+    let (name, queue) = (config.remove(NAME), config.remove(QUEUE));
+    Some(json!({
+        "provider_id": id,
+        "provider_name": name.unwrap_or_else(|| id.into()),
+        "provider_type": document.kind,
+        "queue_id": queue,
+        "limit": document.limits.limit,
+        "time_window": document.limits.time_window,
+        "config": config,
+    }))
+}
+
+/// True if a queue has this provider.
+pub(super) fn has(queue: &QueueAnswer, id: &str) -> bool {
+    queue.settings.providers.iter().flatten().any(|other| other == id)
+}
+
+/// The providers of a queue.
+pub(super) fn of_queue(gateway: &Gateway, queue: &QueueAnswer) -> Vec<Value> {
+    queue.settings.providers.iter().flatten().filter_map(|id| shown(gateway, id)).collect()
+}
+
+/// Ids of the providers that were made for a queue.
+pub(super) fn made_for(gateway: &Gateway, queue: &str) -> Vec<String> {
+    let catalog = gateway.node().catalog();
+    let is_of_queue = |id: &&String| shown(gateway, id).is_some_and(|provider| provider[QUEUE] == queue);
+    catalog.providers().keys().filter(is_of_queue).cloned().collect()
+}
+
+/// All providers.
+pub(super) async fn list(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
+    let catalog = gateway.node().catalog();
+    let providers: Vec<Value> = catalog.providers().keys().filter_map(|id| shown(&gateway, id)).collect();
+    done("", json!({"providers": providers}))
+}
+
+/// Adds a provider, to a queue if one is named.
+pub(super) async fn create(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Raw(body): Raw,
+) -> Result<Response, ProblemResponse> {
+    let provider: OlderProvider = parse_json(&body).map_err(Problem::from)?;
+    let queue = match &provider.queue_id {
+        Some(queue) => Some(desk.queue(queue).await.map_err(refused)?),
+        None => None,
+    };
+    let model = queue.as_ref().and_then(|queue| queue.settings.model.as_deref());
+    let id = add(&gateway, &provider, provider.queue_id.as_deref().unwrap_or_default(), model).await?;
+    if let Some((queue, name)) = queue.zip(provider.queue_id.as_deref()) {
+        let catalog = gateway.node().catalog();
+        let others = queue.settings.providers.into_iter().flatten().filter(|id| catalog.provider(id).is_some());
+        let providers = others.chain([id.clone()]).collect();
+        let model = queue.settings.model.or_else(|| provider.model().map(str::to_owned));
+        let change = QueueChange { providers: Some(providers), model, ..QueueChange::default() };
+        if let Err(error) = desk.change_queue(name, &change).await {
+            remove(&gateway, &[id]).await;
+            return Err(refused(error));
+        }
+    }
+    let provider = shown(&gateway, &id).unwrap_or_default();
+    Ok((StatusCode::CREATED, done("the provider is there", provider)).into_response())
+}
+
+/// Changes the given fields of a provider.
+pub(super) async fn update(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Name(id): Name,
+    Raw(body): Raw,
+) -> Result<Json<Value>, ProblemResponse> {
+    let change: Map<String, Value> = parse_json(&body).map_err(Problem::from)?;
+    let after = changed(&gateway, &id, &change)?;
+
+    // The first provider of a queue says which model its messages ask for, and the others have theirs by that name.
+    let queue = match after.queue_id.as_deref() {
+        Some("") | None => None,
+        Some(name) => desk.queue(name).await.ok().filter(|queue| has(queue, &id)),
+    };
+    let name = after.queue_id.clone().unwrap_or_default();
+    let of_queue: Vec<String> = queue.iter().flat_map(|queue| queue.settings.providers.clone()).flatten().collect();
+    let before = queue.and_then(|queue| queue.settings.model);
+    let model = if of_queue.first() == Some(&id) {
+        after.model().map(str::to_owned).or(before.clone())
+    } else {
+        before.clone()
+    };
+    let keeps_key = !change.contains_key("api_key");
+    replace_provider(&gateway, &id, &after.document(id.clone(), &name, model.as_deref())?, keeps_key).await?;
+    if model != before {
+        for other in of_queue.iter().filter(|other| **other != id) {
+            let document = changed(&gateway, other, &Map::new())?.document(other.clone(), &name, model.as_deref())?;
+            replace_provider(&gateway, other, &document, true).await?;
+        }
+        desk.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
+    }
+    Ok(done("the provider is changed", shown(&gateway, &id).unwrap_or_default()))
+}
+
+/// A provider with other values for some fields. Those of `config` that are not given stay, too.
+fn changed(gateway: &Gateway, id: &str, change: &Map<String, Value>) -> Result<OlderProvider, ProblemResponse> {
+    let before = shown(gateway, id).ok_or_else(|| not_found(format!("there is no provider {id:?}")))?;
+    let mut after = before.as_object().cloned().unwrap_or_default();
+    let mut config = before["config"].as_object().cloned().unwrap_or_default();
+    config.extend(change.get("config").and_then(Value::as_object).cloned().unwrap_or_default());
+    after.extend(change.clone());
+    after.insert("config".to_owned(), config.into());
+    parse_json(Value::Object(after).to_string().as_bytes()).map_err(|error| Problem::from(error).into())
+}
+
+/// Removes a provider, unless it is the only one of a queue.
+pub(super) async fn delete(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Name(id): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    for queue in desk.queues().await.map_err(refused)?.into_iter().filter(|queue| has(queue, &id)) {
+        let name = queue.settings.name.unwrap_or_default();
+        let others: Vec<_> = queue.settings.providers.into_iter().flatten().filter(|other| *other != id).collect();
+        if others.is_empty() {
+            let detail = format!("it is the only provider of the queue {name}: add another, or delete the queue");
+            return Err(problem(StatusCode::CONFLICT, detail).into());
+        }
+        let change = QueueChange { providers: Some(others), ..QueueChange::default() };
+        desk.change_queue(&name, &change).await.map_err(refused)?;
+    }
+    gateway.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
+    Ok(done("the provider is gone", json!({"provider_id": id})))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_get_the_version_that_they_were_given_without() {
+        for (provider_type, endpoint, expected) in [
+            ("OpenAI", "http://gateway:9080", Some("http://gateway:9080/v1")),
+            ("openai", "http://gateway:9080/v1/", Some("http://gateway:9080/v1")),
+            ("azure", "https://me.openai.azure.com/", Some("https://me.openai.azure.com/openai/v1")),
+            ("anthropic", "https://api.anthropic.com", Some("https://api.anthropic.com")),
+            ("ollama", "http://localhost:11434", Some("http://localhost:11434/v1")),
+        ] {
+            let url = kind_of(provider_type, true).map(|kind| base_url(kind, endpoint));
+            assert_eq!(url.as_deref(), expected, "{provider_type}");
+        }
+        assert_eq!(kind_of("ollama", false), None);
+    }
+}

@@ -1,0 +1,214 @@
+//! Queues and their workers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::body::Raw;
+use crate::place::Name;
+use crate::respond::{ProblemResponse, bad_field};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep};
+use tollgate_api::{Problem, QueueAnswer, QueueChange, WorkerCount, parse_json};
+use tollgate_gateway::Gateway;
+use tollgate_job_service::{JobDesk, JobRequestError};
+use tollgate_jobs::{QueuePhase, Refusal};
+
+use super::forms::{done, or_default};
+use super::providers::{self, OlderProvider};
+use crate::jobs::desk::Desk;
+use crate::jobs::problems::refused;
+
+/// Time for workers to start, and for batches that were cancelled to end.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A queue with its providers.
+#[derive(Deserialize)]
+#[serde(expecting = "an object with `queue_id` and `providers`")]
+struct NewQueue {
+    #[serde(alias = "name", alias = "queue_name")]
+    queue_id: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    providers: Vec<OlderProvider>,
+    #[serde(default)]
+    description: Value,
+    #[serde(default, deserialize_with = "or_default")]
+    metadata: Map<String, Value>,
+}
+
+fn shown(gateway: &Gateway, queue: &QueueAnswer) -> Value {
+    let settings = &queue.settings;
+    json!({
+        "queue_id": settings.name,
+        "name": settings.name,
+        "status": queue.state,
+        "providers": providers::of_queue(gateway, queue),
+        "pending": queue.waiting,
+        "processing": queue.in_flight,
+        "failed": queue.dead,
+        "created_at": queue.created_at,
+        "metadata": settings.metadata,
+    })
+}
+
+/// All queues.
+pub(super) async fn list(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+) -> Result<Json<Value>, ProblemResponse> {
+    let queues = desk.queues().await.map_err(refused)?;
+    let queues: Vec<Value> = queues.iter().map(|queue| shown(&gateway, queue)).collect();
+    Ok(done("", json!({"queues": queues})))
+}
+
+/// A queue.
+pub(super) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Name(queue): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    let queue = desk.queue(&queue).await.map_err(refused)?;
+    Ok(done("", shown(&gateway, &queue)))
+}
+
+/// Makes a queue, and the providers that it names.
+pub(super) async fn create(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Raw(body): Raw,
+) -> Result<Response, ProblemResponse> {
+    let NewQueue { queue_id, providers, description, mut metadata } = parse_json(&body).map_err(Problem::from)?;
+    let Some(name) = queue_id else { return Err(bad_field("queue_id", "is missing")) };
+    if desk.queue(&name).await.is_ok() {
+        return Err(refused(Refusal::QueueExists.into()));
+    }
+    if !description.is_null() {
+        metadata.insert("description".to_owned(), description);
+    }
+    let model = providers.first().and_then(|provider| provider.model().map(str::to_owned));
+    let mut added = Vec::new();
+    for (index, provider) in providers.iter().enumerate() {
+        match providers::add(&gateway, provider, &name, model.as_deref()).await {
+            Ok(id) => added.push(id),
+            Err(ProblemResponse(problem)) => {
+                providers::remove(&gateway, &added).await;
+                let field = format!("providers[{index}].{}", problem.field.as_deref().unwrap_or("provider_name"));
+                return Err(problem.with_field(field).into());
+            }
+        }
+    }
+    let change = QueueChange {
+        name: Some(name.clone()),
+        providers: Some(added.clone()),
+        model,
+        metadata: Some(metadata),
+        ..QueueChange::default()
+    };
+    match desk.create_queue(&change).await {
+        Ok(queue) => Ok((StatusCode::CREATED, done("the queue is there", shown(&gateway, &queue))).into_response()),
+        Err(error) => {
+            providers::remove(&gateway, &added).await;
+            Err(refused(error))
+        }
+    }
+}
+
+/// Cancels what a queue has, and removes it with the providers that it was made with.
+pub(super) async fn delete(
+    State(gateway): State<Arc<Gateway>>,
+    Desk(desk): Desk,
+    Name(queue): Name,
+) -> Result<Json<Value>, ProblemResponse> {
+    let mut own = providers::made_for(&gateway, &queue);
+    // Nothing new comes while what there is is cancelled.
+    desk.set_phase(&queue, QueuePhase::Draining).await.map_err(refused)?;
+    desk.clear_queue(&queue).await.map_err(refused)?;
+    let until = Instant::now() + PATIENCE;
+    while let Err(error) = desk.delete_queue(&queue).await {
+        // Thousands of batches take a moment to end.
+        if !matches!(error, JobRequestError::Refused(Refusal::QueueInUse { .. })) || Instant::now() >= until {
+            return Err(refused(error));
+        }
+        sleep(PAUSE).await;
+    }
+    // Another queue may have come to use them.
+    let others = desk.queues().await.map_err(refused)?;
+    own.retain(|id| !others.iter().any(|other| providers::has(other, id)));
+    providers::remove(&gateway, &own).await;
+    Ok(done("the queue is gone", json!({"queue_id": queue})))
+}
+
+/// Cancels all batches of a queue.
+pub(super) async fn clear(Desk(desk): Desk, Name(queue): Name) -> Result<Json<Value>, ProblemResponse> {
+    let cancelled = desk.clear_queue(&queue).await.map_err(refused)?;
+    Ok(done("nothing waits any more", json!({"queue_id": queue, "cancelled_batches": cancelled})))
+}
+
+/// Number of workers to add.
+#[derive(Deserialize)]
+#[serde(default)]
+struct NewWorkers {
+    count: u32,
+}
+
+impl Default for NewWorkers {
+    fn default() -> Self {
+        Self { count: 1 }
+    }
+}
+
+/// Gives a queue more workers, and waits until they have started.
+pub(super) async fn add_workers(
+    Desk(desk): Desk,
+    Name(queue): Name,
+    Raw(body): Raw,
+) -> Result<Response, ProblemResponse> {
+    let is_empty = matches!(body.trim_ascii(), b"" | b"null");
+    let workers = if is_empty { Ok(NewWorkers::default()) } else { parse_json(&body) };
+    let NewWorkers { count } = workers.map_err(Problem::from)?;
+    if !(1..=64).contains(&count) {
+        return Err(bad_field("count", "must be from 1 to 64"));
+    }
+    let before = ids(&desk, &queue).await?.0;
+    desk.add_workers(&queue, count).await.map_err(refused)?;
+    let until = Instant::now() + PATIENCE;
+    let workers = loop {
+        let (workers, wanted) = ids(&desk, &queue).await?;
+        if workers.len() as u32 == wanted || Instant::now() >= until {
+            break workers;
+        }
+        sleep(PAUSE).await;
+    };
+    // Those that each node had by itself may have become the ones that are added.
+    let new: Vec<&String> = workers.iter().filter(|worker| !before.contains(worker)).collect();
+    let new = if new.is_empty() { workers.iter().collect() } else { new };
+    let fields = json!({"queue_id": queue, "worker_id": new.first(), "worker_ids": new});
+    Ok((StatusCode::CREATED, done("the workers have started", fields)).into_response())
+}
+
+/// The workers of a queue, and how many there should be.
+async fn ids(desk: &JobDesk, queue: &str) -> Result<(Vec<String>, u32), ProblemResponse> {
+    let list = desk.workers(queue).await.map_err(refused)?;
+    let WorkerCount { total, .. } = list.wanted;
+    Ok((list.workers.into_iter().map(|worker| worker.id).collect(), total.unwrap_or_default()))
+}
+
+/// Log of a worker.
+pub(super) async fn worker_log(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Value>, ProblemResponse> {
+    let log = desk.worker_log(&worker).await.map_err(refused)?;
+    let lines: Vec<String> = log.lines.iter().map(|line| format!("{} {}", line.at, line.text)).collect();
+    Ok(done("", json!({"worker_id": worker, "logs": lines})))
+}
+
+/// Has a worker end.
+pub(super) async fn dismiss_worker(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Value>, ProblemResponse> {
+    desk.dismiss_worker(&worker).await.map_err(refused)?;
+    Ok(done("the worker ends when its calls have", json!({"worker_id": worker})))
+}

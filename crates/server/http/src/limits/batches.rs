@@ -1,0 +1,141 @@
+//! `POST /v1/acquire_batch` and `POST /v1/report`.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::http::StatusCode;
+use serde_json::value::{RawValue, to_raw_value};
+use tollgate_api::headers::retry_after;
+use tollgate_api::{
+    AcquireBatchAnswer, AcquireBatchRequest, HoldReason, Problem, ReportAnswer, ReportRequest, parse_json,
+};
+use tollgate_gateway::{BatchNotDecided, Gateway, Grant, NotReported};
+use tollgate_telemetry::analytics::documents;
+use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
+
+use crate::access::refusal;
+use crate::body::{Json, Raw};
+use crate::respond::{FullResponse, RETRY_AFTER, problem};
+
+/// Grants units for as many of the items as fit now, in order.
+///
+/// The granted items are to be sent in calls of `batch_size`, and each call is to be reported.
+#[utoipa::path(
+    post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
+    responses(
+        (status = 200, description = "The items that may be sent, which can be none", body = AcquireBatchAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 413, description = "The body is too large"),
+        (status = 503, description = "The queue of the endpoint is full, or no node decides for it"),
+    )
+)]
+pub(crate) async fn acquire(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Raw(body): Raw,
+) -> FullResponse {
+    let mut request: AcquireBatchRequest<'_> = match parse_json(&body) {
+        Ok(request) => request,
+        Err(error) => return Problem::from(error).into(),
+    };
+    if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+        return refusal(&error);
+    }
+
+    match gateway.acquire_batch(&request).await {
+        Ok(grant) => {
+            let answer = answer(request.items, grant);
+            FullResponse::json(serde_json::to_vec(&answer).expect("an answer has texts, numbers and the items"))
+        }
+        Err(BatchNotDecided::Invalid(error)) => Problem::from(error).into(),
+        Err(BatchNotDecided::Refused(error)) => refused(&error),
+    }
+}
+
+fn refused(error: &BatchError) -> FullResponse {
+    let problem = problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    let BatchError::QueueFull { retry_after: wait, .. } = error else { return problem.into() };
+    let wait_ms = millis(*wait);
+    let response = FullResponse::from(problem.with_retry_after(wait_ms));
+    FullResponse { headers: vec![(RETRY_AFTER, retry_after(wait_ms))], ..response }
+}
+
+fn answer(items: Option<Vec<Box<RawValue>>>, grant: BatchGrant) -> AcquireBatchAnswer {
+    let BatchGrant { granted, id, size, size_reason, calls_at_once, hold, retry_after, queued } = grant;
+    let count = granted.len() as u64;
+    let allowed_items = match items {
+        // Both are in ascending order: each item is moved, not copied.
+        Some(items) => {
+            let mut granted = granted.into_iter().peekable();
+            let mut is_granted = |place: usize| granted.next_if_eq(&place).is_some();
+            let mut items: Vec<_> = items.into_iter().enumerate().collect();
+            items.retain(|(place, _)| is_granted(*place));
+            items.into_iter().map(|(_, item)| item).collect()
+        }
+        None => granted.into_iter().filter_map(|place| to_raw_value(&place).ok()).collect(),
+    };
+    AcquireBatchAnswer {
+        granted: count,
+        allowed_items,
+        batch_id: id,
+        batch_size: u64::from(size),
+        batch_size_reason: size_reason.map(documents::size_reason),
+        concurrency: u64::from(calls_at_once),
+        reason: hold.map(hold_reason_of),
+        retry_after_ms: if hold.is_none() { Some(0) } else { retry_after.map(millis) },
+        queue_length: queued,
+    }
+}
+
+/// In milliseconds, rounded up.
+fn millis(span: std::time::Duration) -> u64 {
+    u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+fn hold_reason_of(hold: Hold) -> HoldReason {
+    match hold {
+        Hold::Limited => HoldReason::RateLimited,
+        Hold::NeverFits => HoldReason::NeverFits,
+        Hold::Queued => HoldReason::Queued,
+        Hold::BreakerOpen => HoldReason::BreakerOpen,
+        Hold::Mode => HoldReason::Mode,
+        Hold::Penalty => HoldReason::Penalty,
+    }
+}
+
+/// Learns how one call with items of a batch ended. Answered when a circuit breaker or mode that it changed is written down.
+#[utoipa::path(
+    post, path = "/v1/report", request_body = ReportRequest,
+    responses(
+        (status = 200, description = "It is learned", body = ReportAnswer),
+        (status = 400, description = "The report is invalid, or has more items than the batch has left"),
+        (status = 404, description = "No such batch was granted"),
+        (status = 409, description = "All items of the batch are reported already"),
+        (status = 410, description = "The batch was granted more than ten minutes ago"),
+        (status = 413, description = "The body is too large"),
+        (status = 503, description = "No node decides for the endpoint"),
+    )
+)]
+pub(crate) async fn report(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Json(request): Json<ReportRequest>,
+) -> FullResponse {
+    match gateway.report(&grant, &request).await {
+        Ok(size) => {
+            let answer = ReportAnswer { batch_size: u64::from(size) };
+            FullResponse::json(serde_json::to_vec(&answer).expect("an answer is a number"))
+        }
+        Err(NotReported::Invalid(error)) => Problem::from(error).into(),
+        Err(NotReported::Refused(error)) => {
+            let (status, field) = match error {
+                ReportError::Unknown => (StatusCode::NOT_FOUND, "batch_id"),
+                ReportError::Reported => (StatusCode::CONFLICT, "batch_id"),
+                ReportError::Expired => (StatusCode::GONE, "batch_id"),
+                ReportError::TooMany { .. } => (StatusCode::BAD_REQUEST, "succeeded"),
+                ReportError::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "batch_id"),
+            };
+            problem(status, error.to_string()).with_field(field).into()
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `POST /v1/reserve` and `POST /v1/settle`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use tollgate_api::{
+    AcquireAnswer, Problem, QuotaExceeded, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json,
+};
+use tollgate_node::{ReserveOptions, Settled};
+
+use crate::access::refusal;
+use crate::body::{Json, Raw};
+use crate::limits::acquire::with_reservation;
+use crate::respond::{FullResponse, ProblemResponse, acquire_problem, answer, settle_problem, verdict_response};
+use tollgate_gateway::{Gateway, Grant};
+use tollgate_limiter::{Costs, Unit};
+
+/// Takes a cost that is only estimated, to be settled when the real one is known. Unsettled it counts as spent in full.
+#[utoipa::path(
+    post, path = "/v1/reserve", request_body = ReserveRequest<'_>,
+    responses(
+        (status = 200, description = "It is reserved", body = AcquireAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 413, description = "The body is too large"),
+        (status = 422, description = "Such a cost never fits"),
+        (status = 429, description = "It may not pass now", body = QuotaExceeded, content_type = "application/problem+json"),
+        (status = 503, description = "It could not be decided"),
+    )
+)]
+pub(crate) async fn reserve(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Raw(body): Raw,
+) -> Result<FullResponse, ProblemResponse> {
+    let request: ReserveRequest<'_> = parse_json(&body).map_err(Problem::from)?;
+    let (mut request, ttl) = gateway.check(request.into_acquire()).map_err(Problem::from)?;
+    if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+        return Ok(refusal(&error));
+    }
+    let verdict = gateway
+        .acquire(&request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
+        .await
+        .map_err(acquire_problem)?;
+    let answer = answer(&verdict);
+    let answer = if verdict.allowed { with_reservation(&gateway, &request, &verdict, answer) } else { answer };
+    Ok(verdict_response(&verdict, answer))
+}
+
+/// Gives back what was reserved and not used, or charges what was used beyond it. Once: a second settlement is a 409.
+#[utoipa::path(
+    post, path = "/v1/settle", request_body = SettleRequest,
+    responses(
+        (status = 200, description = "It is settled", body = SettleAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 404, description = "No such reservation was given"),
+        (status = 409, description = "It is settled already"),
+        (status = 410, description = "It has expired, and counts as spent"),
+        (status = 413, description = "The body is too large"),
+        (status = 422, description = "More was spent than the limit's `max_debt` lets a settlement charge; nothing is settled"),
+        (status = 503, description = "Whether it is settled is not known; try again: 200 if it was not, 409 if it was"),
+    )
+)]
+pub(crate) async fn settle(
+    State(gateway): State<Arc<Gateway>>,
+    Json(request): Json<SettleRequest>,
+) -> Result<axum::Json<SettleAnswer>, ProblemResponse> {
+    request.validate().map_err(Problem::from)?;
+    let actuals = Costs::new(request.actual_requests(), request.actuals.others());
+    let settled = gateway.node().settle(&request.reservation, actuals).await.map_err(|error| settle_problem(&error))?;
+    let mut units: BTreeMap<String, SettledUnits> = settled.into_iter().map(settled_units).collect();
+
+    // Every reservation has a cost in requests.
+    let SettledUnits { reserved, actual, returned, charged } = units.remove(Unit::REQUESTS).unwrap_or_default();
+    let reservation = request.reservation;
+    Ok(axum::Json(SettleAnswer { reservation, reserved, actual, returned, charged, units }))
+}
+
+fn settled_units(settled: Settled) -> (String, SettledUnits) {
+    let Settled { unit, reserved, actual, returned, charged } = settled;
+    (unit.to_string(), SettledUnits { reserved, actual, returned, charged })
+}

@@ -1,0 +1,140 @@
+//! `GET /v1/stats?endpoint=`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use tollgate_alerts::sample::DeniedKey;
+use tollgate_api::{
+    BreakerStats, DEFAULT_PREFIX, KeyDenials, LimitDenials, QueueStats, RequestStats, StatsAnswer, StatsWindows,
+    WindowStats,
+};
+use tollgate_telemetry::analytics::documents;
+
+use crate::place::Parameters;
+use crate::respond::{ProblemResponse, not_found};
+use tollgate_gateway::Gateway;
+use tollgate_telemetry::{History, PartsStatus, Rolling, Window};
+use tollgate_upstreams::{LaneName, LaneStatus};
+
+/// Recent measurements of this node: of all requests that it was asked to decide, or of those to one endpoint.
+///
+/// Endpoints that limits name exactly have statistics of their own; all others have them together, as the endpoint `other`.
+#[utoipa::path(
+    get, path = "/v1/stats",
+    params(
+        ("endpoint" = Option<String>, Query, description = "The endpoint; of all requests if none is given"),
+        ("prefix" = Option<String>, Query, description = "The namespace of its batches; `app` if none is given"),
+    ),
+    responses(
+        (status = 200, description = "The statistics", body = StatsAnswer),
+        (status = 400, description = "The query is invalid"),
+        (status = 404, description = "The endpoint has no statistics of its own"),
+    )
+)]
+pub(crate) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    parameters: Parameters,
+) -> Result<axum::Json<StatsAnswer>, ProblemResponse> {
+    let [endpoint, prefix] = parameters.only(["endpoint", "prefix"])?;
+    let prefix = prefix.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
+    let lane = match &endpoint {
+        Some(endpoint) => gateway.lanes().status(LaneName { prefix, endpoint: endpoint.clone() }).await,
+        None => None,
+    };
+
+    // One that batches are asked for has statistics of these, whether or not a limit names it.
+    if let (Some(endpoint), None) = (&endpoint, &lane) {
+        gateway.telemetry().know(&gateway.node().limits());
+        check_known(endpoint, &gateway.telemetry().endpoints())?;
+    }
+
+    let (history, parts) = (gateway.telemetry().history(), gateway.telemetry().parts());
+    Ok(axum::Json(with_lane(stats(gateway.node().number(), endpoint, &history, &parts), lane)))
+}
+
+/// The answer with the state of the endpoint's lane, as the node knows it that decides for it.
+fn with_lane(answer: StatsAnswer, lane: Option<LaneStatus>) -> StatsAnswer {
+    let Some(lane) = lane else { return answer };
+    let (length, limit) = (lane.queued, lane.queue_limit);
+    StatsAnswer {
+        queue: QueueStats { length, limit, utilization: ratio(length, limit) },
+        breaker: BreakerStats { state: documents::breaker(lane.breaker), trips: lane.trips },
+        lane: Some(documents::lane_stats(&lane)),
+        ..answer
+    }
+}
+
+fn check_known(endpoint: &str, known: &[String]) -> Result<(), ProblemResponse> {
+    if known.iter().any(|known| known == endpoint) {
+        return Ok(());
+    }
+    let known = known.join(", ");
+    Err(not_found(format!("no limit names the endpoint {endpoint:?}; those with statistics are: {known}")))
+}
+
+fn stats(node: u64, endpoint: Option<String>, history: &History, parts: &PartsStatus) -> StatsAnswer {
+    let window = |window: Window| window_stats(&history.rolling(window, endpoint.as_deref()));
+    let windows = StatsWindows {
+        one_minute: window(Window::Minute),
+        fifteen_minutes: window(Window::Quarter),
+        one_day: window(Window::Day),
+    };
+
+    StatsAnswer {
+        endpoint,
+        node,
+        windows,
+        queue: QueueStats {
+            length: parts.queue.length,
+            limit: parts.queue.limit,
+            utilization: parts.queue.utilization(),
+        },
+        breaker: BreakerStats { state: documents::breaker(parts.breaker), trips: parts.breaker_trips },
+        mode: documents::mode(parts.mode),
+        lane: None,
+        limits: history.denials().into_iter().map(|(name, denials)| LimitDenials { name, denials }).collect(),
+        denied_keys: history.denied_keys().into_iter().map(key_denials).collect(),
+    }
+}
+
+fn window_stats(rolling: &Rolling) -> WindowStats {
+    let RequestStats { allowed, denied, failed, degraded, latency_ms } = documents::request_stats(&rolling.requests);
+    let requests = rolling.requests.total();
+    WindowStats {
+        seconds: rolling.seconds,
+        requests,
+        allowed,
+        denied,
+        failed,
+        degraded,
+        requests_per_second: ratio(requests, rolling.seconds),
+        error_rate: ratio(failed, requests),
+        latency_ms,
+        batches: rolling.batches.map(documents::batch_stats),
+    }
+}
+
+/// One by the other, and 0 of nothing.
+fn ratio(part: u64, whole: u64) -> f64 {
+    if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
+}
+
+fn key_denials(DeniedKey { limit, key, denials }: DeniedKey) -> KeyDenials {
+    KeyDenials { limit, key, denials }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_alerts::sample::Requests;
+
+    use super::*;
+
+    #[test]
+    fn rates_are_of_what_is_known_and_0_of_nothing() {
+        let requests = Requests { allowed: 60, denied: 30, failed: 10, ..Requests::default() };
+        let stats = window_stats(&Rolling { seconds: 20, requests, batches: None });
+        assert_eq!((stats.requests, stats.requests_per_second, stats.error_rate), (100, 5.0, 0.1));
+        let stats = window_stats(&Rolling::default());
+        assert_eq!((stats.requests_per_second, stats.error_rate, stats.latency_ms.p99), (0.0, 0.0, None));
+    }
+}

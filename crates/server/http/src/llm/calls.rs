@@ -1,0 +1,357 @@
+//! Calls to AI providers, in the providers' own forms: a client changes its base URL and nothing else.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Extension, Path, Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures::StreamExt;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tollgate_api::headers::retry_after;
+use tollgate_api::{FieldError, Labels, LlmCacheWishes, LlmCallKind, LlmCallRequest, Problem, validate_labels};
+use tollgate_gateway::{Grant, TOKEN_LABEL};
+use tollgate_llm::{CacheControl, Operation, WireForm};
+use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy};
+
+use crate::access::refusal;
+use crate::body::Raw;
+use crate::respond::{FullResponse, ProblemResponse, RETRY_AFTER, acquire_problem, answer, problem, verdict_response};
+
+/// Roots of the calls in each form.
+const OPENAI: &str = "/openai/";
+const ANTHROPIC: &str = "/anthropic/";
+
+/// Labels of a call, such as `user=42, tier=pro`: there is no other place for them.
+const LABELS: &str = "x-tollgate-labels";
+
+/// Context of a call, such as the function that makes it, and wishes for answers that are kept, such as `ttl=600` or `no-cache`.
+const CONTEXT: &str = "x-tollgate-context";
+const CACHE: &str = "x-tollgate-cache";
+
+/// Headers of clients that mean something to providers.
+const PASSED_ON: [&str; 3] = ["anthropic-beta", "anthropic-version", "openai-beta"];
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Largest document of an error that is put into another form.
+const MAX_PROBLEM_BYTES: usize = 1 << 20;
+
+/// True if a path is of a call to a provider.
+pub(crate) fn is_call(path: &str) -> bool {
+    path == "/v1/llm/call" || form_of(path).is_some()
+}
+
+fn form_of(path: &str) -> Option<WireForm> {
+    if path.starts_with(OPENAI) {
+        Some(WireForm::OpenAi)
+    } else {
+        path.starts_with(ANTHROPIC).then_some(WireForm::Anthropic)
+    }
+}
+
+/// The calls, and the lists of models.
+pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
+    let calls = [
+        ("/openai/v1/chat/completions", Operation::ChatCompletions),
+        ("/openai/v1/completions", Operation::Completions),
+        ("/openai/v1/responses", Operation::Responses),
+        ("/openai/v1/embeddings", Operation::Embeddings),
+        ("/anthropic/v1/messages", Operation::Messages),
+        ("/anthropic/v1/messages/count_tokens", Operation::CountTokens),
+    ];
+    let router = calls.into_iter().fold(Router::new(), |router, (path, operation)| {
+        let handler = move |State(proxy), Extension(grant), headers, Raw(body)| async move {
+            call(proxy, grant, operation, headers, &body).await
+        };
+        router.route(path, post(handler))
+    });
+    let router =
+        router.route("/openai/v1/models", get(openai_models)).route("/openai/v1/models/{*model}", get(openai_model));
+    router.route("/anthropic/v1/models", get(anthropic_models)).with_state(proxy)
+}
+
+/// Has errors of these calls be in the form that their clients read.
+pub(crate) fn with_errors_of_providers(router: Router) -> Router {
+    router.layer(from_fn(translate_errors))
+}
+
+async fn translate_errors(request: Request, next: Next) -> Response {
+    let Some(form) = form_of(request.uri().path()) else { return next.run(request).await };
+    let (mut head, body) = next.run(request).await.into_parts();
+    if head.headers.get(CONTENT_TYPE).is_none_or(|media_type| media_type != Problem::MEDIA_TYPE) {
+        return Response::from_parts(head, body);
+    }
+
+    /// A problem, or a denial, which has more fields.
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Told {
+        detail: String,
+        field: Option<String>,
+    }
+    let body = to_bytes(body, MAX_PROBLEM_BYTES).await.unwrap_or_default();
+    let Told { detail, field } = serde_json::from_slice(&body).unwrap_or_default();
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    head.headers.remove(CONTENT_LENGTH);
+    let error = form.error(head.status.as_u16(), &detail, field.as_deref());
+    Response::from_parts(head, error.into())
+}
+
+async fn call(proxy: Arc<LlmProxy>, grant: Grant, operation: Operation, headers: HeaderMap, body: &[u8]) -> Response {
+    let wishes = headers.get(CACHE).map(|wishes| String::from_utf8_lossy(wishes.as_bytes())).unwrap_or_default();
+    let cache = match CacheControl::parse(&wishes) {
+        Ok(cache) => cache,
+        Err(error) => {
+            let error = FieldError::new(CACHE, error.to_string());
+            return FullResponse::from(Problem::from(error)).into_response();
+        }
+    };
+    let context = text(&headers, CONTEXT).unwrap_or_default();
+    let terms = Terms { context, tags: Vec::new(), cache, priority: None, patience: None };
+    answer_call(&proxy, &grant, &headers, (operation, body), terms).await
+}
+
+/// The part of a call that stands beside what the provider is asked.
+struct Terms {
+    context: String,
+    tags: Vec<String>,
+    cache: CacheControl,
+    priority: Option<u8>,
+    patience: Option<Duration>,
+}
+
+async fn answer_call(
+    proxy: &LlmProxy,
+    grant: &Grant,
+    headers: &HeaderMap,
+    (operation, body): (Operation, &[u8]),
+    Terms { context, tags, cache, priority, patience }: Terms,
+) -> Response {
+    let mut labels = match headers.get(LABELS).map_or(Ok(Labels::default()), labels) {
+        Ok(labels) => labels,
+        Err(error) => return FullResponse::from(Problem::from(error)).into_response(),
+    };
+    if let Some(name) = grant.token_name() {
+        labels.set(TOKEN_LABEL, name);
+    }
+    let prefix = grant.prefix().to_owned();
+    if let Err(error) = grant.bind(&prefix, &mut labels) {
+        return refusal(&error).into_response();
+    }
+    let tenant = format!("{prefix}/{}", grant.token_name().unwrap_or_default());
+    let headers = PASSED_ON.into_iter().filter_map(|name| Some((name, text(headers, name)?))).collect();
+    let is_bound = grant.is_bound();
+    let call = Call {
+        operation,
+        body,
+        among: None,
+        headers,
+        prefix,
+        labels,
+        tenant,
+        context,
+        tags,
+        cache,
+        is_bound,
+        priority,
+        patience,
+        attempts: Attempts::OfRoute,
+    };
+    match proxy.call(&call).await {
+        Ok(answer) => response(answer),
+        Err(error) => refused(error).into_response(),
+    }
+}
+
+fn text(headers: &HeaderMap, name: &str) -> Option<String> {
+    Some(headers.get(name)?.to_str().ok()?.to_owned())
+}
+
+/// Calls an AI provider. The answer is that of the provider, in OpenAI's form, with the headers `x-tollgate-provider`, `x-tollgate-attempts` and
+/// `x-tollgate-cache`.
+#[utoipa::path(
+    post, path = "/v1/llm/call", request_body = LlmCallRequest,
+    responses(
+        (status = 200, description = "The provider's answer", body = Object),
+        (status = 400, description = "The request is invalid, or the provider finds fault with it"),
+        (status = 404, description = "No provider serves the model"),
+        (status = 413, description = "The body is too large"),
+        (status = 422, description = "Such a call never fits a limit"),
+        (status = 429, description = "A limit denies it"),
+        (status = 502, description = "The provider was not reached, or has answered nonsense"),
+        (status = 503, description = "The provider is left alone, or it could not be decided"),
+        (status = 504, description = "The provider has not answered in time"),
+    )
+)]
+pub(crate) async fn call_neutrally(
+    Extension(proxy): Extension<Arc<LlmProxy>>,
+    Extension(grant): Extension<Grant>,
+    headers: HeaderMap,
+    crate::body::Json(call): crate::body::Json<LlmCallRequest>,
+) -> Result<Response, ProblemResponse> {
+    call.validate().map_err(Problem::from)?;
+    let operation = match call.kind().map_err(Problem::from)? {
+        LlmCallKind::Chat => Operation::ChatCompletions,
+        LlmCallKind::Completion => Operation::Completions,
+        LlmCallKind::Response => Operation::Responses,
+        LlmCallKind::Embedding => Operation::Embeddings,
+    };
+    let mut request = call.request;
+    let model = match request.get("model").and_then(Value::as_str) {
+        Some(model) => format!("{}/{model}", call.route),
+        None => call.route,
+    };
+    request.insert("model".to_owned(), model.into());
+
+    let LlmCacheWishes { ttl, s_maxage, no_cache, no_store, namespace } = call.cache;
+    let mut cache = CacheControl {
+        ttl: ttl.map(Duration::from_secs),
+        max_age: s_maxage.map(Duration::from_secs),
+        no_cache,
+        no_store,
+        namespace,
+    };
+
+    // An answer by a key is kept for a day, whatever the temperature.
+    if let Some(key) = call.idempotency_key {
+        cache = CacheControl {
+            ttl: Some(DAY),
+            namespace: format!("{}\n{key}", cache.namespace),
+            ..CacheControl::default()
+        };
+    }
+    let terms = Terms {
+        context: call.context,
+        tags: call.context_tags,
+        cache,
+        priority: call.priority,
+        patience: call.deadline_ms.map(Duration::from_millis),
+    };
+    let body = Value::Object(request).to_string();
+    Ok(answer_call(&proxy, &grant, &headers, (operation, body.as_bytes()), terms).await)
+}
+
+/// Reads `name=value` pairs with commas between them.
+fn labels(header: &HeaderValue) -> Result<Labels<'static>, FieldError> {
+    let wrong = || FieldError::new(LABELS, "must be labels such as `user=42, tier=pro`");
+    let text = header.to_str().map_err(|_| wrong())?;
+    let mut labels = Labels::default();
+    for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').ok_or_else(wrong)?;
+        if labels.iter().any(|(known, _)| known == name.trim()) {
+            return Err(FieldError::new(
+                LABELS,
+                format!("must have one value for each label, and has two for {name:?}"),
+            ));
+        }
+        labels.set(name.trim(), value.trim());
+    }
+    validate_labels(labels.iter().map(|(name, value)| (name, value)))?;
+    Ok(labels)
+}
+
+fn response(answer: Answer) -> Response {
+    let body = match answer.body {
+        AnswerBody::Whole(body) => Body::from(body),
+        AnswerBody::Events(events) => {
+            Body::from_stream(events.map(|part| Ok::<_, Infallible>(part.unwrap_or_else(|error| error))))
+        }
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    for (name, value) in answer.headers {
+        if let Ok(value) = HeaderValue::from_str(&value) {
+            headers.insert(name, value);
+        }
+    }
+    response
+}
+
+fn refused(error: CallError) -> FullResponse {
+    let status = match error {
+        CallError::Denied(verdict) => return verdict_response(&verdict, answer(&verdict)),
+        CallError::NotDecided(error) => return acquire_problem(error).into(),
+        CallError::Body(_) | CallError::Form(_) => StatusCode::BAD_REQUEST,
+        CallError::Model(_) => StatusCode::NOT_FOUND,
+        CallError::Paused(_, left) => return paused(StatusCode::TOO_MANY_REQUESTS, left, &error),
+        CallError::Open(_, left) => return paused(StatusCode::SERVICE_UNAVAILABLE, left, &error),
+        CallError::Mode | CallError::Stopping | CallError::NeedsReconfiguration(_) => StatusCode::SERVICE_UNAVAILABLE,
+        CallError::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,
+        CallError::KeyRefused(_)
+        | CallError::Failing(_)
+        | CallError::Unreachable(_)
+        | CallError::Garbled(_)
+        | CallError::Redirected(_) => StatusCode::BAD_GATEWAY,
+    };
+    let names_model = matches!(error, CallError::Model(_));
+    let problem = problem(status, error.to_string());
+    FullResponse::from(if names_model { problem.with_field("model") } else { problem })
+}
+
+/// The error of a provider that is to be left alone for so long.
+fn paused(status: StatusCode, left: Duration, error: &CallError) -> FullResponse {
+    let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+    let response = FullResponse::from(problem(status, error.to_string()));
+    FullResponse { headers: vec![(RETRY_AFTER, retry_after(left_ms))], ..response }
+}
+
+fn openai_entry((model, route): (String, String)) -> Value {
+    json!({"id": model, "object": "model", "created": 0, "owned_by": route})
+}
+
+async fn openai_models(State(proxy): State<Arc<LlmProxy>>) -> Json<Value> {
+    let models: Vec<Value> = proxy.models(WireForm::OpenAi).into_iter().map(openai_entry).collect();
+    Json(json!({"object": "list", "data": models}))
+}
+
+async fn openai_model(State(proxy): State<Arc<LlmProxy>>, Path(wanted): Path<String>) -> Response {
+    match proxy.models(WireForm::OpenAi).into_iter().find(|(model, _)| *model == wanted) {
+        Some(model) => Json(openai_entry(model)).into_response(),
+        None => {
+            let detail = format!("there is no model {wanted:?}");
+            FullResponse::from(problem(StatusCode::NOT_FOUND, detail).with_field("model")).into_response()
+        }
+    }
+}
+
+async fn anthropic_models(State(proxy): State<Arc<LlmProxy>>) -> Json<Value> {
+    let entry = |(model, _): &(String, String)| json!({"type": "model", "id": model, "display_name": model, "created_at": "1970-01-01T00:00:00Z"});
+    let models = proxy.models(WireForm::Anthropic);
+    let (first, last) = (models.first().map(|(model, _)| model), models.last().map(|(model, _)| model));
+    let data: Vec<Value> = models.iter().map(entry).collect();
+    Json(json!({"data": data, "has_more": false, "first_id": first, "last_id": last}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_of_a_call_stand_in_a_header() {
+        let read = |text: &str| {
+            let labels = labels(&HeaderValue::from_str(text).expect("it is a header")).map_err(|error| error.field)?;
+            Ok::<_, String>(labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "))
+        };
+        for (text, expected) in [
+            ("", Ok("")),
+            ("user=42, tier=pro,", Ok("tier=pro user=42")),
+            ("query=a=b", Ok("query=a=b")),
+            ("user", Err(LABELS)),
+            ("user=1, user=2", Err(LABELS)),
+            ("us er=1", Err("labels")),
+        ] {
+            assert_eq!(read(text), expected.map(str::to_owned).map_err(str::to_owned), "{text:?}");
+        }
+    }
+}

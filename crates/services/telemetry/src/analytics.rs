@@ -1,0 +1,151 @@
+//! Measurements of a node over days.
+//!
+//! The samples of the metric stream are summed up into intervals of five minutes, which are appended to a file a day, a line of JSON each.
+//! Each line has the form of the API, so that a file can be read without Tollgate. What a crash loses is the interval that had begun.
+//!
+//! ```text
+//! metric stream, lanes, changes of the mode ─► Interval ─► Archive (analytics/2026-12-21.jsonl)
+//! ```
+
+mod archive;
+pub mod documents;
+mod interval;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::{Samples, Telemetry};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tollgate_api::AnalyticsInterval;
+use tollgate_node::{Clock, GuardChange, Node};
+use tollgate_upstreams::Lanes;
+
+use crate::analytics::archive::Archive;
+use crate::analytics::interval::Interval;
+
+/// Deadline of the disk.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// Length of an interval.
+const INTERVAL_MS: i64 = 300_000;
+
+/// The most intervals of one reading: a day's, at most 20 MB of them.
+pub const MAX_INTERVALS: usize = 288;
+
+/// The measurements of a node, as far back as they are kept.
+pub struct Analytics {
+    archive: Arc<Archive>,
+    clock: Arc<dyn Clock>,
+    node: Arc<Node>,
+    lanes: Arc<Lanes>,
+    telemetry: Arc<Telemetry>,
+    present: Mutex<Interval>,
+    /// Held while an interval moves from memory to disk, so that a reading finds it in one of them.
+    moving: tokio::sync::Mutex<()>,
+    /// A thread reads or writes files.
+    is_at_disk: Arc<AtomicBool>,
+}
+
+impl Analytics {
+    /// Begins to sum up `samples`. Intervals are kept for `retention` in a folder of `data`.
+    pub fn start(
+        (node, lanes, telemetry): (Arc<Node>, Arc<Lanes>, Arc<Telemetry>),
+        clock: Arc<dyn Clock>,
+        mut samples: Samples,
+        data: &Path,
+        retention: Duration,
+    ) -> Arc<Self> {
+        let archive = Arc::new(Archive::new(data.join("analytics"), retention));
+        let changes = changes_of(&node);
+        let present = Mutex::new(Interval::new(clock.wall_ms(), changes.last().cloned()));
+        let moving = tokio::sync::Mutex::default();
+        let analytics =
+            Arc::new(Self { archive, clock, node, lanes, telemetry, present, moving, is_at_disk: Arc::default() });
+
+        let summed_up = Arc::downgrade(&analytics);
+        tokio::spawn(async move {
+            while let Some(sample) = samples.next().await
+                && let Some(analytics) = summed_up.upgrade()
+            {
+                let (now_ms, lanes) = (analytics.clock.wall_ms(), analytics.lanes.statuses());
+                let is_over = {
+                    let mut present = analytics.present.lock();
+                    present.add(&sample);
+                    present.add_lanes(&lanes);
+                    present.add_models(analytics.telemetry.llm_totals());
+                    present.is_over(now_ms)
+                };
+                if is_over {
+                    analytics.write().await;
+                }
+            }
+        });
+        analytics
+    }
+
+    /// Writes down the interval that has begun, and begins another.
+    pub async fn write(&self) {
+        let _moving = self.moving.lock().await;
+        let (now_ms, lanes, changes) = (self.clock.wall_ms(), self.lanes.statuses(), changes_of(&self.node));
+        let interval = {
+            let mut present = self.present.lock();
+            present.add_lanes(&lanes);
+            present.add_models(self.telemetry.llm_totals());
+            present.end(now_ms, &changes)
+        };
+        if let Err(error) = self.in_background(move |archive| archive.append(&interval)).await {
+            tracing::warn!(%error, "an interval of the analytics is lost");
+        }
+    }
+
+    /// Intervals that ended after `from_ms` and began before `until_ms`, the oldest first, at most [`MAX_INTERVALS`]; and where the next ones
+    /// begin, if there are more.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub async fn read(&self, from_ms: i64, until_ms: i64) -> io::Result<(Vec<AnalyticsInterval>, Option<i64>)> {
+        let _moving = self.moving.lock().await;
+        let present = self.present.lock().document(self.clock.wall_ms(), &changes_of(&self.node));
+        let mut intervals =
+            self.in_background(move |archive| archive.read(from_ms, until_ms, MAX_INTERVALS + 1)).await?;
+        if present.until_ms > from_ms && present.from_ms < until_ms {
+            intervals.push(present);
+        }
+
+        let next_ms = intervals.get(MAX_INTERVALS).map(|next| next.from_ms);
+        intervals.truncate(MAX_INTERVALS);
+        Ok((intervals, next_ms))
+    }
+
+    /// Carries out an operation on the files, in a thread of its own: a disk that hangs keeps that one, and not the node.
+    async fn in_background<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Archive) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        if self.is_at_disk.swap(true, Ordering::AcqRel) {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer yet"));
+        }
+        let (archive, is_at_disk) = (Arc::clone(&self.archive), Arc::clone(&self.is_at_disk));
+        let (done, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("analytics".to_owned()).spawn(move || {
+            let result = act(&archive);
+            is_at_disk.store(false, Ordering::Release);
+            drop(done.send(result));
+        });
+        thread.inspect_err(|_| self.is_at_disk.store(false, Ordering::Release))?;
+        match timeout(DEADLINE, result).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(io::Error::other("the thread that was at it has failed")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer")),
+        }
+    }
+}
+
+fn changes_of(node: &Node) -> Vec<GuardChange> {
+    node.guard().changes().iter().cloned().collect()
+}

@@ -1,0 +1,117 @@
+//! Measurements in the forms of the API.
+
+use crate::LlmTotals;
+use tollgate_adaptive::{Mode, Reason};
+use tollgate_alerts::sample::{Batches, Requests, quantile_ms};
+use tollgate_api::{
+    BatchStats, BreakerState, GuardEvent, GuardSubject, LaneStats, LatencyStats, ModelCalls, NodeMode, RequestStats,
+    SizeReason, json_name,
+};
+use tollgate_node::{GuardChange, GuardSubject as Changed};
+use tollgate_upstreams::LaneStatus;
+
+/// A mode.
+pub fn mode(mode: Mode) -> NodeMode {
+    match mode {
+        Mode::Normal => NodeMode::Normal,
+        Mode::Reduced => NodeMode::Reduced,
+        Mode::Emergency => NodeMode::Emergency,
+    }
+}
+
+/// A mode by its number in samples.
+pub(crate) fn mode_of_number(number: u8) -> NodeMode {
+    match number {
+        0 => NodeMode::Normal,
+        1 => NodeMode::Reduced,
+        _ => NodeMode::Emergency,
+    }
+}
+
+/// The state of a circuit breaker.
+pub fn breaker(state: tollgate_adaptive::BreakerState) -> BreakerState {
+    match state {
+        tollgate_adaptive::BreakerState::Closed => BreakerState::Closed,
+        tollgate_adaptive::BreakerState::HalfOpen => BreakerState::HalfOpen,
+        tollgate_adaptive::BreakerState::Open => BreakerState::Open,
+    }
+}
+
+/// The reason for a size.
+pub fn size_reason(reason: Reason) -> SizeReason {
+    match reason {
+        Reason::Start => SizeReason::Start,
+        Reason::Best => SizeReason::Best,
+        Reason::Growth => SizeReason::Growth,
+        Reason::Look => SizeReason::Look,
+        Reason::Test => SizeReason::Test,
+        Reason::Bisection => SizeReason::Bisection,
+        Reason::Ceiling => SizeReason::Ceiling,
+        Reason::CeilingProbe => SizeReason::CeilingProbe,
+        Reason::Headroom => SizeReason::Headroom,
+        Reason::HeadroomProbe => SizeReason::HeadroomProbe,
+    }
+}
+
+/// A change of the mode, of a circuit breaker, or of sizing.
+pub fn event(change: &GuardChange) -> GuardEvent {
+    let (subject, lane, from, to) = match &change.subject {
+        Changed::Mode(from, to) => (GuardSubject::Mode, None, json_name(mode(*from)), json_name(mode(*to))),
+        Changed::Breaker(lane, from, to) => {
+            (GuardSubject::Breaker, Some(lane.clone()), json_name(breaker(*from)), json_name(breaker(*to)))
+        }
+        Changed::Sizes(are_frozen) => (GuardSubject::Sizing, None, sizing(!are_frozen), sizing(*are_frozen)),
+    };
+    GuardEvent {
+        at_ms: change.at_ms,
+        subject,
+        breaker: lane,
+        from,
+        to,
+        calls: change.calls.made,
+        failed_calls: change.calls.failed,
+        by: change.by.clone().filter(|by| !by.is_empty()),
+    }
+}
+
+fn sizing(is_frozen: bool) -> String {
+    if is_frozen { "frozen" } else { "adaptive" }.to_owned()
+}
+
+/// Batches and calls of a lane.
+pub fn lane_stats(lane: &LaneStatus) -> LaneStats {
+    LaneStats {
+        batch_size: u64::from(lane.size),
+        batch_size_reason: lane.size_reason.map(size_reason),
+        concurrency: u64::from(lane.calls_at_once),
+        batches: BatchStats {
+            successful: lane.batches.successful,
+            partial: lane.batches.partial,
+            failed: lane.batches.failed,
+        },
+        calls: lane.calls,
+        failed_calls: lane.failed_calls,
+        unreported: lane.unreported,
+    }
+}
+
+/// Calls to a model of an AI provider.
+pub(crate) fn model_calls(totals: &LlmTotals) -> ModelCalls {
+    let LlmTotals { calls, failed, tokens, tokens_saved, cost_micros } = *totals;
+    ModelCalls { calls, failed_calls: failed, tokens, tokens_saved, cost_micros }
+}
+
+/// Batches by how much of them was granted.
+pub fn batch_stats(Batches { successful, partial, failed }: Batches) -> BatchStats {
+    BatchStats { successful, partial, failed }
+}
+
+/// Requests by what became of them.
+pub fn request_stats(requests: &Requests) -> RequestStats {
+    let Requests { allowed, denied, failed, degraded, latencies } = *requests;
+
+    // Latencies are in buckets, between whose bounds they are interpolated.
+    let quantile = |q: f64| quantile_ms(&latencies, q);
+    let latency_ms = LatencyStats { p50: quantile(0.5), p95: quantile(0.95), p99: quantile(0.99) };
+    RequestStats { allowed, denied, failed, degraded, latency_ms }
+}
