@@ -146,7 +146,7 @@ done
 # Local nodes have neither TLS nor tokens, so they must not stand in for production.
 compose_command=$(find_compose)
 if [ "$prod" = yes ] && [ -z "$compose_command" ]; then
-    fail "--prod needs a running container engine with Compose (check 'docker info'); without one, use the systemd service: $root/README.md"
+    fail "--prod needs a running container engine with Compose (check 'docker info'); without one, use the systemd service: see docs/operations/deploy.md"
 fi
 
 # Production is a project of its own, or a trial would replace its containers.

@@ -44,7 +44,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: error, rule: error_rate, signal: error_rate}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#error_rate
+          runbook_url: docs/operations/runbook.md#error_rate
           summary: '{{ $value | printf "%.1f" }} % of the requests to {{ $labels.job }} get no decision'
           description: Nodes could not decide these requests and answered with an error. Callers choose themselves what to let pass.
           action: >-
@@ -57,7 +57,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: response_time, signal: response_time}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#response_time
+          runbook_url: docs/operations/runbook.md#response_time
           summary: 'The slowest 1 % of decisions of {{ $labels.job }} take over {{ $value | printf "%.0f" }} ms'
           description: >-
             Most of that time is waiting: for a commit (slow disk, slow network between nodes), for a new leader, or for a turn (`wait_ms`).
@@ -71,7 +71,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: queue_full, signal: queue_full}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#queue_full
+          runbook_url: docs/operations/runbook.md#queue_full
           summary: 'A queue of {{ $labels.job }} is {{ $value | printf "%.0f" }} % full'
           description: When it is full, further requests are refused at once.
           action: >-
@@ -86,7 +86,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: error, rule: batch_failures, signal: batch_failures}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#batch_failures
+          runbook_url: docs/operations/runbook.md#batch_failures
           summary: 'Something failed in {{ $value | printf "%.1f" }} % of the batches of {{ $labels.job }}'
           description: What failed in a batch was not done, or not all of it.
           action: Look at Redis and the circuit breaker first; the nodes' logs name the batches that failed and why.
@@ -99,7 +99,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: error, rule: circuit_open, signal: circuit_trips}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#circuit_trips
+          runbook_url: docs/operations/runbook.md#circuit_trips
           summary: 'A circuit breaker of {{ $labels.job }} has opened'
           description: Calls to what is behind it failed again and again. Until it closes, nodes do without.
           action: Look at what is behind it, Redis as a rule. It closes by itself when calls go through again.
@@ -109,7 +109,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: circuit_trips, signal: circuit_trips}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#circuit_trips
+          runbook_url: docs/operations/runbook.md#circuit_trips
           summary: 'Circuit breakers of {{ $labels.job }} have opened {{ $value }} times within a minute'
           description: What is behind them comes back and fails again at once. Requests alternate between both ways of being decided.
           action: Repair what is behind them, or take it out of use until it is well; a longer `circuit_breaker.timeout` calms it meanwhile.
@@ -121,7 +121,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: redis_latency, signal: redis_latency}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#redis_latency
+          runbook_url: docs/operations/runbook.md#redis_latency
           summary: 'Redis takes {{ $value | printf "%.0f" }} ms to answer {{ $labels.job }}'
           description: The last operation of at least one node took so long.
           action: Look at Redis' own slow log, its memory and its network. Decisions in memory do not wait for it.
@@ -133,7 +133,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: redis_unavailable, signal: redis_unavailable}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#redis_unavailable
+          runbook_url: docs/operations/runbook.md#redis_unavailable
           summary: '{{ $labels.instance }} has not reached Redis for 5 minutes'
           description: The node goes on without it.
           action: See whether Redis runs and can be reached from that node (`redis-cli -u URL ping`), and whether its password has changed.
@@ -144,7 +144,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: redis_unavailable_long, signal: redis_unavailable}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#redis_unavailable
+          runbook_url: docs/operations/runbook.md#redis_unavailable
           summary: '{{ $labels.instance }} has not reached Redis for 15 minutes'
           description: The node goes on without it, and nobody has repaired it yet.
           action: See whether Redis runs and can be reached from that node (`redis-cli -u URL ping`), and whether its password has changed.
@@ -158,7 +158,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: breaches, signal: breaches}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#breaches
+          runbook_url: docs/operations/runbook.md#breaches
           summary: '{{ $value }} requests of tier {{ $labels.tier }} were denied by {{ $labels.job }} within a minute'
           description: Either somebody asks for too much, or a limit is too tight for what is usual.
           action: >-
@@ -172,7 +172,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: excessive_use, signal: key_denials}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#key_denials
+          runbook_url: docs/operations/runbook.md#key_denials
           summary: '{{ $value }} requests to endpoint {{ $labels.endpoint }} of {{ $labels.job }} were denied within a minute'
           description: One key may be asking far too often, or many a little.
           action: '`tollgate stats` names the keys that are denied most. If it is one, speak to whoever owns it.'
@@ -187,7 +187,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: limiter_failing, signal: degraded}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#degraded
+          runbook_url: docs/operations/runbook.md#degraded
           summary: '{{ $labels.job }} decides requests without a quorum'
           description: >-
             A node does not reach the group of some shard, so the limits' `on_unavailable` decides. Limits may be exceeded or deny too
@@ -204,7 +204,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: limiter_failing, signal: leaderless}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#leaderless
+          runbook_url: docs/operations/runbook.md#leaderless
           summary: '{{ $value }} shards of {{ $labels.job }} have no leader'
           description: >-
             Requests that meet these shards wait for `cluster.deadline` and are refused with 503; after `cluster.quorum_timeout` the limits'
@@ -216,7 +216,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: limiter_failing, signal: disk_failed}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#disk_failed
+          runbook_url: docs/operations/runbook.md#disk_failed
           summary: 'The disk of {{ $labels.instance }} takes no writes any more'
           description: The node has stopped what it kept; the others have taken over what they can.
           action: >-
@@ -227,7 +227,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: no_room, signal: no_room}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#no_room
+          runbook_url: docs/operations/runbook.md#no_room
           summary: '{{ $labels.instance }} has no room for new buckets'
           description: New keys are answered as the `on_unavailable` of their limit says. Known keys are decided as before.
           action: Look for a limit that counts by a label with unbounded values, before you raise `max_buckets` or `max_memory`.
@@ -240,7 +240,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: limiter_failing, signal: disk_full}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#disk_full
+          runbook_url: docs/operations/runbook.md#disk_full
           summary: 'The disk of {{ $labels.instance }} is {{ $value | printf "%.0f" }} % full'
           description: When it is full, the node stops. It is over at 85 %.
           action: >-
@@ -254,7 +254,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: node_down, signal: node_down}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#node_down
+          runbook_url: docs/operations/runbook.md#node_down
           summary: '{{ $labels.instance }} is down'
           description: Prometheus cannot read its metrics. The others lead what it led; one more that fails may be one too many.
           action: >-
@@ -267,7 +267,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: node_down, signal: node_down}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#node_down
+          runbook_url: docs/operations/runbook.md#node_down
           summary: 'The cluster {{ $labels.job }} does not hear {{ $value }} of its nodes'
           description: The node that leads group 0 has not heard of them. If Prometheus can read them, it is the network between nodes.
           action: '`tollgate cluster` names them. Look at the peer addresses and the links between those machines.'
@@ -278,7 +278,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#not_scraped
+          runbook_url: docs/operations/runbook.md#not_scraped
           summary: Prometheus looks at no node of Tollgate
           description: No other alert of Tollgate can fire here meanwhile.
           action: >-
@@ -289,7 +289,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: mode_change, signal: mode}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#mode
+          runbook_url: docs/operations/runbook.md#mode
           summary: '{{ $labels.job }} works in mode {{ if gt $value 1.5 }}emergency{{ else }}reduced{{ end }}'
           description: Nodes do less than is configured, because something is wrong or because somebody has said so.
           action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
@@ -299,7 +299,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: critical, rule: mode_emergency, signal: mode}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#mode
+          runbook_url: docs/operations/runbook.md#mode
           summary: '{{ $labels.job }} works in mode emergency'
           description: Nodes do as little as there must be.
           action: '`GET /v1/mode` says why. Look at the other alerts: it is the consequence of one of them, or was set by hand.'
@@ -310,7 +310,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: provider_slow, signal: provider_slow}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#provider_slow
+          runbook_url: docs/operations/runbook.md#provider_slow
           summary: 'Model {{ $labels.model }} of the AI provider {{ $labels.provider }} is slow'
           description: Calls of {{ $labels.job }} to it take much longer than they usually do.
           action: >-
@@ -322,7 +322,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: error, rule: queue_stuck, signal: queue_stuck}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#queue_stuck
+          runbook_url: docs/operations/runbook.md#queue_stuck
           summary: 'Queue {{ $labels.queue }} of {{ $labels.job }} is stuck'
           description: Messages have waited for more than five minutes while none was run.
           action: >-
@@ -334,7 +334,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: dead_letters, signal: dead_letters}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#dead_letters
+          runbook_url: docs/operations/runbook.md#dead_letters
           summary: 'Messages of queue {{ $labels.queue }} of {{ $labels.job }} fail'
           description: More than ten a minute have failed at their last attempt.
           action: >-
@@ -346,7 +346,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: error, rule: workers_away, signal: workers_away}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#workers_away
+          runbook_url: docs/operations/runbook.md#workers_away
           summary: 'Queue {{ $labels.queue }} of {{ $labels.job }} has no workers'
           description: Messages wait, and no worker of the queue is alive.
           action: '`tollgate workers {{ $labels.queue }}` shows how many there should be, and changes that.'
@@ -385,7 +385,7 @@ groups:
         keep_firing_for: 1m
         labels: {severity: warning, rule: usage_spike, signal: usage_spike}
         annotations:
-          runbook_url: deploy/OPERATIONS.md#usage_spike
+          runbook_url: docs/operations/runbook.md#usage_spike
           summary: 'Endpoint {{ $labels.endpoint }} of {{ $labels.job }} is asked far more than usual'
           description: Its rate has been well above that of the last two hours for a while.
           action: See on the dashboard which endpoint and since when. A release or a campaign explains it, or a client has gone wild.

@@ -36,7 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tollgate-above, rule: error_rate, severity: error, signal: error_rate}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#error_rate
+              runbook_url: docs/operations/runbook.md#error_rate
               summary: 5.5 % of the requests to tollgate-above get no decision
               description: Nodes could not decide these requests and answered with an error. Callers choose themselves what to let pass.
               action: >-
@@ -389,13 +389,13 @@ tests:
         exp_alerts:
           - exp_labels: {job: tollgate-reduced, rule: mode_change, severity: warning, signal: mode}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#mode
+              runbook_url: docs/operations/runbook.md#mode
               summary: tollgate-reduced works in mode reduced
               description: Nodes do less than is configured, because something is wrong or because somebody has said so.
               action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
           - exp_labels: {job: tollgate-emergency, rule: mode_change, severity: warning, signal: mode}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#mode
+              runbook_url: docs/operations/runbook.md#mode
               summary: tollgate-emergency works in mode emergency
               description: Nodes do less than is configured, because something is wrong or because somebody has said so.
               action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
@@ -414,7 +414,7 @@ tests:
           - exp_labels:
               {job: tollgate, rule: provider_slow, severity: warning, signal: provider_slow, provider: openai, model: gpt}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#provider_slow
+              runbook_url: docs/operations/runbook.md#provider_slow
               summary: Model gpt of the AI provider openai is slow
               description: Calls of tollgate to it take much longer than they usually do.
               action: >-
@@ -436,7 +436,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tollgate, rule: queue_stuck, severity: error, signal: queue_stuck, queue: mail}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#queue_stuck
+              runbook_url: docs/operations/runbook.md#queue_stuck
               summary: Queue mail of tollgate is stuck
               description: Messages have waited for more than five minutes while none was run.
               action: >-
@@ -449,7 +449,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tollgate, rule: dead_letters, severity: warning, signal: dead_letters, queue: mail}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#dead_letters
+              runbook_url: docs/operations/runbook.md#dead_letters
               summary: Messages of queue mail of tollgate fail
               description: More than ten a minute have failed at their last attempt.
               action: >-
@@ -461,7 +461,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tollgate, rule: workers_away, severity: error, signal: workers_away, queue: mail}
             exp_annotations:
-              runbook_url: deploy/OPERATIONS.md#workers_away
+              runbook_url: docs/operations/runbook.md#workers_away
               summary: Queue mail of tollgate has no workers
               description: Messages wait, and no worker of the queue is alive.
               action: '`tollgate workers mail` shows how many there should be, and changes that.'

@@ -1,4 +1,4 @@
-"""What surrounds the package: imports of the older systems, the load test, the examples of the README."""
+"""What surrounds the package: imports of the older systems, the load test, the documented examples."""
 
 from __future__ import annotations
 
@@ -15,25 +15,28 @@ import pytest
 from processes import Node
 
 ROOT = Path(__file__).parent.parent
+GUIDE = ROOT.parent.parent / "docs/guides/python.md"
 
 
 def test_the_table_of_imports_is_true() -> None:
     imports = r"^\| `from (\S+) import (\w+)` \| `from (\S+) import (\w+)` \|$"
-    rows = re.findall(imports, (ROOT / "README.md").read_text(), re.MULTILINE)
+    rows = re.findall(imports, GUIDE.read_text(), re.MULTILINE)
     assert len(rows) >= 6
     for old_module, old_name, new_module, new_name in rows:
         shim = importlib.import_module(f"tollgate.compat.{old_module}")
         assert getattr(shim, old_name) is getattr(importlib.import_module(new_module), new_name)
 
 
-def examples() -> list[str]:
-    """The programs in the README that run as they are."""
-    blocks: list[str] = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
-    return [block for block in blocks if block.startswith(("import", "from"))]
+def examples(page: Path) -> list[str]:
+    """The complete programs on a page."""
+    blocks: list[str] = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
+    programs = [block for block in blocks if block.startswith(("import", "from"))]
+    assert programs, f"{page} has no examples"
+    return programs
 
 
-@pytest.mark.parametrize("example", examples(), ids=lambda text: text.split("\n")[0])
-def test_the_examples_of_the_readme_run(example: str, node: Node) -> None:
+@pytest.mark.parametrize("example", examples(ROOT / "README.md") + examples(GUIDE), ids=lambda text: text.split("\n")[0])
+def test_the_documented_examples_run(example: str, node: Node) -> None:
     environment = {**os.environ, "TOLLGATE_URL": node.url, "RATE_LIMIT_DELAY": "0"}
     run = subprocess.run(
         [sys.executable, "-W", "error", "-c", example], env=environment, capture_output=True, text=True, check=False

@@ -31,7 +31,7 @@ pub struct Alerts {
     pub redis_latency_threshold: u64,
     /// Denials of one limit, per minute; at least 1.
     pub breaches_threshold: u64,
-    /// URL of a copy of the operations guide, to whose sections messages link; `None`: they name its path in the repository.
+    /// URL of a copy of the runbook, to whose sections messages link; `None`: they name its path in the repository.
     pub runbook_url: Option<String>,
     /// Configured receivers.
     pub receivers: Receivers,

@@ -63,7 +63,7 @@ pub struct Settings<'a> {
     pub templates: BTreeMap<String, String>,
     /// A URL where people see more, named in messages; `None` if there is no such place.
     pub client_url: Option<String>,
-    /// URL of the operations guide; `None` if it has none.
+    /// URL of the runbook; `None` if it has none.
     pub runbook_url: Option<String>,
 }
 

@@ -13,7 +13,7 @@
 //! | `severity` | `info`, `warning`, `error` or `critical` |
 //! | `summary` | what happened, on one line for people |
 //! | `rule`, `status`, `episode`, `since_ms`, `alerts`, `more` | of `alerts`: as in the list below |
-//! | `runbook` | of `alerts`: the section of the operations guide that says what to do |
+//! | `runbook` | of `alerts`: the section of the runbook that says what to do |
 //! | `undelivered` | of `undelivered`: `receiver`, `rule` (null if it was a digest), `reason` |
 //! | `digest` | of `digest`: `day`, `rules` with `rule`, `fired` and `firing` each, `undelivered` |
 //!

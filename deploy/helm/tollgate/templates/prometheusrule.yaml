@@ -10,5 +10,5 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | replace "deploy/OPERATIONS.md" (dig "alerts" "runbook_url" "deploy/OPERATIONS.md" .Values.config) | fromYaml | toYaml | nindent 2 }}
+  {{- .Files.Get "files/rules.yaml" | replace "docs/operations/runbook.md" (dig "alerts" "runbook_url" "docs/operations/runbook.md" .Values.config) | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -24,7 +24,9 @@ fn an_alert_of_any_signal_names_a_section_that_the_guide_has() {
         let (path, anchor) = link.split_once('#').expect("it has an anchor");
         let guide =
             std::fs::read_to_string(format!("{}/../../../{path}", env!("CARGO_MANIFEST_DIR"))).expect("it exists");
-        assert!(guide.to_lowercase().contains(&format!("## {anchor}\n")), "{link} leads nowhere");
+        let mut headings = guide.lines().filter_map(|line| line.strip_prefix('#'));
+        let is_there = headings.any(|heading| heading.trim_start_matches(['#', ' ']).eq_ignore_ascii_case(anchor));
+        assert!(is_there, "{link} leads nowhere");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
 
 use super::canary;
@@ -13,8 +13,8 @@ use super::progress;
 use super::run::Run;
 use tollgate_table::{Column, Style};
 
-/// Seeds by which planted bugs were found: a table that is kept where people read it.
-const KNOWN: &str = include_str!("../../../../../simulations/README.md");
+/// For each planted bug, a seed that found it before.
+const KNOWN: &str = include_str!("../../../../../simulations/planted-seeds.txt");
 
 /// Looks for the planted bug of this name, or for all, in seeds 1, 2, 3 and so on, as many as `within`. Where all are looked for, the seed by which each was
 /// found before is tried first.
@@ -23,7 +23,7 @@ const KNOWN: &str = include_str!("../../../../../simulations/README.md");
 /// One was not found.
 pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result<()> {
     let names = program.planted()?;
-    let known = if name.is_none() { known_seeds(KNOWN) } else { BTreeMap::new() };
+    let known = if name.is_none() { known_seeds(KNOWN)? } else { BTreeMap::new() };
     let names = match name {
         None => names,
         Some(name) => {
@@ -43,13 +43,14 @@ pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result
     Ok(())
 }
 
-/// Seeds by the names of bugs, from a table whose rows begin with both.
-fn known_seeds(table: &str) -> BTreeMap<String, u64> {
-    let row = |line: &str| {
-        let mut cells = line.strip_prefix("| ")?.split(" | ");
-        Some((cells.next()?.to_owned(), cells.next()?.parse().ok()?))
+/// Parses the seeds by bug name. Each line begins with a name and a seed, unless it is blank or a `#` comment.
+fn known_seeds(file: &str) -> Result<BTreeMap<String, u64>> {
+    let entry = |line: &str| {
+        let mut words = line.split_whitespace();
+        Some((words.next()?.to_owned(), words.next()?.parse().ok()?))
     };
-    table.lines().filter_map(row).collect()
+    let lines = file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| entry(line).with_context(|| format!("planted-seeds.txt: expected NAME SEED: {line}"))).collect()
 }
 
 /// All hunts.
@@ -191,13 +192,13 @@ mod tests {
         esac
         clean";
 
-    /// A seed that finds its bug, one that does not any more, and lines that are no rows.
-    const TABLE: &str = "
-        # Found\n| planted | seed |\n| --- | --- |\n| known | 9 | promises |\n| seventh | 4 | promises |\n|\n| a |";
+    /// A seed that finds its bug, one that does not any more, a comment and a blank line.
+    const TABLE: &str = "# Found 2 bugs\n\nknown  9  promises\nseventh 4\n";
 
     fn hunted(names: &[&str], within: u64) -> Hunts {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
-        Hunts::run(&Fake::new(BUGS).program, names, within, &known_seeds(TABLE)).expect("all can be run")
+        let known = known_seeds(TABLE).expect("the seeds parse");
+        Hunts::run(&Fake::new(BUGS).program, names, within, &known).expect("all can be run")
     }
 
     #[test]
@@ -230,11 +231,20 @@ mod tests {
 
     #[test]
     fn the_seed_that_found_a_bug_before_is_tried_first() {
-        assert_eq!(known_seeds(TABLE), BTreeMap::from([("known".to_owned(), 9), ("seventh".to_owned(), 4)]));
+        let known = known_seeds(TABLE).expect("the seeds parse");
+        assert_eq!(known, BTreeMap::from([("known".to_owned(), 9), ("seventh".to_owned(), 4)]));
         let mut hunt = Hunt::new(Some(9), "known".to_owned(), 2);
         let seeds: Vec<u64> = std::iter::from_fn(|| (!hunt.is_over()).then(|| hunt.next().seed)).collect();
         assert_eq!(seeds, [9, 1, 2]);
-        assert!(known_seeds(KNOWN).len() > 20, "the table of the README is read");
+        assert!(known_seeds(KNOWN).expect("the file parses").len() > 20, "the file of seeds is read");
+    }
+
+    #[test]
+    fn a_line_without_a_seed_is_an_error() {
+        for line in ["known", "known nine", "known -9"] {
+            let error = known_seeds(line).expect_err("the line is malformed");
+            assert_eq!(error.to_string(), format!("planted-seeds.txt: expected NAME SEED: {line}"));
+        }
     }
 
     #[test]
