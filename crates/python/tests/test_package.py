@@ -35,7 +35,9 @@ def examples(page: Path) -> list[str]:
     return programs
 
 
-@pytest.mark.parametrize("example", examples(ROOT / "README.md") + examples(GUIDE), ids=lambda text: text.split("\n")[0])
+@pytest.mark.parametrize(
+    "example", examples(ROOT / "README.md") + examples(GUIDE), ids=lambda text: text.split("\n")[0]
+)
 def test_the_documented_examples_run(example: str, node: Node) -> None:
     environment = {**os.environ, "TOLLGATE_URL": node.url, "RATE_LIMIT_DELAY": "0"}
     run = subprocess.run(
