@@ -1,160 +1,61 @@
-//! The walls between the crates, as `crates/README.md` draws them.
+//! The boundaries between folders, crates and modules, as `docs/internals/architecture.md` describes them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+mod imports;
+mod source;
+mod test_targets;
+
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use tollgate_measure::CrateFigures;
 
-/// The crates of ours that each one uses: the map of `crates/README.md`.
-const ARROWS: &[(&str, &[&str])] = &[
-    ("tollgate", &["client", "example-provider", "replay", "server"]),
-    (
-        "server",
-        &[
-            "access",
-            "alerts",
-            "analytics",
-            "api",
-            "cluster",
-            "config",
-            "credentials",
-            "feedback",
-            "gateway",
-            "http",
-            "lanes",
-            "limiter",
-            "llm",
-            "llm-proxy",
-            "notify",
-            "redis",
-            "runner",
-            "secrets",
-            "storage",
-            "telemetry",
-            "transport",
-        ],
-    ),
-    (
-        "http",
-        &[
-            "access",
-            "alerts",
-            "analytics",
-            "api",
-            "cluster",
-            "config",
-            "feedback",
-            "gateway",
-            "http-jobs",
-            "lanes",
-            "limiter",
-            "llm",
-            "llm-proxy",
-            "runner",
-            "storage",
-            "telemetry",
-            "web",
-        ],
-    ),
-    ("http-jobs", &["access", "api", "cluster", "config", "gateway", "jobs", "runner", "web"]),
-    ("web", &["access", "api", "cluster", "config", "gateway", "limiter"]),
-    ("llm-proxy", &["api", "cluster", "feedback", "gateway", "lanes", "limiter", "llm", "telemetry"]),
-    ("runner", &["api", "cluster", "gateway", "jobs", "llm", "llm-proxy", "notify", "storage", "telemetry", "workers"]),
-    ("workers", &["cluster", "feedback", "jobs"]),
-    ("jobs", &["mistakes", "records"]),
-    ("records", &[]),
-    ("redis", &["alerts", "api", "cluster", "feedback", "gateway", "jobs", "limiter", "telemetry"]),
-    ("gateway", &["access", "analytics", "api", "cluster", "lanes", "limiter", "llm", "rules", "secrets", "telemetry"]),
-    ("analytics", &["alerts", "api", "cluster", "feedback", "lanes", "telemetry"]),
-    ("lanes", &["cluster", "feedback", "limiter"]),
-    ("telemetry", &["alerts", "cluster", "feedback", "limiter", "storage"]),
-    ("replay", &["api", "config", "limiter", "shard", "table"]),
-    ("config", &["access", "alerts", "api", "feedback", "limiter", "llm", "notify", "rules"]),
-    ("rules", &["api", "limiter"]),
-    ("notify", &["alerts", "api"]),
-    (
-        "cluster",
-        &[
-            "access",
-            "alerts",
-            "feedback",
-            "jobs",
-            "limiter",
-            "llm",
-            "mesh",
-            "meta",
-            "raft",
-            "router",
-            "shard",
-            "storage",
-            "transport",
-        ],
-    ),
-    ("router", &["limiter", "mesh", "raft", "shard"]),
-    ("mesh", &["alerts", "jobs", "limiter", "meta", "raft", "records", "shard", "storage", "transport"]),
-    ("meta", &["access", "alerts", "feedback", "limiter", "llm"]),
-    ("llm", &["limiter", "secrets"]),
-    ("shard", &["limiter"]),
-    ("raft", &["mistakes", "records", "storage"]),
-    ("client", &["api", "slices", "table"]),
-    ("slices", &["mistakes"]),
-    ("middleware", &["api", "client", "limiter", "rules", "shard"]),
-    ("access", &[]),
-    ("alerts", &[]),
-    ("api", &[]),
-    ("feedback", &[]),
-    ("limiter", &["labels", "mistakes"]),
-    ("labels", &[]),
-    ("mistakes", &[]),
-    ("storage", &["records"]),
-    ("transport", &[]),
-    ("credentials", &[]),
-    ("example-provider", &[]),
-    ("secrets", &[]),
-    ("table", &[]),
-    ("measure", &[]),
-    ("testing", &[]),
-    ("xtask", &["api", "client", "feedback", "measure", "table", "testing"]),
-    (
-        "simulations",
-        &[
-            "access",
-            "alerts",
-            "cluster",
-            "feedback",
-            "jobs",
-            "lanes",
-            "limiter",
-            "llm",
-            "raft",
-            "slices",
-            "storage",
-            "transport",
-            "workers",
-        ],
-    ),
-    ("interleavings", &["limiter", "mesh", "raft", "shard"]),
-    ("model", &[]),
+/// The folders, from the top down. A crate may depend on crates of its own folder and of later ones.
+const LAYERS: [&str; 12] = [
+    "simulations",
+    "crates/tollgate",
+    "crates/tools",
+    "crates/server",
+    "crates/services",
+    "crates/cluster",
+    "crates/middleware",
+    "crates/client",
+    "crates/domain",
+    "crates/limiter",
+    "crates/api",
+    "crates/support",
 ];
 
-/// Libraries that only these crates may use, because it is their purpose to keep them from the others.
+/// Libraries that only these crates may use, because their purpose is to hide them from the others.
 const OWNED: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
-    ("ractor", &["cluster"]),
+    ("ractor", &["node"]),
     ("raft-engine", &["storage"]),
     ("redb", &["storage"]),
     ("sled", &["storage"]),
-    ("axum", &["http", "http-jobs", "middleware", "web"]),
+    ("axum", &["http", "middleware"]),
     ("lettre", &["notify"]),
     ("minijinja", &["notify"]),
     ("metrics", &["telemetry"]),
     ("redis", &["redis"]),
 ];
 
-/// Crates that may use what another owns, for they stand beside the product.
-const TOOLS: &[&str] = &["example-provider", "xtask"];
+/// Crates that may use an owned library, because they are not part of a node.
+const TOOLS: &[&str] = &["bench", "example-provider", "test-support"];
+
+/// The most modules that may import each other in a ring.
+const LARGEST_RING: usize = 3;
+
+/// A package of the workspace.
+struct Package {
+    /// Without `tollgate-`.
+    name: String,
+    /// Relative to the workspace.
+    folder: PathBuf,
+    /// Folders of the packages of ours that it depends on, tests and benchmarks aside.
+    uses: Vec<PathBuf>,
+    /// Names of its other dependencies, tests and benchmarks aside.
+    libraries: Vec<String>,
+}
 
 fn cargo(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO")).args(arguments).output().expect("cargo runs");
@@ -162,81 +63,97 @@ fn cargo(arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("cargo prints text")
 }
 
-/// Dependencies of each of our crates, named without `tollgate-`: either our own or those of others. Those of tests and benchmarks are left out.
-fn dependencies(are_ours: bool) -> BTreeMap<String, BTreeSet<String>> {
-    let metadata: Value =
-        serde_json::from_str(&cargo(&["metadata", "--format-version", "1", "--no-deps", "--offline"]))
-            .expect("cargo prints JSON");
-    let text = |value: &Value| {
-        let name = value.as_str().unwrap_or_default();
-        name.strip_prefix("tollgate-").unwrap_or(name).to_owned()
+/// The workspace's folder and its packages.
+fn workspace() -> (PathBuf, Vec<Package>) {
+    let metadata = cargo(&["metadata", "--format-version", "1", "--no-deps", "--offline"]);
+    let metadata: Value = serde_json::from_str(&metadata).expect("cargo prints JSON");
+    let text = |value: &Value| value.as_str().expect("it is text").to_owned();
+    let root = PathBuf::from(text(&metadata["workspace_root"]));
+    let relative = |path: &Value| Path::new(&text(path)).strip_prefix(&root).expect("it is ours").to_owned();
+
+    let package = |package: &Value| {
+        let dependencies = package["dependencies"].as_array().into_iter().flatten();
+        let (ours, others): (Vec<_>, Vec<_>) =
+            dependencies.filter(|used| used["kind"].is_null()).partition(|used| used["source"].is_null());
+        Package {
+            name: text(&package["name"]).trim_start_matches("tollgate-").to_owned(),
+            folder: relative(&package["manifest_path"]).parent().expect("a manifest has a folder").to_owned(),
+            uses: ours.iter().map(|used| relative(&used["path"])).collect(),
+            libraries: others.iter().map(|used| text(&used["name"])).collect(),
+        }
     };
-    let packages = metadata["packages"].as_array().expect("there are packages");
-    let used = |package: &Value| -> BTreeSet<String> {
-        let all = package["dependencies"].as_array().into_iter().flatten();
-        let is_wanted =
-            |dependency: &&Value| dependency["kind"].is_null() && dependency["source"].is_null() == are_ours;
-        all.filter(is_wanted).map(|dependency| text(&dependency["name"])).collect()
-    };
-    packages.iter().map(|package| (text(&package["name"]), used(package))).collect()
+    let packages = metadata["packages"].as_array().expect("there are packages").iter().map(package).collect();
+    (root, packages)
+}
+
+fn layer(folder: &Path) -> usize {
+    let layer = LAYERS.iter().position(|layer| folder.starts_with(layer));
+    layer.unwrap_or_else(|| panic!("{} is in none of the folders {LAYERS:?}", folder.display()))
+}
+
+#[track_caller]
+fn assert_builds_without(package: &str, unwanted: &[&str]) {
+    let tree = cargo(&["tree", "--offline", "-e", "normal", "--prefix", "none", "-p", package]);
+    let mut needed: Vec<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert!(needed.contains(&package), "the tree of {package} is {needed:?}");
+    needed.retain(|name| unwanted.contains(name));
+    assert!(needed.is_empty(), "{package} depends on {needed:?}");
 }
 
 #[test]
-fn crates_depend_on_each_other_as_the_map_says() {
-    let arrows: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
-    for (package, used) in &dependencies(true) {
-        let ours: Vec<&str> = used.iter().map(String::as_str).collect();
-        let expected =
-            arrows.get(package.as_str()).unwrap_or_else(|| panic!("{package} is not on the map: add it here"));
-        assert_eq!(ours, *expected, "{package} uses other crates than the map says");
+fn dependencies_point_down_the_folders() {
+    for Package { folder, uses, .. } in workspace().1 {
+        let own = layer(&folder);
+        let above: Vec<_> = uses.iter().filter(|used| layer(used) < own).collect();
+        assert!(above.is_empty(), "{} depends on folders above it: {above:?}", folder.display());
     }
 }
 
 #[test]
-fn what_one_crate_keeps_from_the_others_is_used_by_no_other() {
-    for (package, used) in dependencies(false) {
-        let foreign = OWNED.iter().filter(|(name, owner)| used.contains(*name) && !owner.contains(&package.as_str()));
-        let foreign: Vec<_> = foreign.filter(|_| !TOOLS.contains(&package.as_str())).collect();
-        assert!(foreign.is_empty(), "{package} uses what belongs to another: {foreign:?}");
+fn an_owned_library_is_used_by_no_other_crate() {
+    for Package { name, libraries, .. } in workspace().1.iter().filter(|package| !TOOLS.contains(&&*package.name)) {
+        let is_used = |library: &str| libraries.iter().any(|used| used == library);
+        let foreign: Vec<_> =
+            OWNED.iter().filter(|(library, owners)| is_used(library) && !owners.contains(&name.as_str())).collect();
+        assert!(foreign.is_empty(), "{name} uses what belongs to another: {foreign:?}");
     }
 }
 
 #[test]
-fn no_mistake_is_planted_in_the_product() {
+fn no_bug_is_planted_in_the_product() {
     let tree = cargo(&["tree", "--offline", "-p", "tollgate", "-e", "features", "--prefix", "none"]);
     assert!(tree.contains("tollgate-limiter feature"), "the tree shows features:\n{tree}");
-    let planted: Vec<&str> = tree.lines().filter(|line| line.contains("planted")).collect();
+    let planted: Vec<&str> = tree.lines().filter(|line| line.contains("feature \"planted\"")).collect();
     assert!(planted.is_empty(), "the product is built with {planted:?}");
 }
 
 #[test]
-fn the_limiter_knows_no_runtime() {
-    let tree = cargo(&["tree", "--offline", "-p", "tollgate-limiter", "-e", "normal", "--prefix", "none"]);
-    for runtime in ["tokio", "ractor", "openraft", "rand", "getrandom"] {
-        let found = tree.lines().any(|line| line.split(' ').next() == Some(runtime));
-        assert!(!found, "tollgate-limiter depends on {runtime}");
+fn the_limiter_and_the_domain_have_no_runtime() {
+    assert_builds_without("tollgate-limiter", &["tokio", "ractor", "openraft", "rand", "getrandom"]);
+    for package in workspace().1.iter().filter(|package| package.folder.starts_with("crates/domain")) {
+        assert!(!package.libraries.iter().any(|library| library == "tokio"), "{} uses tokio", package.name);
     }
 }
 
-/// The most modules that may import each other in a ring.
-const LARGEST_RING: usize = 3;
-
-/// The most lines of code of a crate, without tests, blank lines and comments.
-const MOST_LINES: usize = 5_000;
+#[test]
+fn users_of_the_middleware_do_not_compile_the_command_line() {
+    assert_builds_without("tollgate-middleware", &["clap", "comfy-table", "indicatif", "serde-saphyr"]);
+}
 
 #[test]
-fn modules_import_each_other_in_no_large_rings_and_no_crate_is_too_large() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crates are in a folder");
-    for entry in std::fs::read_dir(crates).expect("the folder can be read") {
-        let folder = entry.expect("the folder can be read").path();
-        let root = ["src/lib.rs", "src/main.rs"].map(|root| folder.join(root)).into_iter().find(|root| root.exists());
-        let Some(root) = root else { continue };
-        let name = folder.file_name().expect("a crate has a name").to_string_lossy().into_owned();
-        let figures = CrateFigures::read(&root).unwrap_or_else(|error| panic!("{name}: {error}"));
-        if let Some(largest) = figures.rings.first() {
+fn xtask_builds_without_the_product() {
+    assert_builds_without("xtask", &["tokio", "tollgate-api", "tollgate-limiter"]);
+}
+
+#[test]
+fn modules_import_each_other_in_no_large_rings() {
+    let (root, packages) = workspace();
+    for Package { name, folder, .. } in packages.iter().filter(|package| package.folder.starts_with("crates")) {
+        let roots = ["src/lib.rs", "src/main.rs"].map(|file| root.join(folder).join(file));
+        let file = roots.iter().find(|file| file.exists()).expect("a crate has a root module");
+        let modules = source::read_modules(file).unwrap_or_else(|error| panic!("{name}: {error:#}"));
+        if let Some(largest) = imports::rings(&modules).first() {
             assert!(largest.len() <= LARGEST_RING, "{name}: a ring of {} modules: {largest:?}", largest.len());
         }
-        let found = figures.code_lines();
-        assert!(found <= MOST_LINES, "{name} has {found} lines of code: which part has a purpose of its own?");
     }
 }

@@ -5,20 +5,24 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+/// The packages that are tested together. Every command uses this selection: another one would change the features of
+/// dependencies and compile them again. The simulation is built apart, because it plants bugs in the product crates.
+pub(crate) const WORKSPACE: [&str; 4] = ["--workspace", "--exclude", "tollgate-simulations", "--locked"];
+
 /// A cargo command, by the cargo that runs us.
-pub(crate) fn cargo<const N: usize>(args: [&str; N]) -> Command {
+pub fn cargo<const N: usize>(args: [&str; N]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(args);
     command
 }
 
 /// Builds packages one at a time. Together they would share features, and the node would differ from that of `cargo build --release`.
-pub(crate) fn build_release(packages: &[&str]) -> Result<()> {
+pub fn build_release(packages: &[&str]) -> Result<()> {
     packages.iter().try_for_each(|package| run(cargo(["build", "--release", "--locked", "-p", package])))
 }
 
 /// Runs a command to its end.
-pub(crate) fn run(mut command: impl AsMutCommand) -> Result<()> {
+pub fn run(mut command: impl AsMutCommand) -> Result<()> {
     let command = command.as_mut_command();
     println!("$ {}", shown(command));
     let status = command.status().with_context(|| cannot_start(command))?;
@@ -49,7 +53,7 @@ fn ended(command: &Command, status: ExitStatus) -> Result<()> {
 }
 
 /// A command, or one that builder methods returned.
-pub(crate) trait AsMutCommand {
+pub trait AsMutCommand {
     fn as_mut_command(&mut self) -> &mut Command;
 }
 

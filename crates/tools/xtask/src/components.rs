@@ -15,7 +15,7 @@ const CARGO_CYCLONEDX: CargoTool = CargoTool { name: "cargo-cyclonedx", version:
 const WRITTEN: &str = "tollgate-components.json";
 
 /// Writes `target/tollgate.cdx.json`: each crate in the binary, with version, licence, source and checksum.
-pub(crate) fn list() -> Result<()> {
+pub fn list() -> Result<()> {
     let manifest = workspace().join("crates/tollgate/Cargo.toml");
     let name = WRITTEN.trim_end_matches(".json");
     let arguments = ["cyclonedx", "--quiet", "--format", "json", "--spec-version", "1.5", "--override-filename", name];
@@ -24,13 +24,8 @@ pub(crate) fn list() -> Result<()> {
     // Only the list of the binary is of use: it has the workspace's other crates in it.
     let list = target().join("tollgate.cdx.json");
     fs::rename(workspace().join("crates/tollgate").join(WRITTEN), &list)?;
-    for folder in ["crates", "simulations", "."] {
-        for entry in fs::read_dir(workspace().join(folder))? {
-            let other = entry?.path().join(WRITTEN);
-            if other.is_file() {
-                fs::remove_file(other)?;
-            }
-        }
+    for folder in ["crates", "simulations"] {
+        run(Command::new("find").arg(workspace().join(folder)).args(["-name", WRITTEN, "-delete"]))?;
     }
     println!("{} components in target/tollgate.cdx.json", fs::read_to_string(list)?.matches("\"bom-ref\"").count());
     Ok(())

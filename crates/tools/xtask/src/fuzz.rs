@@ -16,7 +16,7 @@ const TARGETS: [&str; 7] =
 const CARGO_FUZZ: CargoTool = CargoTool { name: "cargo-fuzz", version: "0.13.2" };
 
 #[derive(Args)]
-pub(crate) struct FuzzArgs {
+pub struct FuzzArgs {
     /// Seconds for each target
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -28,8 +28,13 @@ pub(crate) struct FuzzArgs {
     target: Option<String>,
 }
 
+impl FuzzArgs {
+    /// The run of `cargo xtask test --all`.
+    pub(crate) const BRIEF: Self = Self { seconds: 10, unoptimized: true, target: None };
+}
+
 /// Runs the targets one after the other. Inputs that led somewhere new are kept in `target/fuzz`, and are where the next run begins.
-pub(crate) fn fuzz(args: &FuzzArgs) -> Result<()> {
+pub fn fuzz(args: &FuzzArgs) -> Result<()> {
     let program = CARGO_FUZZ.installed()?;
     let target_dir = std::path::absolute("target/fuzz")?;
     for target in TARGETS.into_iter().filter(|target| args.target.as_ref().is_none_or(|only| only == target)) {

@@ -7,20 +7,37 @@ use anyhow::{Context, Result};
 
 use crate::command::run;
 use crate::prepare::{self, workspace};
+use crate::skipped::SkipLog;
 
 /// Variable by which the tests know the program of the node that they start.
 pub(crate) const NODE: &str = "TOLLGATE_BIN";
+
+/// The program that records the fixtures of a release.
+const RECORDER: &str = "tests/compat/recorder";
 
 /// Checks, each a module of Python with its arguments: the quickest first.
 const CHECKS: [&[&str]; 4] = [&["ruff", "format", "--check", "-q"], &["ruff", "check", "-q"], &["mypy"], &["pytest"]];
 
 /// Checks the package, and tests it with nodes of this program.
-pub(crate) fn test(node: &Path) -> Result<()> {
+pub(crate) fn test(node: &Path, skips: &SkipLog) -> Result<()> {
     let package = workspace().join("crates/python");
     let python = prepare::python_package(&package)?;
     let node = node.canonicalize().with_context(|| format!("{} is no program of a node", node.display()))?;
     for check in CHECKS {
-        run(Command::new(&python).arg("-m").args(check).current_dir(&package).env(NODE, &node))?;
+        run(Command::new(&python).arg("-m").args(check).current_dir(&package).env(NODE, &node).envs(skips.variable()))?;
+    }
+    Ok(())
+}
+
+/// Lints the recorder of fixtures by the package's rules.
+pub(crate) fn lint_recorder() -> Result<()> {
+    let package = workspace().join("crates/python");
+    let python = prepare::python_package(&package)?;
+    for check in [&["ruff", "format", "--check", "-q"][..], &["ruff", "check", "-q"], &["mypy"]] {
+        let option = if check[0] == "ruff" { "--config" } else { "--config-file" };
+        let mut command = Command::new(&python);
+        command.arg("-m").args(check).args([option, "pyproject.toml"]).arg(workspace().join(RECORDER));
+        run(command.current_dir(&package))?;
     }
     Ok(())
 }

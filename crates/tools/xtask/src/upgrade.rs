@@ -6,8 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::SIMULATIONS;
-use crate::command::{cargo, run};
+use crate::command::{WORKSPACE, cargo, run};
 use crate::prepare::{target, workspace};
 
 /// The oldest version that can run beside this one. Its commit is found by content, so that a rewritten history still has it.
@@ -15,52 +14,31 @@ const BASELINE: &str = "0.2.0";
 
 /// Options of `cargo xtask upgrade`.
 #[derive(Args, Default)]
-pub(crate) struct UpgradeArgs {
-    /// Have the baseline binary write the fixtures of the ordinary tests again, instead.
-    #[arg(long)]
-    record: bool,
+pub struct UpgradeArgs {
     /// Take this baseline binary, and build none.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
 
-/// Runs a rolling upgrade and its rollback, or records the fixtures.
-pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
+/// Runs a rolling upgrade and its rollback.
+pub fn upgrade(args: &UpgradeArgs) -> Result<()> {
     let binary = std::path::absolute(args.binary.clone().map_or_else(baseline_binary, Ok)?)?;
-    let tests = if args.record { "upgrades::kept_" } else { "upgrades::rolling" };
-    run(as_in_tests("test").args(["--test", "cluster", "--", "--ignored", tests]).env("BASELINE_BINARY", binary))
-}
-
-/// A cargo command for the packages of `cargo xtask test`: with others, dependencies would get other features and be compiled again.
-fn as_in_tests(subcommand: &str) -> Command {
-    let mut command = cargo([subcommand, "--workspace", "--locked"]);
-    command.args(SIMULATIONS.iter().flat_map(|package| ["--exclude", package]));
-
-    // This test brings in the features of dev-dependencies, and `syn` as a library, which changes how all macros are built.
-    command.args(["--test", "architecture"]);
-    command
+    let mut command = cargo(["test", "--test", "cluster"]);
+    run(command.args(WORKSPACE).args(["--", "--ignored", "upgrades::rolling"]).env("BASELINE_BINARY", binary))
 }
 
 /// Builds the baseline, unless that was done before.
 fn baseline_binary() -> Result<PathBuf> {
     let commit = baseline_commit()?;
-    let shared = target().canonicalize()?;
-    let folder = shared.join("baseline").join(&commit);
+    let folder = target().canonicalize()?.join("baseline").join(&commit);
     let binary = folder.join("target/debug/tollgate");
     if binary.exists() {
         return Ok(binary);
     }
     export(&commit, &folder)?;
 
-    let mut build = as_in_tests("build");
-    build.args(["--bin", "tollgate", "--target-dir", "target"]).current_dir(&folder);
-
-    // Dependencies come from our build directory. A workspace wrapper is part of the file names of the workspace's own crates, so with one
-    // that does nothing the old crates do not overwrite the current ones.
-    run(build
-        .env("CARGO_BUILD_BUILD_DIR", shared)
-        .env("RUSTC_WORKSPACE_WRAPPER", "env")
-        .env("CARGO_INCREMENTAL", "0"))?;
+    let mut build = cargo(["build", "--locked", "-p", "tollgate", "--target-dir", "target"]);
+    run(build.current_dir(&folder).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
 }
 
@@ -77,12 +55,12 @@ fn baseline_commit() -> Result<String> {
         .with_context(|| format!("no commit sets version {BASELINE} in Cargo.toml"))
 }
 
-/// Writes the files of a commit into a folder, dated now: cargo must not take them for older than the build of another baseline.
+/// Writes the files of a commit into a folder.
 fn export(commit: &str, folder: &Path) -> Result<()> {
     std::fs::create_dir_all(folder)?;
     let archive = tempfile::NamedTempFile::new_in(folder)?;
     git(&["archive", "--format=tar", "--output", &archive.path().to_string_lossy(), commit])?;
-    run(Command::new("tar").arg("-xmf").arg(archive.path()).current_dir(folder))
+    run(Command::new("tar").arg("-xf").arg(archive.path()).current_dir(folder))
 }
 
 fn git(arguments: &[&str]) -> Result<String> {

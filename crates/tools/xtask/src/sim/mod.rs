@@ -24,10 +24,18 @@ use clap::{ArgGroup, Args};
 use program::Program;
 use run::Run;
 
+use crate::command::{cargo, run};
+
+/// Arguments by which cargo builds the simulation.
+const BUILD: [&str; 5] = ["--locked", "--profile", "simulation", "-p", "tollgate-simulations"];
+
+/// Default number of seeds in which a planted bug must be found.
+const WITHIN: u64 = 2_000;
+
 /// Options of `cargo xtask sim`.
 #[derive(Args)]
 #[command(group = tasks(), group = replay_options())]
-pub(crate) struct SimArgs {
+pub struct SimArgs {
     /// Runs so many seeds, shrinks what fails, and prints a summary.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(conflicts_with_all = ["seed", "hours", "planted"])]
@@ -52,7 +60,7 @@ pub(crate) struct SimArgs {
     planted: Option<Option<String>>,
     /// In how many seeds a planted bug must be found.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    #[arg(default_value_t = 2_000, conflicts_with_all = ["seeds", "seed", "hours"])]
+    #[arg(default_value_t = WITHIN, conflicts_with_all = ["seeds", "seed", "hours"])]
     within: u64,
     /// Runs seeds that were never run before until so many hours are over, and goes on when one fails.
     #[arg(long, value_parser = hours)]
@@ -88,10 +96,32 @@ enum Task {
     },
 }
 
+/// The simulation, as `cargo xtask test` runs it.
+pub(crate) struct Simulation(Program);
+
+impl Simulation {
+    pub(crate) fn build() -> Result<Self> {
+        Program::build(&BUILD).map(Self)
+    }
+
+    /// Runs the simulation's own tests, determinism among them.
+    pub(crate) fn test() -> Result<()> {
+        run(cargo(["test"]).args(BUILD))
+    }
+
+    pub(crate) fn sweep(&self, seeds: Range<u64>) -> Result<()> {
+        sweep::sweep(&self.0, seeds)
+    }
+
+    pub(crate) fn find_planted_bugs(&self) -> Result<()> {
+        planted::hunt(&self.0, None, WITHIN)
+    }
+}
+
 /// Does what the options say.
-pub(crate) fn sim(args: &SimArgs) -> Result<()> {
+pub fn sim(args: &SimArgs) -> Result<()> {
     let task = task(args)?;
-    let program = Program::build()?;
+    let program = Program::build(&BUILD)?;
     match task {
         Task::Replay(words) => Err(replay(&program, &words)),
         Task::Sweep(seeds) => sweep::sweep(&program, seeds),

@@ -43,10 +43,9 @@ pub(super) struct PlannedFault {
 
 impl Program {
     /// Builds it. What cargo has to say goes to standard error.
-    pub(super) fn build() -> Result<Self> {
-        let build = ["build", "--locked", "--profile", "simulation", "-p", "tollgate-simulations"];
-        let mut command = cargo(build);
-        command.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    pub(super) fn build(arguments: &[&str]) -> Result<Self> {
+        let mut command = cargo(["build"]);
+        command.args(arguments).arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
         let output = command.output().context("cargo cannot be started")?;
         ensure!(output.status.success(), "the simulation cannot be built: {}", output.status);
         let path = executable(&String::from_utf8_lossy(&output.stdout)).context("cargo built no program `simulate`")?;

@@ -1,4 +1,4 @@
-//! Plots of figures that are compared, as SVG for a README.
+//! Plots of figures that are compared, as SVG for the documentation.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ const BARS: usize = 360;
 const FIGURES: usize = 70;
 
 /// Horizontal bars, one for each named figure, none of them negative. The longest fills its column.
-pub(super) fn bars(title: &str, figures: &[(String, f64)]) -> String {
+pub(crate) fn bars(title: &str, figures: &[(String, f64)]) -> String {
     let most = figures.iter().map(|(_, figure)| *figure).fold(f64::MIN_POSITIVE, f64::max);
     let (width, height) = (NAMES + BARS + FIGURES, BAR * (figures.len() + 1) + 10);
 
@@ -42,7 +42,7 @@ const HEIGHT: usize = 220;
 const COLOURS: [&str; 4] = ["#6f8f3a", "#b08a2e", "#a05a8c", "#4c8dae"];
 
 /// Lines of values from 0 up over a common span from 0 to 1, each with its name.
-pub(super) fn lines(title: &str, lines: &[(String, Vec<(f64, f64)>)]) -> String {
+pub(crate) fn lines(title: &str, lines: &[(String, Vec<(f64, f64)>)]) -> String {
     let width = NAMES + BARS + FIGURES;
     let most = lines.iter().flat_map(|(_, points)| points).map(|(_, value)| *value).fold(f64::MIN_POSITIVE, f64::max);
     let mut svg = format!(

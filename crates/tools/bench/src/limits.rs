@@ -6,9 +6,9 @@ use anyhow::Result;
 use tokio::time::Instant;
 use tollgate_table::{Column, Style};
 
-use super::cluster::Cluster;
-use crate::command::build_release;
+use crate::cluster::Cluster;
 use crate::http;
+use xtask::command::build_release;
 
 const CHANGES: u64 = 500;
 

@@ -14,11 +14,11 @@ use tollgate_client::Options;
 use tollgate_client::blocking::Client;
 use tollgate_table::{Column, Style};
 
-use super::node_server;
-use super::redis::RedisServer;
-use crate::command::build_release;
 use crate::http::ask;
-use crate::prepare::{self, target, workspace};
+use crate::process::node_server;
+use crate::redis::RedisServer;
+use xtask::command::build_release;
+use xtask::prepare::{self, target, workspace};
 
 /// Options of `cargo xtask bench client`.
 #[derive(Args)]
@@ -107,7 +107,7 @@ const LIMIT: &str = r#"{"match": {"endpoint": "bench"}, "by": ["user"], "rate": 
 
 /// Measures all clients in turns, each with a single thread.
 pub(crate) fn client(args: &ClientArgs) -> Result<()> {
-    build_release(&["tollgate", "xtask"])?;
+    build_release(&["tollgate", "tollgate-bench"])?;
     let python = prepare::python_limiters()?;
     let node = node_server(&[])?;
     ask(node.address(), "PUT", "/v1/limits/bench", LIMIT)?;
@@ -117,11 +117,11 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
         |measured| if matches!(measured, Measured::OnRedis(_)) { redis.cpu_micros() } else { node.cpu_micros() };
     let (node, redis) = (format!("http://{}", node.address()), redis.url());
     let measure = |measured: Measured| {
-        let script = workspace().join("crates/tools/xtask/src/bench/client.py");
+        let script = workspace().join("crates/tools/bench/src/client.py");
         let (name, url) = match measured {
             Measured::Rust(mode) => {
-                let mut command = Command::new(target().join("release/xtask"));
-                command.args(["bench", "rust-client", &node, &args.seconds.to_string()]);
+                let mut command = Command::new(target().join("release/tollgate-bench"));
+                command.args(["rust-client", &node, &args.seconds.to_string()]);
                 return figures(command.arg(mode));
             }
             Measured::Python(name) => (name, &node),

@@ -14,7 +14,7 @@ use clap::Args;
 use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, Sizing, UnimodalBandit, Vegas};
 use tollgate_table::{Column, Style, render};
 
-use super::plot;
+use crate::plot;
 use lane::{Make, Run, calls_to_settle, run, sizes};
 use workload::Kind;
 

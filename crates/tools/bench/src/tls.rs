@@ -12,9 +12,10 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tollgate_test_support::{Authority, CertificateFiles};
 
-use super::load::{ACQUIRE, Load, Measured, Target, Way, bodies_of};
-use super::{median, node_server, print_table};
-use crate::command::build_release;
+use crate::load::{ACQUIRE, Load, Measured, Target, Way, bodies_of};
+use crate::process::node_server;
+use crate::report::{median, print_table};
+use xtask::command::build_release;
 
 /// Options of `cargo xtask bench tls`.
 #[derive(Args)]

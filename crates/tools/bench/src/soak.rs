@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::cluster::{Cluster, LIMITS};
-use super::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers};
-use super::{Server, plot};
+use crate::cluster::{Cluster, LIMITS};
+use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers};
+use crate::plot;
+use crate::process::Server;
 
 /// Limits whose keys each come once, and are to be forgotten a minute later.
 const MORE_CONFIG: &str = "  - {name: paced, match: {endpoint: once}, by: [user], rate: 1, per: 1m, burst_limit: 10}
@@ -34,7 +35,7 @@ const FIGURES: [Figure; 4] = [
 ];
 
 /// Prints the largest of each figure among the nodes once a minute.
-pub(super) fn soak(minutes: u64, svg: Option<&Path>) -> Result<()> {
+pub(crate) fn soak(minutes: u64, svg: Option<&Path>) -> Result<()> {
     let cluster = Cluster::start(3, &format!("{LIMITS}{MORE_CONFIG}"))?;
     let servers: Vec<&Server> = cluster.servers.iter().collect();
     let targets: Vec<Target> = servers.iter().flat_map(|server| targets(server)).collect();

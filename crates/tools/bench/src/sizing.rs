@@ -1,4 +1,4 @@
-//! `cargo xtask bench sizing`: CPU time and bytes of a cluster of three, for the operations guide.
+//! `cargo xtask bench sizing`: CPU time and bytes of a cluster of three, for capacity planning.
 #![expect(clippy::disallowed_methods, reason = "a measurement takes real time")]
 
 use std::path::{Path, PathBuf};
@@ -8,12 +8,13 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use tollgate_table::{Column, Style};
 
-use super::cluster::{Cluster, LIMITS};
-use super::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers, body};
-use super::{Server, write_plot};
-use crate::command::build_release;
+use crate::cluster::{Cluster, LIMITS};
 use crate::http;
-use crate::prepare::target;
+use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers, body};
+use crate::process::Server;
+use crate::report::write_plot;
+use xtask::command::build_release;
+use xtask::prepare::target;
 
 const NODES: usize = 3;
 const CONNECTIONS: u32 = 96;

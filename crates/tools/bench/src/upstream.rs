@@ -11,10 +11,10 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use tollgate_table::{Column, Style, render};
 
-use super::cluster::Cluster;
-use super::plot;
-use crate::command::build_release;
+use crate::cluster::Cluster;
 use crate::http;
+use crate::plot;
+use xtask::command::build_release;
 
 /// Options of `cargo xtask bench upstream`.
 #[derive(Args)]

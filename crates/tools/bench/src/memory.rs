@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 
-use super::node_server;
-use super::soak::soak;
-use crate::command::build_release;
 use crate::http;
+use crate::process::node_server;
+use crate::soak::soak;
+use xtask::command::build_release;
 
 /// Requests in one call.
 const BATCH: u64 = 1_000;

@@ -12,11 +12,12 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 
-use super::load::{Load, Measured, Target};
-use super::{Server, median, node_server, print_table};
-use crate::command::build_release;
 use crate::http::ask;
-use crate::prepare::{self, litellm, target};
+use crate::load::{Load, Measured, Target};
+use crate::process::{Server, node_server};
+use crate::report::{median, print_table};
+use xtask::command::build_release;
+use xtask::prepare::{self, litellm, target};
 
 /// Options of `cargo xtask bench llm`.
 #[derive(Args)]

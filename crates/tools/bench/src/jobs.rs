@@ -13,12 +13,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tollgate_table::{Column, Style};
 
-use super::cluster::Cluster;
-use super::load::{ACQUIRE, Load, Measured, Target, bodies_of};
-use super::{Server, median, node_server};
-use crate::command::build_release;
+use crate::cluster::Cluster;
 use crate::http::{ask, ask_with};
-use crate::prepare::{self, target};
+use crate::load::{ACQUIRE, Load, Measured, Target, bodies_of};
+use crate::process::{Server, node_server};
+use crate::report::median;
+use xtask::command::build_release;
+use xtask::prepare::{self, target};
 
 /// Options of `cargo xtask bench jobs`.
 #[derive(Args)]
@@ -138,7 +139,7 @@ fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Resul
 /// Measures the older service's flow.
 fn older_service(args: &JobsArgs, provider: &Server) -> Result<Round> {
     let python = prepare::celery()?;
-    let script = target().join("../crates/tools/xtask/src/bench/older_jobs.py");
+    let script = target().join("../crates/tools/bench/src/older_jobs.py");
     let folder = tempfile::tempdir()?;
     let url = format!("http://{}", provider.address());
     let mut command = Command::new(python);

@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tollgate_test_support::Message;
 
-use super::process::Server;
+use crate::process::Server;
 
 /// Size of a load.
 #[derive(Clone, Copy)]

@@ -12,11 +12,11 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 use tollgate_table::{Column, Style, render};
 
-use super::cluster::free_ports;
-use super::load::{ACQUIRE, ACQUIRE_MANY, Load, Measured, Target, bodies_of};
-use super::process::Server;
-use crate::command::build_release;
-use crate::prepare::target;
+use crate::cluster::free_ports;
+use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Measured, Target, bodies_of};
+use crate::process::Server;
+use xtask::command::build_release;
+use xtask::prepare::target;
 
 /// Options of `cargo xtask bench redis`.
 #[derive(Args)]
@@ -208,13 +208,13 @@ fn node(redis: Option<u16>) -> Result<Server> {
 }
 
 /// A Redis that is killed when it is dropped.
-pub(super) struct RedisServer {
+pub(crate) struct RedisServer {
     child: Child,
     port: u16,
 }
 
 impl RedisServer {
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let port = free_ports(1)?[0];
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", "/tmp"]);
@@ -227,13 +227,13 @@ impl RedisServer {
     }
 
     /// The address by which clients reach it.
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
     /// CPU time that it has used, in microseconds.
-    pub(super) fn cpu_micros(&self) -> Result<u64> {
-        super::process::cpu_micros(&self.child)
+    pub(crate) fn cpu_micros(&self) -> Result<u64> {
+        crate::process::cpu_micros(&self.child)
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

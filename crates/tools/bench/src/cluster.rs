@@ -12,13 +12,13 @@ use clap::Args;
 use serde_json::Value;
 use tollgate_table::{Column, Style};
 
-use super::load::{ACQUIRE, Load, Measured, Target, bodies_of, bodies_of_strangers, body};
-use super::process::{Server, Starting};
-use super::{median, write_plot};
+use crate::load::{ACQUIRE, Load, Measured, Target, bodies_of, bodies_of_strangers, body};
+use crate::process::{Server, Starting};
+use crate::report::{median, write_plot};
 
-use crate::command::build_release;
 use crate::http;
-use crate::prepare::target;
+use xtask::command::build_release;
+use xtask::prepare::target;
 
 /// Options of `cargo xtask bench cluster`.
 #[derive(Args)]
@@ -41,7 +41,7 @@ pub(crate) struct ClusterArgs {
 }
 
 /// One limit whose buckets refill within the horizon, one whose buckets each need a commit, and one for everybody.
-pub(super) const LIMITS: &str = "limits:
+pub(crate) const LIMITS: &str = "limits:
   - {name: fast, match: {endpoint: users}, by: [user], rate: 1000, per: 1s, burst_limit: 1000}
   - {name: slow, match: {endpoint: reports}, by: [user], rate: 10, per: 1h, burst_limit: 10}
   - {name: hot, match: {endpoint: search}, rate: 1000000, per: 1s, burst_limit: 1000000}
@@ -116,19 +116,19 @@ fn cases(size: usize) -> Vec<(Kind, Place)> {
 }
 
 /// Nodes that run, and who of them leads which shard.
-pub(super) struct Cluster {
-    pub(super) servers: Vec<Server>,
+pub(crate) struct Cluster {
+    pub(crate) servers: Vec<Server>,
     leaders: BTreeMap<u64, SocketAddr>,
 }
 
 impl Cluster {
     /// Starts nodes with a configuration, beside where they are.
-    pub(super) fn start(size: usize, config: &str) -> Result<Self> {
+    pub(crate) fn start(size: usize, config: &str) -> Result<Self> {
         Self::start_binary(&target().join("release/tollgate"), size, config)
     }
 
     /// The same with another binary than the release build.
-    pub(super) fn start_binary(binary: &Path, size: usize, config: &str) -> Result<Self> {
+    pub(crate) fn start_binary(binary: &Path, size: usize, config: &str) -> Result<Self> {
         let peers = free_ports(size)?;
         let nodes: Vec<String> =
             peers.iter().enumerate().map(|(id, port)| format!("{}=127.0.0.1:{port}", id + 1)).collect();
@@ -140,17 +140,17 @@ impl Cluster {
     }
 
     /// CPU time that all nodes have used, in microseconds.
-    pub(super) fn cpu_micros(&self) -> Result<u64> {
+    pub(crate) fn cpu_micros(&self) -> Result<u64> {
         self.servers.iter().map(Server::cpu_micros).sum()
     }
 
     /// The largest of a figure among the nodes.
-    pub(super) fn largest(&self, read: fn(&Server) -> Result<u64>) -> Result<u64> {
+    pub(crate) fn largest(&self, read: fn(&Server) -> Result<u64>) -> Result<u64> {
         self.servers.iter().try_fold(0, |most, server| Ok(read(server)?.max(most)))
     }
 
     /// Where the nodes listen.
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.servers.iter().map(Server::address).collect()
     }
 
@@ -219,7 +219,7 @@ fn start_node(binary: &Path, id: usize, size: usize, nodes: &str, settings: &str
 }
 
 /// Ports that are free now, to be taken a moment later.
-pub(super) fn free_ports(count: usize) -> Result<Vec<u16>> {
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
     Ok(listeners
         .iter()

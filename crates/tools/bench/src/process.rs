@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
+use xtask::prepare::target;
 
 /// A server that stops when it is dropped.
 pub(crate) struct Server {
@@ -62,7 +63,7 @@ impl Server {
 }
 
 /// CPU time that a process has used, in microseconds.
-pub(super) fn cpu_micros(process: &Child) -> Result<u64> {
+pub(crate) fn cpu_micros(process: &Child) -> Result<u64> {
     let ticks: u64 = stat(process)?.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
     Ok(ticks * 1_000_000 / rustix::param::clock_ticks_per_second())
 }
@@ -110,4 +111,12 @@ impl Drop for Server {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+/// A node with these files in its environment.
+pub(crate) fn node_server(files: &[(&str, &Path)]) -> Result<Server> {
+    let data = tempfile::tempdir_in(target())?;
+    let mut command = Command::new(target().join("release/tollgate"));
+    command.args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(data.path()).envs(files.iter().copied());
+    Server::start(command, Some(data))
 }

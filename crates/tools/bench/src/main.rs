@@ -1,0 +1,91 @@
+//! `cargo xtask bench`: measures a release build beside its peers, in one run.
+#![expect(clippy::print_stdout, reason = "a command for people prints")]
+
+mod batching;
+mod client;
+mod cluster;
+mod http;
+mod jobs;
+mod limits;
+mod llm;
+mod load;
+mod memory;
+mod plot;
+mod process;
+mod redis;
+mod report;
+mod single_node;
+mod sizing;
+mod soak;
+mod tls;
+mod upstream;
+
+use anyhow::Result;
+use clap::Parser;
+use xtask::measuring_test::print_table_of;
+
+/// The allocator of a node, so that the bare handler that it is compared with pays the same for memory.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The test that measures decisions while all receivers of alerts hang.
+const HANGING: &str = "hanging::latencies_are_these_while_all_receivers_hang";
+
+/// Benchmarks of Tollgate.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask bench")]
+enum Bench {
+    /// Requests a second, latency and server CPU of a node, beside a bare axum handler in the same run.
+    Http(single_node::HttpArgs),
+    /// CPU, latency and throughput by TLS, with and without certificates of clients, beside plain HTTP in the same run.
+    Tls(tls::TlsArgs),
+    /// The same of three nodes, beside one alone in the same run: at the leader, elsewhere, warm, cold and hot.
+    Cluster(cluster::ClusterArgs),
+    /// Answers of a node while its Redis works, hangs, is slow or away, and the speed at which Redis is told of decisions.
+    Redis(redis::RedisArgs),
+    /// Goodput of the controllers of batch sizes, beside an oracle, on changing upstreams.
+    Batching(batching::BatchingArgs),
+    /// Items that an upstream does in time while it slows down and fails, in calls of the size that three nodes advise.
+    Upstream(upstream::UpstreamArgs),
+    /// Latency, throughput and CPU of calls to an AI provider through a node, beside LiteLLM's proxy in the same run.
+    Llm(llm::LlmArgs),
+    /// Messages of batches a second and their CPU on three nodes, beside Celery, RabbitMQ and PostgreSQL in the same run; memory and latencies while
+    /// a batch runs.
+    Jobs(jobs::JobsArgs),
+    /// Decisions a second of the clients with and without slices, beside Python's limiters on Redis in the same run.
+    Client(client::ClientArgs),
+    /// Bytes a bucket, at a million buckets.
+    Memory(memory::MemoryArgs),
+    /// Time and disk writes of a change of one limit among 10 and among 10,000.
+    Limits,
+    /// CPU time at fixed rates, and memory and disk for buckets, of three nodes: the figures for capacity planning.
+    Sizing(sizing::SizingArgs),
+    /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
+    Alerts,
+    /// The bare axum handler that `http` compares with. Prints its address.
+    #[command(hide = true)]
+    BareAxum,
+    /// The Rust client that `client` measures.
+    #[command(hide = true)]
+    RustClient(client::RustClientArgs),
+}
+
+fn main() -> Result<()> {
+    match Bench::parse() {
+        Bench::Http(args) => single_node::http(&args),
+        Bench::Tls(args) => tls::tls(&args),
+        Bench::Cluster(args) => cluster::cluster(&args),
+        Bench::Redis(args) => redis::redis(&args),
+        Bench::Batching(args) => batching::batching(&args),
+        Bench::Upstream(args) => upstream::upstream(&args),
+        Bench::Llm(args) => llm::llm(&args),
+        Bench::Jobs(args) => jobs::jobs(&args),
+        Bench::Client(args) => client::client(&args),
+        Bench::Memory(args) => memory::memory(&args),
+        Bench::Sizing(args) => sizing::sizing(&args),
+        Bench::Limits => limits::limits(),
+        Bench::Alerts => print_table_of("alerts", HANGING),
+        Bench::BareAxum => single_node::bare_axum(),
+        Bench::RustClient(args) => client::rust_client(&args),
+    }
+}

@@ -1,0 +1,18 @@
+//! The tasks of `cargo xtask`, so that developers and CI run the same commands.
+//!
+//! Every task waits for this crate to compile, so it depends on no runtime and no product crate. The benchmarks need
+//! both and live in `tollgate-bench`.
+#![expect(clippy::print_stdout, reason = "a command for people prints")]
+
+pub mod command;
+pub mod components;
+pub mod fuzz;
+pub mod lint;
+pub mod measuring_test;
+pub mod prepare;
+mod python_package;
+pub mod sim;
+mod skipped;
+pub mod steps;
+pub mod test;
+pub mod upgrade;

@@ -1,0 +1,32 @@
+//! Checks that read the sources and run none of them.
+
+use anyhow::Result;
+
+use crate::command::{cargo, run};
+use crate::steps::Steps;
+use crate::{prepare, python_package};
+
+/// Runs all checks, the quickest first.
+pub fn lint(steps: &mut Steps) -> Result<()> {
+    steps.must("format", || run(cargo(["fmt", "--all", "--check"])))?;
+    steps.must("licences and sources", deny)?;
+    steps.must("Python recorder", || prepare::machine().and_then(|()| python_package::lint_recorder()))?;
+    steps.must("clippy", || {
+        run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
+    })?;
+    steps.must("rustdoc", || {
+        run(cargo(["doc", "--workspace", "--no-deps", "--locked"]).env("RUSTDOCFLAGS", "-D warnings"))
+    })
+}
+
+/// Runs cargo-deny. It works offline and reads the crates of every platform, so they are fetched first.
+pub fn deny() -> Result<()> {
+    run(cargo(["fetch", "--locked"]))?;
+    run(prepare::cargo_deny()?.args(["--offline", "check", "licenses", "bans", "sources"]))
+}
+
+/// Applies the suggestions of clippy and rustfmt.
+pub fn fix() -> Result<()> {
+    run(cargo(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"]))?;
+    run(cargo(["fmt", "--all"]))
+}

@@ -1,0 +1,119 @@
+//! `cargo xtask test`: which tests run, and in which order.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::command::{WORKSPACE, cargo, run};
+use crate::fuzz::{self, FuzzArgs};
+use crate::sim::Simulation;
+use crate::skipped::SkipLog;
+use crate::steps::Steps;
+use crate::upgrade::{self, UpgradeArgs};
+use crate::{prepare, python_package};
+
+/// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about two seconds of one core.
+const FAST_SEEDS: u64 = 4;
+const SEEDS: u64 = 40;
+const ALL_SEEDS: u64 = 500;
+
+/// Options of `cargo xtask test`.
+#[derive(Args, Default)]
+#[group(multiple = false)]
+pub struct TestArgs {
+    /// Run only the library tests and a few simulation seeds. Installs nothing and needs no root.
+    #[arg(long)]
+    fast: bool,
+    /// Add the slow suites: fuzzing, long sweeps, upgrades, a browser, LiteLLM, the image and the Debian package.
+    #[arg(long)]
+    all: bool,
+    /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
+    #[arg(long)]
+    python: bool,
+}
+
+/// Runs the tests that the options select.
+pub fn test(args: &TestArgs, steps: &mut Steps) -> Result<()> {
+    let skips = SkipLog::new()?;
+    let outcome = match args {
+        TestArgs { fast: true, .. } => fast(steps, &skips),
+        TestArgs { python: true, .. } => python_only(steps, &skips),
+        TestArgs { all: true, .. } => standard(steps, &skips).and_then(|()| slow(steps, &skips)),
+        TestArgs { .. } => standard(steps, &skips),
+    };
+    steps.note(&skips.summary()?);
+    outcome
+}
+
+fn fast(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    // Without nextest the same tests run, one crate after the other.
+    let mut tests = match prepare::installed_nextest() {
+        Some(program) => nextest(program, "fast"),
+        None => cargo(["test", "--no-fail-fast"]),
+    };
+    tests.args(WORKSPACE).arg("--lib").envs(skips.variable());
+
+    // Nothing was installed, so a missing tool is no failure here, even in CI.
+    steps.check("library tests", || run(tests.env_remove("CI")));
+    let simulation = steps.must("build the simulation", Simulation::build)?;
+    steps.check("simulation seeds", || simulation.sweep(1..1 + FAST_SEEDS));
+    Ok(())
+}
+
+fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    let runner = steps.must("install tools", || {
+        prepare::machine()?;
+        prepare::python_modules()?;
+        prepare::deploy_tools()?;
+        prepare::nextest()
+    })?;
+    steps.must("build", || run(cargo(["test", "--no-run", "--tests"]).args(WORKSPACE)))?;
+    steps.check("Rust tests", || run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable())));
+    steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
+    steps.check("Python package", || python_package::test(&debug_node(), skips));
+
+    let simulation = steps.must("build the simulation", Simulation::build)?;
+    steps.check("simulation tests", Simulation::test);
+    steps.check("simulation seeds", || simulation.sweep(1..1 + SEEDS));
+    steps.check("planted bugs", || simulation.find_planted_bugs());
+    Ok(())
+}
+
+/// What `--all` adds.
+fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    let runner = steps.must("install more tools", || {
+        prepare::browser()?;
+        prepare::litellm()?;
+        prepare::distribution_tools()?;
+        prepare::nextest()
+    })?;
+    steps.check("slow Rust tests", || {
+        run(nextest(runner, "slow").args(WORKSPACE).args(["--tests", "--run-ignored", "all"]).envs(skips.variable()))
+    });
+    steps.check("rolling upgrade", || upgrade::upgrade(&UpgradeArgs::default()));
+    steps.check("fuzzing", || fuzz::fuzz(&FuzzArgs::BRIEF));
+    steps.check("more simulation seeds", || Simulation::build()?.sweep(1 + SEEDS..1 + ALL_SEEDS));
+    Ok(())
+}
+
+fn python_only(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
+    steps.must("install tools", prepare::machine)?;
+    let node = match std::env::var_os(python_package::NODE) {
+        Some(node) => PathBuf::from(node),
+        None => steps.must("build", || run(cargo(["build", "--locked", "-p", "tollgate"])).map(|()| debug_node()))?,
+    };
+    steps.must("Python package", || python_package::test(&node, skips))
+}
+
+/// A run of a profile of `.config/nextest.toml`.
+fn nextest(program: PathBuf, profile: &str) -> Command {
+    let mut command = Command::new(program);
+    command.args(["nextest", "run", "--profile", profile]);
+    command
+}
+
+fn debug_node() -> PathBuf {
+    prepare::target().join("debug/tollgate")
+}
