@@ -1,6 +1,6 @@
 //! Helpers of several tests: logs and configurations in files, and a replay of them.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Parser;
 use tempfile::TempDir;
@@ -80,10 +80,4 @@ pub(super) fn limits(yaml: &str) -> Vec<Limit> {
 /// The instant that a log writes as `text`.
 pub(super) fn at(text: &str) -> ShardTime {
     log_time::parse(text).expect("a time of a log")
-}
-
-/// The sample of a real log, where it is at hand.
-pub(super) fn sample() -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/data/apache_logs");
-    path.exists().then_some(path)
 }

@@ -19,7 +19,8 @@ use tollgate_node::{
 use tollgate_storage::{MemoryRecords, MemoryStorage};
 use tollgate_transport::{MemoryNetwork, NodeId};
 
-use super::harness::{limits, sample};
+use super::generated_log::{self, Numbers};
+use super::harness::limits;
 use crate::arguments::{EndpointStyle, UserSource};
 use crate::log_line::LogLine;
 use crate::log_lines::{LogLines, RawLine};
@@ -39,7 +40,7 @@ const MOST_TURNS: usize = 200_000;
 /// After so many turns a node that is not done waits for a timer.
 const TURNS_PER_PAUSE: usize = 1_000;
 
-/// Lines of the sample that are decided twice.
+/// Lines of the generated log that are decided twice.
 const SAMPLE_LINES: usize = 2_000;
 
 /// Outcome of a request: whether it may pass, and of each limit whether it let it.
@@ -223,18 +224,6 @@ fn check(yaml: &str, requests: &[(ShardTime, LoggedRequest)]) -> usize {
     })
 }
 
-/// Numbers that look like chance and are the same every time (xorshift64).
-struct Numbers(u64);
-
-impl Numbers {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % end
-    }
-}
-
 /// Requests of a few users in whole seconds, as in a log: some at once, some late, a few hours apart now and then.
 fn generated(count: usize) -> Vec<(ShardTime, LoggedRequest)> {
     let mut numbers = Numbers(0x9e37_79b9_7f4a_7c15);
@@ -288,26 +277,24 @@ limits:
     assert!((200..1_800).contains(&denied), "both must happen, but {denied} of 2000 were denied");
 }
 
-/// The requests of a real log, if it is at hand.
-fn real_requests() -> Option<Vec<(ShardTime, LoggedRequest)>> {
-    let Some(path) = sample() else {
-        eprintln!("skipped: the sample of a real log is not at hand");
-        return None;
-    };
+/// The requests of the generated log.
+fn logged_requests() -> Vec<(ShardTime, LoggedRequest)> {
     let mapping = Mapping { endpoint: EndpointStyle::Path, user: UserSource::Address, fixed: BTreeMap::new() };
-    let mut lines = LogLines::new(std::io::BufReader::new(std::fs::File::open(path).expect("it exists")));
+    let log = generated_log::text();
+    let mut lines = LogLines::new(log.as_bytes());
     let mut requests = Vec::new();
     while let Some(RawLine::Text(line)) = lines.next().expect("it can be read") {
         if let Ok(line) = LogLine::parse(&line) {
             requests.push((line.at, mapping.request(&line)));
         }
     }
-    Some(requests)
+    assert_eq!(requests.len(), generated_log::LINES - generated_log::TRUNCATED_LINES);
+    requests
 }
 
 #[test]
-fn a_real_log_replayed_and_live_is_decided_alike() {
-    let Some(requests) = real_requests() else { return };
+fn an_irregular_log_replayed_and_live_is_decided_alike() {
+    let requests = logged_requests();
     let yaml = "
 rate_limits: {}
 limits:
@@ -333,11 +320,12 @@ fn denied_by_textbook(requests: &[(ShardTime, LoggedRequest)], seconds_a_unit: i
 }
 
 #[test]
-fn a_real_log_is_denied_as_the_textbook_says_to_the_last_request() {
-    let Some(mut requests) = real_requests() else { return };
+fn an_irregular_log_is_denied_as_the_textbook_says_to_the_last_request() {
+    let mut requests = logged_requests();
     let limits =
         limits("{rate_limits: {}, limits: [{name: address, by: [ip], requests_per_minute: 60, burst_limit: 20}]}");
-    for expected in [774, 35] {
+    // First in the order of the log, then sorted by time.
+    for expected in [907, 76] {
         let mut replayer = Replayer::new(ReplayerOptions {
             limits: limits.clone(),
             shards: SHARDS,

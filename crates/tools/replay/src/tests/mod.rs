@@ -1,4 +1,5 @@
 mod formats;
+mod generated_log;
 mod harness;
 mod lines;
 mod live;
