@@ -1,7 +1,6 @@
 //! Side by side with the Alertmanager of Prometheus, at a Slack that says once that it is asked too often.
 
-use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use reqwest::{Client, Method};
@@ -9,11 +8,14 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;
+use tollgate_test_support::capture::{Answering, Capture};
+use tollgate_test_support::free_port;
+use tollgate_test_support::http::client_builder;
+use tollgate_test_support::node::Home;
+use tollgate_test_support::programs::tool;
+use tollgate_test_support::wait::until;
 
-use crate::capture::{Answering, Capture};
-use crate::node::Home;
 use crate::scene::{CALM, SOON};
-use crate::wait::until;
 
 const PROGRAM: &str = "prometheus-alertmanager";
 
@@ -32,8 +34,9 @@ struct Alertmanager {
 }
 
 impl Alertmanager {
-    /// One that tells a Slack; `None`, said loudly, where there is none.
+    /// One that notifies a Slack. Requires that it is installed.
     async fn start(slack: &str) -> Option<Self> {
+        let mut command = tool(PROGRAM)?;
         let folder = TempDir::new().expect("a temporary folder can be made");
         let config = json!({
             "route": {"receiver": "slack", "group_by": ["alertname"], "group_wait": "100ms",
@@ -42,15 +45,11 @@ impl Alertmanager {
         });
         let file = folder.path().join("alertmanager.yml");
         std::fs::write(&file, config.to_string()).expect("it can be written");
-        let address = free_address();
-        let mut command = Command::new(PROGRAM);
+        let address = format!("127.0.0.1:{}", free_port());
         command.arg("--config.file").arg(&file).arg("--storage.path").arg(folder.path());
         command.args(["--cluster.listen-address=", &format!("--web.listen-address={address}")]);
-        let Ok(child) = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
-            eprintln!("SKIPPED: there is no {PROGRAM} here; `cargo xtask test` installs it");
-            return None;
-        };
-        let client = Client::builder().no_proxy().build().expect("a client can be made");
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the Alertmanager starts");
+        let client = client_builder().build().expect("a client can be made");
         let alertmanager = Self { child, url: format!("http://{address}"), client, _folder: folder };
         let is_ready = async || alertmanager.call(Method::GET, "/-/ready", String::new()).await == Some(200);
         until("the Alertmanager is ready", SOON, is_ready).await;
@@ -78,11 +77,6 @@ impl Drop for Alertmanager {
         drop(self.child.kill());
         drop(self.child.wait());
     }
-}
-
-fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    listener.local_addr().expect("it is bound").to_string()
 }
 
 /// True if Slack took a message, and what its `part` says, of each that it was sent.

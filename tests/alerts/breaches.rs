@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use tollgate_test_support::cluster::places;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::places;
 use crate::floods::check_flood;
 use crate::scene::{CALM, SOON, Scene};
-use crate::wait::until;
 
 /// For so long a new evaluator does not know all of the last minute, so what its predecessor saw is not over for it.
 const UNKNOWN: Duration = Duration::from_secs(55);

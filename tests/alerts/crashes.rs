@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tollgate_test_support::capture::Answering;
+use tollgate_test_support::wait::until;
 
-use crate::capture::Answering;
 use crate::scene::{CALM, SOON, Scene, Told};
-use crate::wait::until;
 
 /// Answer by which a receiver asks to be left alone, and for how long it then is.
 const TOO_MANY: Answering = Answering::Says(429, "retry-after: 2\r\n", "");

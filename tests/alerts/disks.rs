@@ -3,11 +3,11 @@
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::sleep;
+use tollgate_test_support::capture::Answering;
+use tollgate_test_support::cluster::places;
+use tollgate_test_support::wait::until;
 
-use crate::capture::Answering;
-use crate::cluster::places;
 use crate::scene::{CALM, SOON, Scene};
-use crate::wait::until;
 
 const RULE: &str = "disk";
 

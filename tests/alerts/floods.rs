@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tollgate_test_support::cluster::places;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::places;
 use crate::scene::{CALM, SOON, Scene, TRIGGER};
-use crate::wait::until;
 
 /// For how many seconds keys are denied. All that were within the last minute fire together, as soon as the rule says so.
 const SECONDS: u64 = 53;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use tollgate_test_support::capture::{Answering, Capture};
+use tollgate_test_support::cluster::places;
+use tollgate_test_support::http::{call, client_builder};
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
-use crate::capture::{Answering, Capture};
-use crate::cluster::places;
-use crate::harness::call;
 use crate::mail::{Mailing, mail_server};
-use crate::node::{Home, Node};
 use crate::scene::{SOON, Scene, TRIGGER};
-use crate::wait::until;
 
 const RECEIVERS: [&str; 5] = ["slack", "webhook", "pagerduty", "alertmanager", "email"];
 
@@ -118,7 +118,7 @@ impl Measured {
             count("firing") >= RULES && if hangs { count("waiting") >= waiting } else { count("waiting") == 0 }
         };
         until("all rules fire, and all is told, or nothing", TOLD, is_so).await;
-        let client = Client::builder().no_proxy().build().expect("a client can be made");
+        let client = client_builder().build().expect("a client can be made");
         Self { node, client, _capture: capture }
     }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tollgate_test_support::capture::Answering;
+use tollgate_test_support::namespaces::{Namespaces, others};
+use tollgate_test_support::wait::until;
 
-use crate::capture::Answering;
-use crate::namespaces::{Namespaces, others};
 use crate::scene::{CALM, SOON, Scene};
-use crate::wait::until;
 
 /// Time that a node stays cut off after the others have told what there is to tell: long enough for it to take them for dead.
 const CUT: Duration = Duration::from_secs(7);

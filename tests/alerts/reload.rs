@@ -2,11 +2,11 @@
 
 use rustix::process::Signal;
 use serde_json::json;
+use tollgate_test_support::capture::Capture;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
-use crate::capture::Capture;
-use crate::node::{Home, Node};
 use crate::scene::{SOON, Scene};
-use crate::wait::until;
 
 /// A configuration on which nothing is wrong.
 const GOOD: &str = "alerts:

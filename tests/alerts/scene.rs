@@ -7,10 +7,9 @@ use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::capture::Capture;
-use crate::cluster::{Cluster, Place, places};
-use crate::wait::until;
+use tollgate_test_support::capture::{Capture, Seen};
+use tollgate_test_support::cluster::{Cluster, Place, places};
+use tollgate_test_support::wait::until;
 
 /// The rule of the alert that a test begins and ends: each node's disk is fuller than 0 %, and not fuller than 99 %.
 pub(crate) const TRIGGER: &str = "trigger";
@@ -66,7 +65,7 @@ impl Scene {
             place.with("TOLLGATE_CLUSTER__DEADLINE", "900ms").with("TOLLGATE_CONFIG", &config)
         };
         let places: Vec<_> = places.into_iter().enumerate().map(place).collect();
-        let (cluster, capture) = (Cluster::at(&places).await, Capture::start().await);
+        let (cluster, capture) = (Cluster::at(&places), Capture::start().await);
         Self { cluster, capture, folder, hosts, alerts: json!({}) }
     }
 
@@ -150,7 +149,7 @@ impl Scene {
 
     /// Messages to a receiver about a rule, in order.
     pub(crate) fn told_of(&self, receiver: &str, rule: &str) -> Vec<Told> {
-        let told = |seen: crate::capture::Seen| {
+        let told = |seen: Seen| {
             let (text, body) = (seen.body["text"].as_str().unwrap_or_default(), &seen.body);
             let is_slack = receiver == "slack";
             let of = if is_slack { text.split([' ', ':']).nth(1) } else { body["rule"].as_str() };

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::capture::Answering;
+use tollgate_test_support::cluster::{Cluster, places};
+use tollgate_test_support::wait::until;
 
-use crate::capture::Answering;
-use crate::cluster::{Cluster, places};
-use crate::harness::tollgate;
 use crate::mail::{Mailing, mail_server};
 use crate::scene::{CALM, SOON, Scene};
-use crate::wait::until;
 
 /// Is in every secret, plain or as SMTP sends it.
 const CANARY: &str = "s3cr3tcanary";

@@ -5,9 +5,9 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tollgate_test_support::wait::until;
 
 use crate::scene::{CALM, SOON, Scene, TRIGGER};
-use crate::wait::until;
 
 /// Time that nobody is told anything while the alert fires: longer than it takes to tell.
 const SILENT: Duration = Duration::from_secs(4);

@@ -9,11 +9,6 @@ mod axum_service;
 #[path = "../../crates/client/examples/blocking.rs"]
 #[allow(dead_code, reason = "as above")]
 mod blocking;
-#[path = "../harness/mod.rs"]
-mod harness;
-#[path = "../e2e/node.rs"]
-#[allow(dead_code, reason = "the tests of nodes need more of it")]
-mod node;
 mod pipeline;
 mod slices;
 
@@ -22,12 +17,13 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use futures::future::join_all;
-use node::Node;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tollgate_client::ClusterClient;
 use tollgate_middleware::{Fallback, RateLimitLayer};
+use tollgate_test_support::http::client;
+use tollgate_test_support::node::Node;
 
 /// Deadline of a decision, with time for a debug build on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -53,7 +49,7 @@ impl Service {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback has free ports");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        Self { url, http: Client::new() }
+        Self { url, http: client() }
     }
 
     async fn get(&self, user: &str) -> Response {

@@ -8,8 +8,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tollgate_api::{AcquireRequest, parse_json};
 use tollgate_client::{Client, Error, Options};
-
-use crate::node::Node;
+use tollgate_test_support::node::Node;
 
 #[tokio::test]
 async fn concurrent_callers_get_their_own_answers_and_no_more_than_the_limit() {

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tollgate_api::{AcquireRequest, LimitDocument};
 use tollgate_client::{ClusterClient, blocking};
-
-use crate::node::Node;
+use tollgate_test_support::node::Node;
 
 /// Waits for settlements that are under way.
 async fn until_remaining(client: &ClusterClient, peek: &AcquireRequest<'_>, expected: u64) {

@@ -6,11 +6,11 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};
+use tollgate_test_support::http::{Answer, call, client_builder};
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, HEALED, patient_places};
-use crate::harness::{Answer, call};
 use crate::load::put_limits;
-use crate::wait::until;
 
 #[tokio::test]
 async fn the_same_bucket_asked_at_all_nodes_in_turn_admits_exactly_its_burst() {
@@ -73,7 +73,7 @@ impl Tally {
 
 /// Asks for both buckets of all users at all nodes at once.
 async fn ask_for_pairs(urls: &[String], requests_a_user: usize) -> Vec<Tally> {
-    let client = reqwest::Client::builder().timeout(PATIENCE).build().expect("a client");
+    let client = client_builder().timeout(PATIENCE).build().expect("a client");
     let mut asking = JoinSet::new();
     for request in 0..requests_a_user * PAIR_USERS {
         let (user, client) = (request % PAIR_USERS, client.clone());

@@ -1,8 +1,7 @@
 //! Batches that reach buckets on all nodes: each request is decided as if it were alone, and answered at its place.
 
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, patient_places};
+use tollgate_test_support::cluster::{Cluster, patient_places};
 
 /// Capacity of a bucket, for an hour.
 const QUOTA: usize = 20;

@@ -6,8 +6,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tollgate_test_support::cluster::{Cluster, patient_places};
+use tollgate_test_support::http::{Answer, client};
 
-use crate::cluster::{Cluster, patient_places};
 use crate::load::put_limits;
 
 async fn put_burst(cluster: &Cluster, node: usize, burst: u64) {
@@ -68,12 +69,12 @@ async fn a_node_that_stood_still_during_a_change_decides_nothing_by_the_old_limi
 }
 
 /// Asks a node, which need not answer yet, for more than a burst of 5, for many buckets at once.
-fn ask_much(cluster: &Cluster, node: usize) -> JoinSet<crate::harness::Answer> {
+fn ask_much(cluster: &Cluster, node: usize) -> JoinSet<Answer> {
     let url = format!("{}/v1/acquire", cluster.urls()[node - 1]);
-    let client = reqwest::Client::new();
+    let client = client();
     let ask = |user: u32| {
         let (client, url, body) = (client.clone(), url.clone(), request(&format!("{node}-{user}"), 6).to_string());
-        async move { crate::harness::call(&client, Method::POST, url, body).await.expect("it is answered") }
+        async move { tollgate_test_support::http::call(&client, Method::POST, url, body).await.expect("it is answered") }
     };
     (0..32).map(ask).collect()
 }

@@ -1,5 +1,5 @@
 //! The cost of each fault: units admitted beyond a limit, tokens lost, and how long clients wait. `cargo xtask chaos` runs it in a
-//! release build and prints the table of `crates/cluster/node/README.md`.
+//! release build and prints the table of `docs/reference/benchmarks.md`.
 #![expect(clippy::print_stdout, reason = "the table is what this is for")]
 
 use std::time::Duration;
@@ -7,16 +7,16 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use tollgate_test_support::cluster::{Cluster, Place, places};
+use tollgate_test_support::namespaces::{self, Namespaces};
+use tollgate_test_support::small_disk::SmallDisk;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, Place, places};
 use crate::disks;
 use crate::history::now_ns;
 use crate::load::Load;
 use crate::machine::Machine;
-use crate::namespaces::{self, Namespaces};
 use crate::probes::{Bucket, Probes};
-use crate::small_disk::SmallDisk;
-use crate::wait::until;
 
 /// Duration of a fault: longer than elections, leases and horizons do.
 const FAULT: Duration = Duration::from_secs(5);

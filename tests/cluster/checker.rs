@@ -15,7 +15,7 @@
 //! begins at `a` admitted beyond its refill. That must not exceed the burst. `O(n log n)` by [`Peaks`]; integers throughout, so
 //! rates of fractions are exact: everything is multiplied by the nanoseconds of `per`.
 //!
-//! **Windows and permits.** A sliding window admits at most its quota in any span shorter than its length (`crates/README.md`):
+//! **Windows and permits.** A sliding window admits at most its quota in any span shorter than its length (`docs/internals/architecture.md`):
 //! the same sweep, with a refill of nothing, over windows that are short enough. A permit is certainly out from when it was received
 //! until its return was sent or it could have expired at the earliest; at no instant may more be out than there are.
 

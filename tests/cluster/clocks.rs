@@ -5,8 +5,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use reqwest::Method;
 use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, Place, READY, patient_places};
+use tollgate_test_support::programs::succeeds;
+use tollgate_test_support::require;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, Place, patient_places};
 use crate::load::Load;
 use crate::machine::Machine;
 
@@ -82,10 +85,10 @@ async fn wall_clocks_that_step_by_an_hour_refill_nobody_whoever_fails_and_boots_
 
 #[tokio::test]
 async fn time_namespaces_refill_nobody_after_a_failover_or_a_restart() {
-    let unshared = std::process::Command::new("unshare").args(["--time", "true"]).status();
-    if !unshared.is_ok_and(|status| status.success()) {
-        return eprintln!("SKIPPED: a time namespace cannot be made here (it takes root)");
-    }
+    let unshared = succeeds(std::process::Command::new("unshare").args(["--time", "true"]));
+    let Some(()) = require(unshared.map_err(|error| format!("root, to create a time namespace: {error}"))) else {
+        return;
+    };
 
     // Each process is one more hour ahead than the one started before it.
     let starts = tempfile::NamedTempFile::new().expect("a file can be made");
@@ -124,7 +127,7 @@ async fn a_calendar_follows_clocks_that_were_wrong_at_the_first_start_and_refill
                 assert_ne!(answer.status, 200, "the day was refilled");
                 answer.body["retry_after_ms"].as_u64().is_some_and(|wait_ms| (wait_ms / 60_000).abs_diff(minutes) < 5)
             };
-            crate::wait::until("the wait ends at midnight", crate::cluster::READY, is_told).await;
+            until("the wait ends at midnight", READY, is_told).await;
         }
     };
     expect_wait(&cluster, 15 * 60 + 30).await;

@@ -1,6 +1,7 @@
 //! `kill -9` under load: nothing is admitted twice, and who comes back is taken in without anybody's help.
 
-use crate::cluster::Cluster;
+use tollgate_test_support::cluster::Cluster;
+
 use crate::load::Load;
 
 /// Kills these nodes under load, starts them anew, and expects exact answers then; whoever is left, if a quorum, goes on meanwhile.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::cluster::{Cluster, HEALED, READY, patient_places};
+use tollgate_test_support::small_disk::SmallDisk;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, HEALED, READY, patient_places};
 use crate::load::Load;
-use crate::small_disk::SmallDisk;
-use crate::wait::until;
 
 /// Room for a node's files, and a little more.
 const ENOUGH_BYTES: u64 = 64 << 20;
@@ -54,7 +54,7 @@ async fn a_disk_that_fills_up_at_one_node_stops_nobody_and_admits_nothing_twice(
     let Some(disk) = SmallDisk::mount(ENOUGH_BYTES) else { return };
     let mut places = patient_places(3);
     places[0].data = Some(disk.path().join("data"));
-    let mut cluster = Cluster::at(&places).await;
+    let mut cluster = Cluster::at(&places);
     cluster.start_all().await;
     let load = Load::start(&cluster).await;
     fill(&cluster, 1, &disk).await;

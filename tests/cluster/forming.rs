@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, HEALED, Place, READY, list, patient_places, places};
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, HEALED, Place, READY, list, patient_places, places};
 use crate::load::put_limits;
-use crate::wait::until;
 
 #[tokio::test]
 async fn three_processes_form_a_cluster_whatever_starts_first() {
     for order in [[1, 2, 3], [3, 1, 2]] {
-        let mut cluster = Cluster::at(&places(3)).await;
+        let mut cluster = Cluster::at(&places(3));
         order.into_iter().for_each(|node| cluster.start(node));
         eprintln!("started in the order {order:?}, ready after {:?}", cluster.ready().await);
         put_limits(&cluster).await;
@@ -21,7 +21,7 @@ async fn three_processes_form_a_cluster_whatever_starts_first() {
 
 #[tokio::test]
 async fn two_of_three_form_a_cluster_and_the_third_takes_part_later() {
-    let mut cluster = Cluster::at(&patient_places(3)).await;
+    let mut cluster = Cluster::at(&patient_places(3));
     cluster.start(2);
     cluster.start(3);
     eprintln!("two of three, ready after {:?}", cluster.ready().await);
@@ -54,7 +54,7 @@ fn words(options: &str, value: &str) -> Vec<String> {
 async fn check_refused(arguments: impl Fn(&[Place], &str) -> Vec<String>, words: &[&str]) {
     let places = places(4);
     let (three, fourth) = places.split_at(3);
-    let mut cluster = Cluster::at(three).await;
+    let mut cluster = Cluster::at(three);
     cluster.start_all().await;
     put_limits(&cluster).await;
     let arguments = arguments(three, &fourth[0].peer);
@@ -89,7 +89,7 @@ async fn a_node_that_would_join_the_node_of_its_own_number_is_refused() {
 async fn a_node_that_joins_takes_part() {
     let places = places(4);
     let (three, fourth) = places.split_at(3);
-    let mut cluster = Cluster::at(three).await;
+    let mut cluster = Cluster::at(three);
     cluster.start_all().await;
     put_limits(&cluster).await;
     let joining = cluster.add(&fourth[0], &["--node", "4", "--join", &three[1].peer]);

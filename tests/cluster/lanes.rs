@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, patient_places};
-use crate::wait::until;
+use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};
+use tollgate_test_support::wait::until;
 
 /// Calls that fail before a breaker opens.
 const THRESHOLD: usize = 5;
@@ -62,8 +61,7 @@ async fn an_open_breaker_and_open_batches_outlive_the_node_that_decides() {
     // Some of the endpoints were this node's.
     cluster.kill(1);
     for (endpoint, batch) in endpoints.iter().zip(batches) {
-        until("the breaker is known", crate::cluster::HEALED, async || state(&cluster, 3, endpoint).await == "open")
-            .await;
+        until("the breaker is known", HEALED, async || state(&cluster, 3, endpoint).await == "open").await;
         let report = json!({"batch_id": batch, "succeeded": 1, "latency_ms": 5});
         let reported = cluster.post(3, "/v1/report", report).await;
         assert_eq!(reported.status, 200, "{endpoint}: {reported:?}");

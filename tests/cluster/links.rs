@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Cluster, patient_places};
+use tollgate_test_support::cluster::{Cluster, patient_places};
+
 use crate::load::Load;
 use crate::proxy::Proxy;
 
@@ -18,7 +19,7 @@ async fn behind_proxies() -> (Cluster, Vec<Proxy>) {
         place.advertised = front.peer;
         proxies.push(Proxy::start(&place.advertised, place.peer.clone()).await);
     }
-    let mut cluster = Cluster::at(&places).await;
+    let mut cluster = Cluster::at(&places);
     cluster.start_all().await;
     (cluster, proxies)
 }

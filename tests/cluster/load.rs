@@ -9,12 +9,12 @@ use parking_lot::{Mutex, MutexGuard};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
+use tollgate_test_support::cluster::{Cluster, HEALED};
+use tollgate_test_support::http::{Answer, call, client_builder};
+use tollgate_test_support::wait::until;
 
 use crate::checker::{self, Rule, Violation};
-use crate::cluster::Cluster;
-use crate::harness::{Answer, call};
 use crate::history::{Outcome, Record, now_ns};
-use crate::wait::until;
 
 /// Clients at once.
 const CLIENTS: usize = 8;
@@ -107,7 +107,7 @@ impl Load {
     pub(crate) async fn of_patience(cluster: &Cluster, patience: Duration) -> Self {
         put_limits(cluster).await;
         // Each request has a connection of its own: that one broke is then never because it was idle.
-        let client = Client::builder().timeout(patience).pool_max_idle_per_host(0).no_proxy().build();
+        let client = client_builder().timeout(patience).pool_max_idle_per_host(0).build();
         let urls = cluster.urls();
         let shared = Arc::new(Shared {
             client: client.expect("a client can be made"),
@@ -135,7 +135,7 @@ impl Load {
             };
             nodes.iter().all(admits)
         };
-        until("answers resume", crate::cluster::HEALED, resumed).await
+        until("answers resume", HEALED, resumed).await
     }
 
     /// Clients keep away from a node from now on.

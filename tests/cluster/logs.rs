@@ -1,9 +1,8 @@
 //! Nodes whose log cannot be written.
 
 use serde_json::json;
-
-use crate::cluster::{Cluster, HEALED, Place, places};
-use crate::wait::until;
+use tollgate_test_support::cluster::{Cluster, HEALED, Place, places};
+use tollgate_test_support::wait::until;
 
 /// A place of a node whose stderr is a disk without room.
 fn without_room_for_a_log(place: Place) -> Place {

@@ -5,16 +5,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use tempfile::TempDir;
-
-use crate::cluster::Place;
+use tollgate_test_support::cluster::Place;
+use tollgate_test_support::programs::{libfaketime, succeeds};
+use tollgate_test_support::require;
 
 /// In place of the kernel's word which boot this is, the file that comes first; then becomes the program that follows.
 const WITH_OWN_BOOT: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
-
-/// The folder in which each architecture's libraries are.
-const LIBRARIES: &str = "/usr/lib";
-
-const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
 
 /// Signal of a step to a node: its library looks at the file this often.
 const LOOKS_EVERY_SECONDS: &str = "1";
@@ -26,19 +22,11 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// `None`, said loudly, where a process cannot be given another clock.
+    /// Requires root and libfaketime.
     pub(crate) fn make() -> Option<Self> {
-        let unshared = Command::new("unshare").args(["--mount", "true"]).output();
-        if !unshared.is_ok_and(|output| output.status.success()) {
-            eprintln!("SKIPPED: a process cannot be given another boot here (it takes root)");
-            return None;
-        }
-        let folders = fs::read_dir(LIBRARIES).ok()?.filter_map(Result::ok);
-        let Some(faketime) = folders.map(|folder| folder.path().join(FAKETIME)).find(|library| library.is_file())
-        else {
-            eprintln!("SKIPPED: there is no libfaketime here; `cargo xtask test` installs it");
-            return None;
-        };
+        let unshared = succeeds(Command::new("unshare").args(["--mount", "true"]));
+        require(unshared.map_err(|error| format!("root, to create a mount namespace: {error}")))?;
+        let faketime = libfaketime()?;
         let machine = Self { folder: TempDir::new().expect("a temporary folder can be made"), faketime };
         machine.boot();
         machine.step_wall(0);

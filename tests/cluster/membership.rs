@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::cluster::{Cluster, patient_places};
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, patient_places};
 use crate::load::Load;
-use crate::wait::until;
 
 /// Deadline of all shards to move.
 const MOVED: Duration = Duration::from_secs(30);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::Instant;
+use tollgate_test_support::cluster::{Cluster, HEALED};
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, HEALED};
-use crate::harness::Answer;
 use crate::load::put_limits;
-use crate::wait::until;
 
 /// Within how long a node decides by itself: `cluster.deadline` is 100 ms, and the rest is for a machine that has much to do.
 const DECIDED: Duration = Duration::from_millis(600);

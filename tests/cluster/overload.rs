@@ -6,9 +6,8 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-
-use crate::cluster::Cluster;
-use crate::harness::{Answer, call};
+use tollgate_test_support::cluster::Cluster;
+use tollgate_test_support::http::{Answer, call, client_builder};
 
 /// The `on_unavailable` policies of the limits, in turns for every second bucket.
 const POLICIES: [&str; 2] = ["local", "deny"];
@@ -29,14 +28,13 @@ const ASKED: usize = 25;
 
 #[tokio::test]
 async fn overload_admits_no_more_than_the_limit_and_nothing_is_decided_without_the_quorum() {
-    let cluster = Cluster::of_three_alone().await;
+    let cluster = Cluster::of_three().await;
     for policy in POLICIES {
         let window = json!({"match": {"endpoint": [policy, format!("{policy}-cold")]}, "by": ["endpoint", "user"], "rate": QUOTA,
             "per": "1h", "algorithm": "fixed_window", "on_unavailable": policy});
         cluster.put_limit(1, policy, window).await;
     }
-    let client =
-        Arc::new(reqwest::Client::builder().timeout(PATIENCE).no_proxy().build().expect("a client can be made"));
+    let client = Arc::new(client_builder().timeout(PATIENCE).build().expect("a client can be made"));
     let mut flood = JoinSet::new();
     for number in 0..CALLS {
         let (client, url) = (Arc::clone(&client), format!("{}/v1/acquire_many", cluster.urls()[number % 3]));

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cluster::Cluster;
+use tollgate_test_support::cluster::Cluster;
+use tollgate_test_support::namespaces::{Namespaces, others};
+
 use crate::load::Load;
-use crate::namespaces::{Namespaces, others};
 
 /// Duration of a fault: longer than elections, leases and horizons do.
 const FAULT: Duration = Duration::from_secs(5);

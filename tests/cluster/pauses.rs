@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cluster::Cluster;
+use tollgate_test_support::cluster::Cluster;
+
 use crate::load::Load;
 
 /// Duration of the pause: longer than elections, leases and horizons.

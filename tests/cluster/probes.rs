@@ -12,9 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use reqwest::{Client, Method};
 use serde_json::json;
 use tokio::task::JoinSet;
+use tollgate_test_support::cluster::Cluster;
+use tollgate_test_support::http::{Answer, call, client_builder};
 
-use crate::cluster::Cluster;
-use crate::harness::{Answer, call};
 use crate::history::now_ns;
 
 /// The pause between two requests of a client.
@@ -78,7 +78,7 @@ impl Probes {
         };
         cluster.put_limit(1, "warm", limit("warm", 1_000, 10_000)).await;
         cluster.put_limit(1, "cold", limit("cold", 10, COLD_BURST)).await;
-        let client = Client::builder().timeout(PATIENCE).no_proxy().build().expect("a client can be made");
+        let client = client_builder().timeout(PATIENCE).build().expect("a client can be made");
         let shared = Arc::new(Shared {
             client,
             urls: cluster.urls(),

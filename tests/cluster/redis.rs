@@ -1,10 +1,9 @@
 //! A Redis that all nodes tell of what they admit.
 
 use serde_json::json;
-
-use crate::cluster::{Cluster, HEALED, patient_places};
-use crate::redis_server::Redis;
-use crate::wait::until;
+use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};
+use tollgate_test_support::redis_server::Redis;
+use tollgate_test_support::wait::until;
 
 /// Asks these nodes in turns, and returns how many requests were admitted.
 async fn admitted(cluster: &Cluster, nodes: &[usize], times: usize) -> u64 {

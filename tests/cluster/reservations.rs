@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};
+use tollgate_test_support::http::{Answer, call, client};
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, HEALED, patient_places};
-use crate::harness::{Answer, call};
 use crate::load::put_limits;
-use crate::wait::until;
 
 async fn put_limit(cluster: &Cluster) {
     let limit = json!({"match": {"endpoint": "reserved"}, "by": ["user"], "rate": 1, "per": "24h", "burst_limit": 100});
@@ -68,7 +68,7 @@ async fn who_queues_at_a_leader_that_dies_is_answered_by_the_next() {
     for user in users {
         let url = format!("{}/v1/acquire", urls[asked - 1]);
         let body = json!({"endpoint": "queued", "labels": {"user": user}, "wait_ms": 25_000}).to_string();
-        queueing.spawn(async move { call(&Client::new(), Method::POST, url, body).await });
+        queueing.spawn(async move { call(&client(), Method::POST, url, body).await });
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.kill(dies);

@@ -2,8 +2,7 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, patient_places};
+use tollgate_test_support::cluster::{Cluster, patient_places};
 
 #[tokio::test]
 async fn a_bucket_that_is_reset_is_whole_although_all_nodes_remembered_a_denial() {

@@ -4,9 +4,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::cluster::{Cluster, READY, places};
-use crate::harness::tollgate;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::cluster::{Cluster, READY, places};
 
 /// Twice the age from which a copy is detected.
 const AGE: Duration = Duration::from_secs(4);
@@ -60,7 +59,7 @@ async fn a_copy_from_when_the_node_was_alone_does_not_answer_beside_the_cluster(
         if !has_key {
             places = places.into_iter().map(|place| place.with("TOLLGATE_CLUSTER__KEY_FILE", "")).collect();
         }
-        let mut cluster = Cluster::at(&[]).await;
+        let mut cluster = Cluster::at(&[]);
         cluster.add(&places[0], &[]);
         cluster.start_all().await;
         cluster.kill(1);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, places};
 
-use crate::cluster::{Cluster, places};
 use crate::history::{Outcome, Record, now_ns};
 use crate::load::Load;
 

@@ -4,10 +4,9 @@ use rustix::process::Signal;
 use serde_json::json;
 use tokio::net::UnixDatagram;
 use tokio::time::timeout;
-
-use crate::cluster::{Cluster, READY, patient_places};
-use crate::commands::run;
-use crate::wait::until;
+use tollgate_test_support::binary::run;
+use tollgate_test_support::cluster::{Cluster, READY, patient_places};
+use tollgate_test_support::wait::until;
 
 async fn expect_notification(socket: &UnixDatagram, beginning: &str) {
     let mut bytes = [0; 256];
@@ -23,7 +22,7 @@ async fn systemd_and_probes_hear_of_readiness_only_once_there_is_a_quorum() {
     let socket = UnixDatagram::bind(&path).expect("the folder is new");
     let mut places = patient_places(2);
     places[0].environment.push(("NOTIFY_SOCKET".to_owned(), path.display().to_string()));
-    let mut cluster = Cluster::at(&places).await;
+    let mut cluster = Cluster::at(&places);
     let url = cluster.urls().remove(0);
     run(&url, "health --ready", 2);
 

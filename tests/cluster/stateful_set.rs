@@ -4,10 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::cluster::{Cluster, Place, list, places};
-use crate::commands::run;
-use crate::wait::until;
+use tollgate_test_support::binary::run;
+use tollgate_test_support::cluster::{Cluster, Place, list, places};
+use tollgate_test_support::wait::until;
 
 /// Deadline of shards and leaderships to move.
 const MOVED: Duration = Duration::from_secs(90);
@@ -30,7 +29,7 @@ fn pods(volumes: &Path) -> Vec<Place> {
 
 /// A cluster of these pods in which the founders run, and a bucket is spent.
 async fn founded(pods: &[Place]) -> Cluster {
-    let mut cluster = Cluster::at(&[]).await;
+    let mut cluster = Cluster::at(&[]);
     for pod in pods {
         cluster.add(pod, &["--nodes", &list(&pods[..3])]);
     }

@@ -1,7 +1,7 @@
 //! Compatibility with the baseline release, 0.2.0.
 //!
-//! The ordinary tests read fixtures that its binary wrote. Those that run that binary are ignored: `cargo xtask upgrade` builds it and runs the
-//! rolling upgrade, and `cargo xtask upgrade --record` writes the fixtures again.
+//! The ordinary tests read fixtures that its binary wrote. The rolling upgrade runs that binary and is ignored: `cargo xtask upgrade` builds
+//! the binary and runs the test.
 
 mod contents;
 mod kept_data;
@@ -10,7 +10,7 @@ mod rolling;
 
 use std::path::{Path, PathBuf};
 
-use crate::cluster::Place;
+use tollgate_test_support::cluster::Place;
 
 /// The binary of the baseline release.
 fn baseline() -> PathBuf {

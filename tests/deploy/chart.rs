@@ -1,10 +1,11 @@
 //! The Helm chart and the kustomization, as their tools see them.
 
 use serde_json::{Value, json};
+use tollgate_test_support::programs::{find, tool};
 
 use crate::files::{list, text, yaml};
 use crate::manifests::{Manifests, helm};
-use crate::tools::{copy_of_deploy, find, run, tool, write};
+use crate::tools::{copy_of_deploy, run, write};
 
 /// Values that take the branches of the templates that the defaults do not.
 fn all_options() -> Value {

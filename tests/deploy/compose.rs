@@ -6,12 +6,13 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use tollgate_test_support::programs::{find, tool};
 
 use crate::container::{Container, ContainerSpec, create_volume};
 use crate::dockerfile::Dockerfile;
 use crate::files::{list, text, texts, yaml};
 use crate::network::Network;
-use crate::tools::{copy_of_deploy, find, run, shell, tool, until, until_success, write};
+use crate::tools::{copy_of_deploy, run, shell, until, until_success, write};
 
 const TRIAL: &str = "docker-compose.yml";
 const PRODUCTION: &str = "docker-compose.prod.yml";

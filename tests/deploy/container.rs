@@ -8,11 +8,12 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use tollgate_test_support::binary;
 
 use crate::dockerfile::Dockerfile;
 use crate::files::list;
 use crate::network::Network;
-use crate::tools::{Process, TOLLGATE, run, scratch, try_run, until, until_success, write};
+use crate::tools::{Process, run, scratch, try_run, until, until_success, write};
 
 /// The description of a container.
 #[derive(Default)]
@@ -45,7 +46,7 @@ impl ContainerSpec {
     /// The image with the binary under test in place of the static one.
     pub(crate) fn of_tollgate() -> Self {
         let dockerfile = Dockerfile::read();
-        let mut spec = Self::of_program(Path::new(TOLLGATE), "tollgate", dockerfile.last("USER"));
+        let mut spec = Self::of_program(&binary::path(), "tollgate", dockerfile.last("USER"));
         spec.mount(Path::new(Dockerfile::CA_ROOTS), Dockerfile::CA_ROOTS, false);
         spec.command = dockerfile.command("ENTRYPOINT");
         spec.environment = dockerfile.environment();

@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
+use tollgate_test_support::programs::search_path;
+use tollgate_test_support::{binary, repository};
 
 use crate::files::deployed;
 use crate::network::Network;
-use crate::tools::{Process, TOLLGATE, repository, run, scratch, search_path, shell, try_run, until, until_success};
+use crate::tools::{Process, run, scratch, shell, try_run, until, until_success};
 
 /// A booted copy of `target/debian-root`, which is shut down when dropped.
 struct System {
@@ -79,7 +81,9 @@ fn the_package_installs_a_service_that_reloads_restarts_upgrades_and_is_purged()
     let folder = scratch();
     let package = folder.path().join("tollgate.deb");
     let mut build = Command::new(deployed("debian/build.sh"));
-    build.env("PATH", search_path()).env("TOLLGATE_BIN", std::env::var_os("TOLLGATE_BIN").unwrap_or(TOLLGATE.into()));
+    build
+        .env("PATH", search_path())
+        .env("TOLLGATE_BIN", std::env::var_os("TOLLGATE_BIN").unwrap_or_else(|| binary::path().into()));
     run(build.args(["--fast", "--compress-system", "--compress-type=gzip", "--output"]).arg(&package));
 
     let system = System::boot(&package, &network);

@@ -5,8 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use tollgate_test_support::repository;
+
 use crate::files::read;
-use crate::tools::{repository, run, shell};
+use crate::tools::{run, shell};
 
 /// Instructions of the two stages, each a keyword and its arguments.
 pub(crate) struct Dockerfile {

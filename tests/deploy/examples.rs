@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use tempfile::TempDir;
+use tollgate_test_support::binary;
+use tollgate_test_support::node::Node;
+use tollgate_test_support::programs::{find, search_path};
 
 use crate::files::{deployed, text};
 use crate::network::Network;
-use crate::node::Node;
-use crate::tools::{
-    Process, TOLLGATE, copy_of_deploy, find, run, scratch, search_path, try_run, until, until_success, write,
-};
+use crate::tools::{Process, copy_of_deploy, run, scratch, try_run, until, until_success, write};
 
 /// Five requests, and no refill during a test.
 const CONFIG: &str = "
@@ -29,11 +29,12 @@ impl Backends {
         let (network, folder, busybox) = (Network::new()?, scratch(), find("busybox")?);
         write(&folder.path().join("tollgate.yaml"), CONFIG);
         write(&folder.path().join("search"), "results");
-        let node =
-            Process::start(network.command(TOLLGATE).args(["serve", "--config=tollgate.yaml"]).current_dir(&folder));
+        let node = Process::start(
+            network.command(binary::path()).args(["serve", "--config=tollgate.yaml"]).current_dir(&folder),
+        );
         let application =
             Process::start(network.command(busybox).args(["httpd", "-f", "-p", "3000"]).current_dir(&folder));
-        until_success(network.command(TOLLGATE).args(["health", "--ready"]));
+        until_success(network.command(binary::path()).args(["health", "--ready"]));
         until_success(network.command("curl").args(["-f", "http://127.0.0.1:3000/search"]));
         Some(Self { node, _application: application, network, folder })
     }

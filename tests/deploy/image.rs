@@ -5,12 +5,14 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
+use tollgate_test_support::programs::tool;
+use tollgate_test_support::repository;
 
 use crate::container::ContainerSpec;
 use crate::dockerfile::Dockerfile;
 use crate::files::{deployed, read};
 use crate::network::{HUB, Network};
-use crate::tools::{Process, repository, run, scratch, shell, tool, try_run, until_success};
+use crate::tools::{Process, run, scratch, shell, try_run, until_success};
 
 const MAX_IMAGE_BYTES: u64 = 60_000_000;
 

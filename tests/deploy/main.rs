@@ -1,13 +1,5 @@
 //! Tests of `deploy/`: each part is checked by the real tools, and run with the real binary.
 
-#[path = "../harness/example_provider.rs"]
-mod example_provider;
-#[path = "../harness/mod.rs"]
-mod harness;
-#[path = "../e2e/node.rs"]
-#[expect(dead_code, reason = "the end-to-end tests use the rest of it")]
-mod node;
-
 mod chart;
 mod compose;
 mod container;
@@ -27,3 +19,4 @@ mod scraped;
 mod script;
 mod systemd;
 mod tools;
+mod workflows;

@@ -1,9 +1,10 @@
 //! Kubernetes objects, as helm and kustomize render them.
 
 use serde_json::Value;
+use tollgate_test_support::programs::tool;
 
 use crate::files::deployed;
-use crate::tools::{run, scratch, tool, try_run, write};
+use crate::tools::{run, scratch, try_run, write};
 
 /// The objects of one release.
 pub(crate) struct Manifests(pub(crate) Vec<Value>);

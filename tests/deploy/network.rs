@@ -7,8 +7,10 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::programs::succeeds;
+use tollgate_test_support::require;
 
-use crate::harness::Answer;
 use crate::tools::{run, scratch, shell, try_run, until, write};
 
 /// Address of the hub, from the range that RFC 2544 reserves for tests.
@@ -24,13 +26,11 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// `None`, with a note, where namespaces cannot be made.
+    /// Requires root and iproute2.
     pub(crate) fn new() -> Option<Self> {
         let hub = format!("tollgate-{:08x}", fastrand::u32(..));
-        if let Err(problem) = try_run(Command::new("ip").args(["netns", "add", &hub])) {
-            eprintln!("SKIPPED: network namespaces cannot be made here (it takes root and iproute2): {problem}");
-            return None;
-        }
+        let added = succeeds(Command::new("ip").args(["netns", "add", &hub]));
+        require(added.map_err(|error| format!("root and iproute2: {error}")))?;
 
         let network = Self { hub, namespaces: Vec::new(), addresses: BTreeMap::new(), folder: scratch() };
         // Without a fixed MAC address the bridge would change it as ports are added.

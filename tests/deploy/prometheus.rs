@@ -1,7 +1,6 @@
 //! Prometheus and its tool, where they are installed.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -10,36 +9,31 @@ use std::time::Duration;
 use reqwest::Client;
 use serde_json::Value;
 use tempfile::TempDir;
+use tollgate_test_support::http::client;
+use tollgate_test_support::programs::tool;
+use tollgate_test_support::{free_port, require};
 
 /// The first version that knows everything that the rules use: `keep_firing_for`.
 const OLDEST: (u32, u32) = (2, 42);
 
-/// The version of what is installed; `None`, with a note, where it is not or is too old.
-fn version(program: &str) -> Option<(u32, u32)> {
-    let Ok(output) = Command::new(program).arg("--version").output() else {
-        eprintln!("SKIPPED: {program} is not installed (it is in Debian's package prometheus)");
-        return None;
-    };
+/// Requires a program of Prometheus with one of these major versions, and returns a command that runs it.
+fn program(name: &str, majors: RangeInclusive<u32>) -> Option<Command> {
+    let output = tool(name)?.arg("--version").output().expect("it starts");
     // Older ones say it on standard error.
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("it prints text");
     let (_, version) = text.split_once("version ").unwrap_or_else(|| panic!("it tells no version: {text}"));
     let mut numbers = version.split('.').map(|number| number.parse().expect("versions are numbers"));
     let version = (numbers.next().expect("major"), numbers.next().expect("minor"));
-    if version < OLDEST {
-        eprintln!("SKIPPED: {program} is of version {version:?}, and the rules need {OLDEST:?}");
-        return None;
-    }
-    Some(version)
+    let is_suitable = version >= OLDEST && majors.contains(&version.0);
+    let missing = format!("{name} {}.{} to {}.x, not {}.{}", OLDEST.0, OLDEST.1, majors.end(), version.0, version.1);
+    require(is_suitable.then_some(()).ok_or(missing))?;
+    tool(name)
 }
 
-/// Has promtool look at a file, which must succeed; skipped, with a note, where it is not of one of these major versions.
+/// Runs promtool on a file, which must succeed. Requires one of these major versions.
 pub(crate) fn promtool(majors: RangeInclusive<u32>, arguments: &[&str], file: &Path) {
-    let Some((major, _)) = version("promtool") else { return };
-    if !majors.contains(&major) {
-        eprintln!("SKIPPED: this is not for promtool of version {major}");
-        return;
-    }
-    let output = Command::new("promtool").args(arguments).arg(file).output().expect("promtool starts");
+    let Some(mut promtool) = program("promtool", majors) else { return };
+    let output = promtool.args(arguments).arg(file).output().expect("promtool starts");
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "promtool {arguments:?}: {said}");
 }
@@ -53,21 +47,20 @@ pub(crate) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts one with this configuration; `None`, with a note, where none is installed.
+    /// Starts one with this configuration. Requires that it is installed.
     pub(crate) fn start(config: &Value) -> Option<Self> {
-        version("prometheus")?;
+        let mut command = program("prometheus", 2..=3)?;
         let folder = TempDir::new().expect("a temporary folder can be made");
         let file = folder.path().join("prometheus.yml");
         // What is JSON is YAML.
         std::fs::write(&file, config.to_string()).expect("the configuration can be written");
-        let address = free_address();
+        let address = format!("127.0.0.1:{}", free_port());
         let log = File::create(folder.path().join("log")).expect("the log can be made");
-        let mut command = Command::new("prometheus");
         command.arg(format!("--config.file={}", file.display()));
         command.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
         command.args(["--log.level=warn", &format!("--web.listen-address={address}")]);
         let child = command.stdout(Stdio::null()).stderr(log).spawn().expect("prometheus starts");
-        Some(Self { child, url: format!("http://{address}"), client: Client::new(), folder })
+        Some(Self { child, url: format!("http://{address}"), client: client(), folder })
     }
 
     /// The series that an expression gives now; an error where it is none.
@@ -104,12 +97,6 @@ impl Drop for Prometheus {
         drop(self.child.kill());
         drop(self.child.wait());
     }
-}
-
-/// An address that nobody listens at.
-fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    listener.local_addr().expect("it has an address").to_string()
 }
 
 /// A text as part of a query, every byte of it in percent notation.

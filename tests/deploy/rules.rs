@@ -126,10 +126,11 @@ fn each_alert_says_what_is_wrong_what_it_means_and_what_to_do() {
 
 #[test]
 fn each_alert_links_to_the_section_of_the_runbook_that_names_it() {
-    let guide = std::fs::read_to_string(deployed("OPERATIONS.md")).expect("there is a guide");
+    let guide = std::fs::read_to_string(deployed("../docs/operations/runbook.md")).expect("there is a guide");
     for alert in all().iter().filter(|rule| rule["alert"].is_string()) {
         let link = text(&alert["annotations"], "runbook_url");
-        let anchor = link.strip_prefix("deploy/OPERATIONS.md#").unwrap_or_else(|| panic!("{link} is not in the guide"));
+        let anchor =
+            link.strip_prefix("docs/operations/runbook.md#").unwrap_or_else(|| panic!("{link} is not in the guide"));
         let section = guide.split("\n### ").find(|section| section.lines().next() == Some(anchor));
         let section = section.unwrap_or_else(|| panic!("{link} leads nowhere"));
         for name in [&alert["alert"], &alert["labels"]["rule"]].into_iter().filter_map(Value::as_str) {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::provider::Provider;
 
 use crate::dashboard::{annotations, queries};
-use crate::example_provider::Provider;
 use crate::expression::{name, selectors};
 use crate::files::{JOB, deployed, text, yaml};
-use crate::node::{Home, Node};
 use crate::prometheus::{Prometheus, promtool};
 use crate::rules;
 

@@ -3,10 +3,12 @@
 use std::process::Command;
 
 use tempfile::TempDir;
+use tollgate_test_support::binary;
+use tollgate_test_support::programs::tool;
 
 use crate::files::deployed;
 use crate::network::Network;
-use crate::tools::{TOLLGATE, run, scratch, shell, tool, try_run, until_success};
+use crate::tools::{run, scratch, shell, try_run, until_success};
 
 /// A machine whose local nodes are stopped when it is dropped.
 struct Machine {
@@ -21,7 +23,7 @@ impl Machine {
 
     fn deploy(&self) -> Command {
         let mut command = self.network.command(deployed("deploy.sh"));
-        command.env("DOCKER_HOST", "unix:///nonexistent").env("TOLLGATE_BIN", TOLLGATE);
+        command.env("DOCKER_HOST", "unix:///nonexistent").env("TOLLGATE_BIN", binary::path());
         command.env("TOLLGATE_LOCAL_DATA", self.data.path()).env("TOLLGATE_CLUSTER__DEADLINE", "10s");
         command
     }

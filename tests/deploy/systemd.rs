@@ -1,8 +1,11 @@
 //! The unit and its example configuration.
 
+use tollgate_test_support::binary;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::programs::tool;
+
 use crate::files::{deployed, read};
-use crate::harness::tollgate;
-use crate::tools::{TOLLGATE, run, scratch, tool, write};
+use crate::tools::{run, scratch, write};
 
 const UNIT: &str = "systemd/tollgate.service";
 
@@ -11,7 +14,7 @@ fn systemd_verifies_the_unit_without_a_word() {
     let Some(mut analyze) = tool("systemd-analyze") else { return };
     let folder = scratch();
     let unit = folder.path().join("tollgate.service");
-    write(&unit, read(UNIT).replace("/usr/bin/tollgate", TOLLGATE));
+    write(&unit, read(UNIT).replace("/usr/bin/tollgate", &binary::path().to_string_lossy()));
 
     // It exits with 0 on a setting that it does not know.
     let output = analyze.args(["verify", "--man=no"]).arg(unit).output().expect("it starts");

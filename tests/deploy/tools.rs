@@ -1,54 +1,18 @@
-//! External programs: finding them, running them, and waiting for their effects.
+//! External programs: running them, and waiting for their effects.
 
-use std::ffi::OsString;
 use std::fmt::Debug;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::time::Instant;
-
-/// The binary under test.
-pub(crate) const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
-
-/// Folders of `target` in which `cargo xtask test` installs programs.
-const INSTALLED: [&str; 5] =
-    ["deploy-python/bin", "kubernetes/bin", "python-client/bin", "tools/bin", "typescript/node_modules/.bin"];
+use tollgate_test_support::repository;
 
 /// Long enough for debug builds on an overloaded machine.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-/// A file or folder of the repository.
-pub(crate) fn repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in crates/").join(path)
-}
-
-/// `PATH` with the installed programs in front.
-pub(crate) fn search_path() -> OsString {
-    let system = std::env::var_os("PATH").unwrap_or_default();
-    let installed = INSTALLED.iter().map(|folder| repository("target").join(folder));
-    std::env::join_paths(installed.chain(std::env::split_paths(&system))).expect("no folder has a colon in its name")
-}
-
-/// The path of a program; `None`, with a note, where it is missing. In CI that is a failure.
-pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    let found = std::env::split_paths(&search_path()).map(|folder| folder.join(program)).find(|path| path.is_file());
-    if found.is_none() {
-        assert!(std::env::var_os("CI").is_none(), "{program} is not installed");
-        eprintln!("SKIPPED: {program} is not installed (`cargo xtask test` installs it)");
-    }
-    found
-}
-
-/// A command of a program that [`find`] finds.
-pub(crate) fn tool(program: &str) -> Option<Command> {
-    let mut command = Command::new(find(program)?);
-    command.env("PATH", search_path());
-    Some(command)
-}
 
 /// A shell script that stops at the first failure. Further arguments are `$1` and so on.
 pub(crate) fn shell(script: &str) -> Command {

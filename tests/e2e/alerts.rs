@@ -2,8 +2,7 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::node::{Home, Node};
+use tollgate_test_support::node::{Home, Node};
 
 /// A node that could tell somebody, who is not there.
 const CONFIG: &str = "alerts: {receivers: {webhook: {url: 'http://127.0.0.1:9/hook'}},

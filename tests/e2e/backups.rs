@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::commands::run;
-use crate::example_provider::Provider;
-use crate::node::{Home, Node};
+use tollgate_test_support::binary::run;
+use tollgate_test_support::http::client;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::provider::Provider;
 
 const PROVIDER_KEY: &str = "sk-canary-4f1d8a7c9b2e";
 
@@ -66,8 +66,7 @@ async fn a_new_cluster_gets_all_definitions_back_and_tokens_with_new_secrets() {
     run(&new.url, &format!("acquire e --prefix other --token {}", token("app ")), 2);
 
     // The provider answers only to its key.
-    let call =
-        reqwest::Client::new().post(format!("{}/openai/v1/chat/completions", new.url)).bearer_auth(token("root "));
+    let call = client().post(format!("{}/openai/v1/chat/completions", new.url)).bearer_auth(token("root "));
     let call = call.json(&json!({"model": "chat/m", "messages": [{"role": "user", "content": "Hello"}]}));
     assert_eq!(call.send().await.expect("it answers").status(), 200);
 }

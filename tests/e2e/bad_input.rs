@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::json;
-
-use crate::node::Node;
+use tollgate_test_support::node::Node;
 
 #[tokio::test]
 async fn bodies_that_make_no_sense_are_refused_by_name() {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
-
-use crate::node::{Answer, Home, Node};
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::node::{Home, Node};
 
 async fn acquire_batch(node: &Node, request: Value) -> Answer {
     node.post("/v1/acquire_batch", request).await

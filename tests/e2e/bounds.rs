@@ -2,8 +2,8 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::node::{Home, Node};
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 #[tokio::test]
 async fn a_limit_has_bounded_wildcards_and_labels() {
@@ -38,7 +38,7 @@ async fn the_largest_reservation_can_be_settled_and_a_larger_one_is_refused() {
         reserved = node.post("/v1/reserve", request.clone()).await.body["reservation"].take();
         !reserved.is_null()
     };
-    crate::wait::until("it is decided", std::time::Duration::from_secs(30), is_reserved).await;
+    until("it is decided", std::time::Duration::from_secs(30), is_reserved).await;
     let settled = node.post("/v1/settle", json!({"reservation": reserved, "actuals": {&unit: 1}})).await;
     assert_eq!(settled.status, 200, "{:?}", settled.body);
 
@@ -87,7 +87,7 @@ async fn at_max_memory_new_keys_are_answered_as_their_limit_says_and_the_operato
     assert_eq!((health.status, &health.body["components"]["memory"]["status"]), (200, &json!("degraded")));
     node.until_logged("max_buckets or max_memory is reached");
     let fires = async || node.get("/v1/alerts").await.body["firing"].to_string().contains("no_room");
-    crate::wait::until("the alert fires", std::time::Duration::from_secs(30), fires).await;
+    until("the alert fires", std::time::Duration::from_secs(30), fires).await;
     assert_eq!(node.call(Method::DELETE, "/v1/limits/l", Value::Null).await.status, 204);
     node.until_logged("there is room for new buckets again");
 }

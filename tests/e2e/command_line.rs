@@ -3,8 +3,8 @@
 use std::process::Output;
 
 use serde_json::{Value, json};
-
-use crate::node::{Home, Node, tollgate};
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::node::{Home, Node};
 
 fn run(node: &Node, arguments: &[&str]) -> (Option<i32>, String, String) {
     let output = tollgate().args(["--url", &node.url]).args(arguments).output();
@@ -152,6 +152,6 @@ fn requests_to_this_machine_use_no_proxy() {
 
 #[test]
 fn a_missing_socket_is_named() {
-    let errors = crate::commands::run("unix:/no/such.sock", "health", 2);
+    let errors = tollgate_test_support::binary::run("unix:/no/such.sock", "health", 2);
     assert!(errors.contains("cannot connect to unix:/no/such.sock"), "{errors}");
 }

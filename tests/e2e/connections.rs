@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-
-use crate::node::{Home, Node};
-use crate::wait::until;
+use tollgate_test_support::http::client_builder;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 /// Deadline of what these tests wait for.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -178,8 +178,7 @@ async fn beyond_the_bound_of_connections_only_probes_are_answered_until_one_is_i
         let requests = [get("/health"), get("/ready"), get("/metrics"), post("/v1/acquire", ACQUIRE)];
         assert_eq!(requests.each_ref().map(|request| Connection::open(&node).ask(request)), [200, 200, 200, 503]);
 
-        let other =
-            reqwest::Client::builder().no_proxy().local_address(Some([127, 0, 0, 2].into())).build().expect("a client");
+        let other = client_builder().local_address(Some([127, 0, 0, 2].into())).build().expect("a client");
         let answer = other.get(format!("{}/v1/limits", node.url)).send().await.expect("it answers");
         assert_eq!(answer.status(), status_of_others, "{bound}");
 

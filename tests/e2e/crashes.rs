@@ -1,8 +1,8 @@
 //! `kill -9`: nothing that was admitted is forgotten, nothing that was promised is lost.
 
 use serde_json::json;
-
-use crate::node::Node;
+use tollgate_test_support::http::client;
+use tollgate_test_support::node::Node;
 
 #[tokio::test]
 async fn no_bucket_has_more_left_than_it_had() {
@@ -34,7 +34,7 @@ async fn a_burst_under_way_when_the_node_is_killed_is_not_given_twice() {
     node.put_limit("only", json!({"by": ["user"], "rate": 1, "per": "1h", "burst_limit": 300})).await;
     let request = json!({"endpoint": "e", "labels": {"user": "a"}});
     let url = format!("{}/v1/acquire", node.url);
-    let client = reqwest::Client::new();
+    let client = client();
     let asking: Vec<_> = (0..16)
         .map(|_| {
             let (client, url, body) = (client.clone(), url.clone(), request.to_string());

@@ -5,8 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-
-use crate::node::{Home, Node};
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 /// All files below a folder.
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -47,7 +48,7 @@ async fn nobody_else_can_read_what_a_node_keeps() {
 async fn a_directory_in_use_is_refused_by_name() {
     let node = Node::start();
     let data = node.home.data();
-    let second = crate::node::tollgate().args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(&data).output();
+    let second = tollgate().args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(&data).output();
     let errors = String::from_utf8(second.expect("it starts").stderr).expect("text");
     assert!(errors.contains(&data.display().to_string()) && errors.contains("process"), "{errors}");
     assert_eq!(node.acquire("a").await.status, 200, "the first one goes on");
@@ -109,7 +110,7 @@ fn copy_of(home: &Home) -> Home {
 /// True if a node starts on a copy of this data, or what it says.
 fn probe(home: &Home) -> Result<(), String> {
     let copy = copy_of(home);
-    let mut command = crate::node::tollgate();
+    let mut command = tollgate();
     let child = command.args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(copy.data());
     let mut child =
         child.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().expect("starts");
@@ -189,7 +190,7 @@ async fn a_node_whose_data_is_deleted_reports_it_and_acknowledges_nothing() {
         let path = node.home.data().join(lost);
         fs::rename(path, node.home.path().join("removed")).expect("it is there");
         let has_failed = async || node.get("/health").await.status == 503;
-        crate::wait::until("it notices", std::time::Duration::from_secs(10), has_failed).await;
+        until("it notices", std::time::Duration::from_secs(10), has_failed).await;
 
         let store = &node.get("/health").await.body["components"]["store"];
         assert!(store.to_string().contains("was deleted or replaced"), "{lost}: {store}");

@@ -2,9 +2,9 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::harness::{Answer, tollgate};
-use crate::node::Node;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::node::{Home, Node};
 
 async fn acquire(node: &Node, cost: u64) -> Answer {
     node.post("/v1/acquire", json!({"endpoint": "e", "labels": {"user": "a"}, "cost": cost})).await
@@ -216,7 +216,7 @@ async fn a_reset_frees_all_permits() {
 
 #[tokio::test]
 async fn a_full_node_has_room_again_when_its_buckets_are_whole() {
-    let home = crate::node::Home::with_config("max_buckets: 100\n");
+    let home = Home::with_config("max_buckets: 100\n");
     let node = home.start();
     node.put_limit("only", json!({"by": ["user"], "rate": 20, "per": "1m", "burst_limit": 2})).await;
     for user in 0..140 {

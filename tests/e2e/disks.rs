@@ -3,12 +3,12 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::node::{Answer, Home, Node};
-use crate::small_disk::SmallDisk;
-use crate::wait::until;
+use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::small_disk::SmallDisk;
+use tollgate_test_support::wait::until;
 
 /// Room for a node's files, and a little more.
 const ENOUGH_BYTES: u64 = 64 << 20;
@@ -53,7 +53,7 @@ async fn clients_that_only_connect_leave_files_for_storage() {
     }
     assert_eq!(store(&node).await, json!("ok"));
     drop(idle);
-    let fresh = Client::new().get(format!("{}/ready", node.url)).send().await.expect("it answers");
+    let fresh = client().get(format!("{}/ready", node.url)).send().await.expect("it answers");
     assert_eq!(fresh.status(), 200);
 }
 

@@ -2,8 +2,7 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::node::Node;
+use tollgate_test_support::node::Node;
 
 #[tokio::test]
 async fn a_node_without_configuration_says_where_it_listens_and_how_to_try_it() {

@@ -1,8 +1,8 @@
 //! Limits that requests carry themselves.
 
 use serde_json::{Value, json};
-
-use crate::node::{Answer, Home, Node};
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::node::{Home, Node};
 
 async fn acquire(node: &Node, limit: &Value, cost: u64) -> Answer {
     let request = json!({"endpoint": "e", "labels": {"user": "a"}, "cost": cost, "limit": limit});

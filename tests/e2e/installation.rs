@@ -1,9 +1,8 @@
 //! Commands for those who install a node: `config check`, `version` and `man`.
 
 use serde_json::Value;
-
-use crate::commands::run;
-use crate::node::Home;
+use tollgate_test_support::binary::run;
+use tollgate_test_support::node::Home;
 
 /// None of these commands needs a node.
 const NOWHERE: &str = "http://127.0.0.1:1";

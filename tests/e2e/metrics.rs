@@ -1,13 +1,14 @@
 //! Metrics of a node, as Prometheus and operators see it.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::node::{Answer, Home, Node};
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::programs::tool;
 
 const CONFIG: &str = "
 limits:
@@ -19,12 +20,9 @@ const KEPT: [&str; 3] = ["rate_limiter_tokens_consumed", "rate_limiter_breaches"
 
 /// Complaints of `promtool check metrics`, a line each; `None` where it is not installed.
 fn promtool(metrics: &str) -> Option<Vec<String>> {
-    let mut command = Command::new("promtool");
+    let mut command = tool("promtool")?;
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let Ok(mut child) = command.spawn() else {
-        eprintln!("SKIPPED: promtool is not installed (it is in Debian's package prometheus)");
-        return None;
-    };
+    let mut child = command.spawn().expect("promtool starts");
     let mut input = child.stdin.take().expect("its input is piped");
     input.write_all(metrics.as_bytes()).expect("it reads all of it");
     drop(input);

@@ -2,14 +2,14 @@
 
 use reqwest::Method;
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, HOST, ORIGIN};
-
-use crate::node::{Home, Node};
+use tollgate_test_support::http::client;
+use tollgate_test_support::node::{Home, Node};
 
 /// A page's request that needs no permission of the browser.
 const BODY: &str = r#"{"endpoint":"a"}"#;
 
 async fn ask(node: &Node, method: Method, path: &str, headers: &[(&str, &str)]) -> reqwest::Response {
-    let mut request = reqwest::Client::new().request(method, format!("{}{path}", node.url)).body(BODY);
+    let mut request = client().request(method, format!("{}{path}", node.url)).body(BODY);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-
-use crate::node::{Home, Node};
-use crate::wait::until;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 const BEFORE: &str = "
 limits:

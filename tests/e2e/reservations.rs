@@ -1,8 +1,8 @@
 //! Reserve and settle.
 
 use serde_json::{Value, json};
-
-use crate::node::{Answer, Node};
+use tollgate_test_support::http::Answer;
+use tollgate_test_support::node::Node;
 
 async fn reserve(node: &Node, cost: u64) -> Answer {
     node.post("/v1/reserve", json!({"endpoint": "e", "labels": {"user": "a"}, "cost": cost})).await

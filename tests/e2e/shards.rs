@@ -1,8 +1,7 @@
 //! As many shards as there may be.
 
 use serde_json::json;
-
-use crate::node::Home;
+use tollgate_test_support::node::Home;
 
 #[tokio::test]
 async fn a_node_with_as_many_shards_as_there_may_be_starts_again_and_again_on_its_data() {

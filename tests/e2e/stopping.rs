@@ -8,8 +8,7 @@ use reqwest::{Method, Response};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::task::JoinHandle;
-
-use crate::node::Node;
+use tollgate_test_support::node::Node;
 
 /// A client that waits up to a minute.
 fn waits(node: &Arc<Node>, user: &'static str) -> JoinHandle<Response> {

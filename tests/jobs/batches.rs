@@ -5,16 +5,17 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use tollgate_test_support::llm::set;
+use tollgate_test_support::wait::until;
 
 use crate::service::{PATIENCE, Service};
-use crate::wait::until;
 
 #[tokio::test]
 async fn a_batch_of_all_forms_is_run_and_its_results_come_in_all_forms() {
     let service = Service::start(1, json!({})).await;
     let prices = json!({"models": {"example": {"name": "example", "input_price": 1.0, "output_price": 1_000_000.0}}});
     let provider = service.provider.document("example", &prices);
-    crate::provider::set(&service.urls[0], Method::PATCH, "/v1/providers/example", &provider).await;
+    set(&service.urls[0], Method::PATCH, "/v1/providers/example", &provider).await;
     let messages = json!([
         "why?",
         {"prompt": "=how?", "system_prompt": "be short", "supportive_variable": {"row": 2}, "custom_id": "b"},
@@ -182,7 +183,7 @@ async fn a_cancelled_batch_runs_nothing_more_and_a_paused_queue_waits() {
 async fn limits_of_a_provider_hold_for_a_batch_and_cost_no_attempt() {
     let service = Service::start(1, json!({})).await;
     let limit = json!({"match": {"endpoint": "llm/chat/completions"}, "by": ["queue"], "rate": 5, "per": "1s", "burst_limit": 5});
-    crate::provider::set(&service.urls[0], Method::PUT, "/v1/limits/slow", &limit).await;
+    set(&service.urls[0], Method::PUT, "/v1/limits/slow", &limit).await;
     let messages: Vec<String> = (0..20).map(|number| format!("Question {number}")).collect();
     let id = service.submit(&json!({"messages": messages})).await;
     assert_eq!(service.ended(0, &id).await["succeeded"], 20);
@@ -203,7 +204,7 @@ async fn limits_of_a_provider_hold_for_a_batch_and_cost_no_attempt() {
 async fn permits_are_taken_again_as_soon_as_they_come_back() {
     let service = Service::start(1, json!({})).await;
     let limit = json!({"match": {"endpoint": "llm/chat/completions"}, "algorithm": "concurrency", "burst_limit": 2, "ttl": "1h"});
-    crate::provider::set(&service.urls[0], Method::PUT, "/v1/limits/few", &limit).await;
+    set(&service.urls[0], Method::PUT, "/v1/limits/few", &limit).await;
     let messages: Vec<String> = (0..60).map(|number| format!("/delay 100\nQuestion {number}")).collect();
     let begun = Instant::now();
     let id = service.submit(&json!({"messages": messages})).await;
@@ -229,9 +230,9 @@ async fn a_queue_whose_calls_fail_or_hang_holds_up_no_other() {
     let service = Service::start(1, json!({"providers": ["example"]})).await;
     for queue in ["bad", "slow"] {
         let provider = service.provider.document(queue, &json!({}));
-        crate::provider::set(&service.urls[0], Method::POST, "/v1/providers", &provider).await;
+        set(&service.urls[0], Method::POST, "/v1/providers", &provider).await;
         let document = json!({"name": queue, "model": "example", "providers": [queue], "attempts": 1});
-        crate::provider::set(&service.urls[0], Method::POST, "/v1/queues", &document).await;
+        set(&service.urls[0], Method::POST, "/v1/queues", &document).await;
     }
     let submit = async |queue: &str, command: &str| {
         let messages: Vec<String> = (0..60).map(|number| format!("{command}\nQuestion {number}")).collect();
@@ -283,7 +284,7 @@ async fn messages_that_no_limit_could_ever_take_end_and_large_ones_reach_every_w
     assert_eq!(attempts.collect::<Vec<_>>(), vec![json!(1); 24]);
 
     let limit = json!({"match": {"queue": "mail"}, "unit": "input_tokens", "rate": 10, "per": "1s", "burst_limit": 10});
-    crate::provider::set(&service.urls[0], Method::PUT, "/v1/limits/small", &limit).await;
+    set(&service.urls[0], Method::PUT, "/v1/limits/small", &limit).await;
     let id = service.submit(&json!({"messages": ["word ".repeat(500)]})).await;
     assert_eq!(service.ended(0, &id).await["failed"], 1);
     let message = service.get(0, &format!("/v1/batches/{id}/messages")).await["messages"][0].clone();

@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Output;
 
 use serde_json::json;
+use tollgate_test_support::binary::tollgate;
 
-use crate::harness::tollgate;
 use crate::service::Service;
 
 /// Runs a command against the service's first node.

@@ -69,7 +69,7 @@ async fn a_repeated_submission_is_the_same_batch_at_any_node() {
     let service = Service::start(3, json!({})).await;
     let submit = async |node: usize, text: &str| {
         let url = format!("{}/v1/queues/mail/batches", service.urls[node]);
-        let request = crate::provider::client().post(url).header("idempotency-key", "k");
+        let request = tollgate_test_support::http::client().post(url).header("idempotency-key", "k");
         let answer = request.body(json!({"messages": [text]}).to_string()).send().await.expect("it answers");
         (answer.status().as_u16(), answer.json::<Value>().await.expect("it is JSON")["id"].clone())
     };

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tollgate_test_support::capture::Capture;
+use tollgate_test_support::http::client;
+use tollgate_test_support::wait::until;
 
-use crate::capture::Capture;
-use crate::provider::client;
 use crate::service::Service;
-use crate::wait::until;
 
 /// Messages of a batch: 10,200 in all, as each node is killed at each point.
 const MESSAGES: u64 = 3_400;
@@ -72,45 +72,56 @@ async fn is_at(point: Point, service: &Service, capture: &Capture, id: &str) -> 
     }
 }
 
-#[tokio::test]
-async fn a_kill_of_any_node_at_any_point_of_a_batch_loses_and_doubles_nothing() {
-    for first in 0..3 {
-        let variables = [("TOLLGATE_WEBHOOKS__ALLOW_PRIVATE", "true")];
-        let mut service = Service::start_with(3, json!({}), &variables).await;
-        let capture = Capture::start().await;
-        let url = format!("http://127.0.0.1:{}/n1/hook", capture.port);
-        let messages: Vec<Value> = (0..MESSAGES)
-            .map(|number| json!({"prompt": format!("Question {number}"), "custom_id": number.to_string()}))
-            .collect();
-        let batch = json!({"messages": messages, "webhook": {"url": url}}).to_string();
-        let submitting = tokio::spawn(submit(service.urls.clone(), batch));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        let mut submitting = Some(submitting);
-        let mut id = String::new();
-        for (number, point) in (first..).zip(POINTS) {
-            if let Some(submitting) = submitting.take_if(|_| !matches!(point, Point::Uploading)) {
-                id = submitting.await.expect("it is submitted");
-            }
-            until(&format!("{point:?}"), Duration::from_secs(120), async || {
-                is_at(point, &service, &capture, &id).await
-            })
-            .await;
-            let node = 1 + number % 3;
-            service.cluster.kill(node);
-            tokio::time::sleep(Duration::from_millis(300)).await;
-            service.cluster.start(node);
-            service.cluster.ready().await;
+/// Kills the nodes in turn, one at each point of a batch. The three values of `first` together kill every node at every point.
+async fn check_kills(first: usize) {
+    let variables = [("TOLLGATE_WEBHOOKS__ALLOW_PRIVATE", "true")];
+    let mut service = Service::start_with(3, json!({}), &variables).await;
+    let capture = Capture::start().await;
+    let url = format!("http://127.0.0.1:{}/n1/hook", capture.port);
+    let messages: Vec<Value> = (0..MESSAGES)
+        .map(|number| json!({"prompt": format!("Question {number}"), "custom_id": number.to_string()}))
+        .collect();
+    let batch = json!({"messages": messages, "webhook": {"url": url}}).to_string();
+    let submitting = tokio::spawn(submit(service.urls.clone(), batch));
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    let mut submitting = Some(submitting);
+    let mut id = String::new();
+    for (number, point) in (first..).zip(POINTS) {
+        if let Some(submitting) = submitting.take_if(|_| !matches!(point, Point::Uploading)) {
+            id = submitting.await.expect("it is submitted");
         }
-
-        let batch = service.ended(0, &id).await;
-        assert_eq!((&batch["succeeded"], &batch["request_count"]), (&json!(MESSAGES), &json!(MESSAGES)));
-        let results = service.get(1, &format!("/v1/batches/{id}/results")).await;
-        let results = results["results"].as_array().expect("a list");
-        let answered: BTreeSet<_> =
-            results.iter().filter(|one| one["result"].is_string()).map(|one| one["custom_id"].as_str()).collect();
-        assert_eq!((results.len() as u64, answered.len() as u64), (MESSAGES, MESSAGES));
-        let calls = service.provider.counted().await.answered;
-        let most = MESSAGES + POINTS.len() as u64 * IN_FLIGHT;
-        assert!((MESSAGES..=most).contains(&calls), "{calls} calls");
+        until(&format!("{point:?}"), Duration::from_secs(120), async || is_at(point, &service, &capture, &id).await)
+            .await;
+        let node = 1 + number % 3;
+        service.cluster.kill(node);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        service.cluster.start(node);
+        service.cluster.ready().await;
     }
+
+    let batch = service.ended(0, &id).await;
+    assert_eq!((&batch["succeeded"], &batch["request_count"]), (&json!(MESSAGES), &json!(MESSAGES)));
+    let results = service.get(1, &format!("/v1/batches/{id}/results")).await;
+    let results = results["results"].as_array().expect("a list");
+    let answered: BTreeSet<_> =
+        results.iter().filter(|one| one["result"].is_string()).map(|one| one["custom_id"].as_str()).collect();
+    assert_eq!((results.len() as u64, answered.len() as u64), (MESSAGES, MESSAGES));
+    let calls = service.provider.counted().await.answered;
+    let most = MESSAGES + POINTS.len() as u64 * IN_FLIGHT;
+    assert!((MESSAGES..=most).contains(&calls), "{calls} calls");
+}
+
+#[tokio::test]
+async fn kills_at_every_point_of_a_batch_lose_and_double_nothing_from_node_1() {
+    check_kills(0).await;
+}
+
+#[tokio::test]
+async fn kills_at_every_point_of_a_batch_lose_and_double_nothing_from_node_2() {
+    check_kills(1).await;
+}
+
+#[tokio::test]
+async fn kills_at_every_point_of_a_batch_lose_and_double_nothing_from_node_3() {
+    check_kills(2).await;
 }

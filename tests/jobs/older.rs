@@ -2,8 +2,8 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::http::Answer;
 
-use crate::harness::Answer;
 use crate::service::Service;
 
 async fn send(service: &Service, method: Method, path: &str, body: Value) -> Answer {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
-
-use crate::cluster::Cluster;
-use crate::harness::{Answer, call};
-use crate::provider::{Provider, client, nodes_with, set};
-use crate::wait::until;
+use tollgate_test_support::cluster::Cluster;
+use tollgate_test_support::http::{Answer, call, client};
+use tollgate_test_support::llm::{nodes_with, set};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 /// Deadline of a batch, with a debug build on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);

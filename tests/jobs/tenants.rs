@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::http::{Answer, call, client};
+use tollgate_test_support::llm::set;
+use tollgate_test_support::wait::until;
 
-use crate::harness::{Answer, call, tollgate};
-use crate::provider::{client, set};
 use crate::service::Service;
-use crate::wait::until;
 
 /// A client with a token of its own.
 struct Tenant<'a> {

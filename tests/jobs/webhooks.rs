@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::json;
 use sha2::Sha256;
+use tollgate_test_support::capture::{Answering, Capture};
+use tollgate_test_support::wait::until;
 
-use crate::capture::{Answering, Capture};
 use crate::service::Service;
-use crate::wait::until;
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 

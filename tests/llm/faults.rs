@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::json;
-
-use crate::harness::call;
-use crate::provider::{Provider, ask, client, left, nodes, set};
-use crate::wait::until;
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{ask, left, nodes, set};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 /// Tokens of a minute, and so of the whole test, but for those that come back meanwhile.
 const TOKENS: u64 = 1_000_000;

@@ -6,10 +6,10 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::Instant;
-
-use crate::harness::call;
-use crate::provider::{Provider, ask, client, left, nodes, set};
-use crate::wait::until;
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{ask, left, nodes, set};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 /// Tokens a minute, and at once.
 const TOKENS: u64 = 6_000;

@@ -1,26 +1,29 @@
 //! Python packages that know nothing of Tollgate but its address: those of OpenAI and Anthropic, and LiteLLM.
 
-use std::path::Path;
 use std::process::Command;
 
 use reqwest::Method;
 use serde_json::json;
-
-use crate::provider::{Provider, nodes, set};
+use tollgate_test_support::llm::{nodes, set};
+use tollgate_test_support::programs::python;
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::repository;
 
 #[tokio::test]
 async fn the_packages_of_providers_work_with_another_address_alone() {
-    check_script("packages.py", "python").await;
+    let Some(python) = python("python", &["anthropic", "openai"]) else { return };
+    check_script("packages.py", python).await;
 }
 
 #[tokio::test]
 #[ignore = "it needs LiteLLM: cargo xtask test --all"]
 async fn litellm_works_with_another_address_alone() {
-    check_script("by_litellm.py", "litellm").await;
+    let Some(python) = python("litellm", &["litellm"]) else { return };
+    check_script("by_litellm.py", python).await;
 }
 
-/// Has a script call three nodes, in an environment of `target`.
-async fn check_script(script: &str, environment: &str) {
+/// Runs a script that calls three nodes.
+async fn check_script(script: &str, mut python: Command) {
     let provider = Provider::start(&[]);
     let (_cluster, urls) = nodes(3).await;
     let openai = provider.document("openai", &json!({"models": {"gpt": {"name": "example-large"}}}));
@@ -31,10 +34,7 @@ async fn check_script(script: &str, environment: &str) {
     let limit = json!({"match": {"user": "greedy"}, "by": ["user"], "unit": "tokens", "rate": 100, "per": "1h"});
     set(&urls[0], Method::PUT, "/v1/limits/tokens-per-user", &limit).await;
 
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut command = Command::new(root.join("target").join(environment).join("bin/python"));
-    let output = command.arg(root.join("tests/llm").join(script)).args(&urls).output();
-    let output = output.expect("it starts: `cargo xtask test` installs the packages in target");
+    let output = python.arg(repository("tests/llm").join(script)).args(&urls).output().expect("Python starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, places};
-use crate::harness::call;
-use crate::provider::{Provider, ask, client, set};
-use crate::wait::until;
+use tollgate_test_support::cluster::{Cluster, places};
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{ask, set};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 #[tokio::test]
 async fn calls_are_counted_with_their_cost_and_what_was_saved_and_no_question_is_kept() {

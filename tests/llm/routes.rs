@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
-
-use crate::harness::call;
-use crate::provider::{Provider, ask, client, left, nodes_with};
-use crate::wait::until;
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{ask, left, nodes_with};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 /// Enough calls for what they usually take to be known, and for one of them to be made twice.
 const CALLS: usize = 40;

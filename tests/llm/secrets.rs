@@ -4,10 +4,10 @@ use std::path::Path;
 
 use reqwest::Method;
 use serde_json::json;
-
-use crate::cluster::{Cluster, places};
-use crate::harness::call;
-use crate::provider::{MASTER_KEY, Provider, ask, client, set};
+use tollgate_test_support::cluster::{Cluster, places};
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{MASTER_KEY, ask, set};
+use tollgate_test_support::provider::Provider;
 
 const KEY: &str = "sk-canary-4f1d8a7c9b2e";
 

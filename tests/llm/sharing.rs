@@ -5,18 +5,18 @@ use std::time::Duration;
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::cluster::HEALED;
-use crate::harness::call;
-use crate::provider::{Provider, ask, client, nodes, nodes_alone, set};
-use crate::wait::until;
+use tollgate_test_support::cluster::HEALED;
+use tollgate_test_support::http::{call, client};
+use tollgate_test_support::llm::{ask, nodes, set};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 #[tokio::test]
 async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider() {
     let provider = Provider::start(&[]);
 
     // A node that gets no processor for a second is taken for dead, which costs a call.
-    let (_cluster, urls) = nodes_alone(3).await;
+    let (_cluster, urls) = nodes(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
     let client = client();
     let ask = async |url: &String| {
@@ -35,7 +35,7 @@ async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider(
 async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_when_it_comes_back() {
     const QUESTIONS: usize = 16;
     let provider = Provider::start(&[]);
-    let (mut cluster, urls) = nodes_alone(3).await;
+    let (mut cluster, urls) = nodes(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
 
     // Each question is asked at two nodes. About a third of them are the silent node's own.
@@ -60,7 +60,7 @@ async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_whe
 async fn a_node_that_restarts_at_once_costs_each_question_at_most_one_more_call() {
     const QUESTIONS: usize = 12;
     let provider = Provider::start(&[]);
-    let (mut cluster, urls) = nodes_alone(3).await;
+    let (mut cluster, urls) = nodes(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
 
     // The node owns about a third of the questions, and is back before anybody takes it for dead.
@@ -81,7 +81,7 @@ async fn a_node_that_restarts_at_once_costs_each_question_at_most_one_more_call(
 async fn the_calls_that_a_node_was_making_are_made_by_others_as_soon_as_it_is_back() {
     const QUESTIONS: usize = 9;
     let provider = Provider::start(&[]);
-    let (mut cluster, urls) = nodes_alone(3).await;
+    let (mut cluster, urls) = nodes(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
     let ask_all = async |url: &String| {
         let one = async |call_number: usize| {

@@ -2,15 +2,15 @@
 
 #![expect(clippy::disallowed_types, reason = "the page is served here")]
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-
-use crate::cluster::{Cluster, places};
-use crate::wait::until;
+use tollgate_test_support::cluster::{Cluster, places};
+use tollgate_test_support::programs::tool;
+use tollgate_test_support::wait::until;
 
 /// Does whatever a page can without being allowed to: forms and requests of simple types, and one that the browser asks for first. Then it says so.
 const PAGE: &str = r#"<!doctype html><title>evil</title><script>
@@ -47,13 +47,13 @@ async fn serve(listener: TcpListener, page: &str) -> String {
 #[tokio::test]
 #[ignore = "it needs Chromium: cargo xtask test --all"]
 async fn a_page_of_another_site_changes_nothing_and_reads_nothing() {
+    let Some(mut command) = tool("chromium") else { return };
     let cluster = Cluster::of(&places(1)).await;
     cluster.put_limit(1, "e", json!({"match": {"endpoint": "e"}, "rate": 5, "per": "1h"})).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("there is a free port");
     let address = listener.local_addr().expect("it is bound");
     let page = PAGE.replace("NODE", &cluster.urls()[0]);
     let profile = tempfile::tempdir().expect("a folder can be made");
-    let mut command = Command::new("chromium");
     command.args(["--headless", "--no-sandbox", "--disable-gpu", "--no-proxy-server"]);
     command.arg(format!("--user-data-dir={}", profile.path().display())).arg(format!("http://{address}/"));
     let mut browser = command.stderr(Stdio::null()).spawn().expect("chromium is installed");

@@ -4,10 +4,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use tollgate_test_support::cluster::{Cluster, Place, places};
+use tollgate_test_support::wait::until;
 use tollgate_test_support::{Authority, CertificateFiles};
-
-use crate::cluster::{Cluster, Place, places};
-use crate::wait::until;
 
 const FAR: i32 = 4000;
 

@@ -8,10 +8,11 @@ use std::time::Duration;
 use reqwest::{Certificate, Client, Identity};
 use rustix::process::Signal;
 use tollgate_test_support::Authority;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::http::client_builder;
+use tollgate_test_support::wait::until;
 
-use crate::harness::tollgate;
 use crate::single::Single;
-use crate::wait::until;
 
 const FAR: i32 = 4000;
 
@@ -35,7 +36,7 @@ fn text(path: &Path) -> &str {
 
 fn client(authority: &Authority, identity: Option<Identity>) -> Client {
     let ca = Certificate::from_pem(&fs::read(authority.certificate()).expect("it is there")).expect("it is one");
-    let builder = Client::builder().no_proxy().tls_certs_only([ca]).timeout(Duration::from_secs(10));
+    let builder = client_builder().tls_certs_only([ca]).timeout(Duration::from_secs(10));
     identity.into_iter().fold(builder, |builder, identity| builder.identity(identity)).build().expect("it can be made")
 }
 

@@ -4,12 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tollgate_test_support::wait::until;
 use tollgate_transport::{
     Calls, CallsOptions, Handler, HelloRefusal, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions,
     TcpTransport, Transport, probe,
 };
-
-use crate::wait::until;
 
 const SOON: Duration = Duration::from_secs(10);
 

@@ -5,14 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
 use serde_json::json;
-
-use crate::cluster::{Cluster, Place, READY, places};
-use crate::harness::tollgate;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::cluster::{Cluster, Place, READY, places};
 
 /// A node that is alone, and two others that are not started yet; none has a key.
 async fn alone() -> (Cluster, Vec<Place>) {
     let places: Vec<_> = places(3).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__KEY_FILE", "")).collect();
-    let mut cluster = Cluster::at(&[]).await;
+    let mut cluster = Cluster::at(&[]);
     let first = cluster.add(&places[0], &[]);
     cluster.start(first);
     cluster.ready().await;

@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::cluster::{Cluster, Place, places};
+use tollgate_test_support::wait::until;
 use tollgate_transport::{ClusterKey, HelloRefusal, PeerTrust};
 
-use crate::cluster::{Cluster, Place, places};
-use crate::harness::tollgate;
 use crate::intruder::Intruder;
-use crate::wait::until;
 
 /// Settings of a node that has no key.
 fn without_key(places: Vec<Place>) -> Vec<Place> {
@@ -128,7 +128,7 @@ async fn a_copy_of_a_data_directory_does_not_take_part() {
     assert!(copied.expect("cp runs").success());
     cluster.start(3);
     cluster.ready().await;
-    let nodes = crate::cluster::list(three);
+    let nodes = tollgate_test_support::cluster::list(three);
     let second = cluster.add(&fourth[0], &["--node", "3", "--nodes", &nodes]);
     cluster.start(second);
     until("the copy is refused", Duration::from_secs(30), async || {

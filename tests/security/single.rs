@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use rustix::process::Signal;
-
-use crate::harness::{tell, tollgate};
+use tollgate_test_support::binary::{tell, tollgate};
 
 /// A node that is killed when it is dropped.
 pub(crate) struct Single {

@@ -6,13 +6,14 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::cluster::{Cluster, places};
+use tollgate_test_support::http::{Answer, call, client_builder};
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, places};
-use crate::harness::{Answer, call, tollgate};
 use crate::single::Single;
-use crate::wait::until;
 
 /// Sends a request with some headers.
 async fn send(url: &str, headers: &[(&str, &str)], method: Method, path: &str, body: Value) -> Answer {
@@ -20,7 +21,7 @@ async fn send(url: &str, headers: &[(&str, &str)], method: Method, path: &str, b
         let name = reqwest::header::HeaderName::from_bytes(name.as_bytes()).expect("it is a name");
         (name, value.parse().expect("it is a value"))
     });
-    let builder = Client::builder().no_proxy().timeout(Duration::from_secs(10)).default_headers(headers.collect());
+    let builder = client_builder().timeout(Duration::from_secs(10)).default_headers(headers.collect());
     let client = builder.build().expect("a client can be made");
     let body = if body.is_null() { String::new() } else { body.to_string() };
     call(&client, method, format!("{url}{path}"), body).await.expect("the node answers")
@@ -224,7 +225,7 @@ async fn nothing_that_a_node_writes_or_shows_holds_a_token() {
     assert_eq!(acquire(url, &admin.replace("tg_", "tg_0"), one()).await, 401);
     let bearer = format!("Bearer {admin}");
     for path in ["/v1/tokens", "/metrics", "/v1/stats", "/v1/limits", "/openapi.json"] {
-        let client = Client::builder().no_proxy().build().expect("a client can be made");
+        let client = client_builder().build().expect("a client can be made");
         let request = client.get(format!("{url}{path}")).header("authorization", &bearer);
         let shown = request.send().await.expect("it answers").text().await.expect("it is text");
         assert!(!shown.contains(secret), "{path}");

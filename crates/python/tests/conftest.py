@@ -10,6 +10,8 @@ from processes import PATIENCE, Node, running
 
 from tollgate import Client
 
+pytest_plugins = ["skips"]
+
 #: Makes names that no other test uses, so that all can share a node.
 _numbers = itertools.count(1)
 

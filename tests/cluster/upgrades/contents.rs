@@ -2,11 +2,11 @@
 
 use reqwest::Method;
 use serde_json::{Map, Value, json};
+use tollgate_test_support::cluster::{Cluster, Place, READY};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
-use crate::cluster::{Cluster, Place, READY};
-use crate::example_provider::Provider;
 use crate::rolling::NODES_WAIT;
-use crate::wait::until;
 
 /// Calls whose answers describe the state.
 const LISTS: [&str; 4] = ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens"];

@@ -1,24 +1,18 @@
 //! Frames that one node of the baseline release sent to another: its hello, and a sample of its requests and notices.
-#![expect(clippy::disallowed_types, reason = "frames are recorded from sockets and played into one")]
+#![expect(clippy::disallowed_types, reason = "frames are played into a socket")]
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use bytes::Buf;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tollgate_peers::peers::wire::{Notice, Request};
 use tollgate_raft::codec::{decode, encode};
+use tollgate_test_support::cluster::{READY, places};
 use tollgate_transport::{ClusterId, Instance, Introduction, NodeId, PeerTrust, TcpOptions, TcpTransport};
 
-use super::contents::{configured, describe, fill};
-use super::{baseline, fixture, running};
-use crate::cluster::{Cluster, READY, places};
-use crate::example_provider::Provider;
-use crate::wait::until;
+use super::fixture;
 
 const FRAMES: &str = "frames.bin";
 
@@ -27,7 +21,6 @@ const FRAME_HEADER: usize = 5;
 const MESSAGE_HEADER: usize = 17;
 const CLUSTER_IN_HELLO: usize = FRAME_HEADER + 12;
 const REQUEST: u8 = 1;
-const NOTICE: u8 = 5;
 
 /// The next frame, with its header.
 async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
@@ -82,56 +75,4 @@ async fn a_message_of_another_encoding_is_refused_with_the_way_out() {
     body[0] = u8::MAX;
     let error = decode::<Request>(&body).expect_err("it is of another release").to_string();
     assert!(error.contains("format 255") && error.contains("run the version that wrote it"), "{error}");
-}
-
-/// One frame for each kind, variant and length. The hello has the least key.
-type Sample = Mutex<BTreeMap<(u8, u8, usize), Vec<u8>>>;
-
-/// Forwards a connection to `target`, and samples its frames.
-async fn tap(mut from: TcpStream, target: String, sample: Arc<Sample>) -> io::Result<()> {
-    let mut to = TcpStream::connect(target).await?;
-    to.set_nodelay(true)?;
-    let hello = read_frame(&mut from).await?;
-    to.write_all(&hello).await?;
-    from.write_all(&read_frame(&mut to).await?).await?;
-    sample.lock().insert((0, 0, 0), hello);
-
-    // Answers are left out: their types follow from requests that went the other way.
-    loop {
-        let frame = read_frame(&mut from).await?;
-        to.write_all(&frame).await?;
-        if let Some(&kind @ (REQUEST | NOTICE)) = frame.get(FRAME_HEADER) {
-            sample.lock().insert((kind, frame[FRAME_HEADER + MESSAGE_HEADER + 1], frame.len()), frame);
-        }
-    }
-}
-
-#[tokio::test]
-#[ignore = "writes a fixture: cargo xtask upgrade --record"]
-async fn record() {
-    // Without a key, frames are not encrypted.
-    let plain = |place| configured(place).with("TOLLGATE_CLUSTER__KEY_FILE", "").with("TOLLGATE_CLUSTER__SHARDS", "2");
-    let mut places: Vec<_> = places(2).into_iter().map(|place| running(&baseline(), plain(place))).collect();
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("there is a free port");
-    places[1].advertised = listener.local_addr().expect("it is bound").to_string();
-    let sample = Arc::new(Sample::default());
-    let (target, shared) = (places[1].peer.clone(), Arc::clone(&sample));
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(tap(stream, target.clone(), Arc::clone(&shared)));
-        }
-    });
-
-    // Node 1 leads at first. After its restart it forwards changes and jobs to node 2.
-    let mut cluster = Cluster::of(&places).await;
-    cluster.stop(1, READY).await;
-    cluster.start(1);
-    cluster.ready().await;
-    until("each node leads a shard", READY, async || cluster.leads(1).await == 1).await;
-    fill(&cluster, &Provider::start(&[])).await;
-    describe(&cluster, 2).await;
-    cluster.stop(1, READY).await;
-
-    let bytes: Vec<u8> = sample.lock().values().flatten().copied().collect();
-    std::fs::write(fixture(FRAMES), bytes).expect("it can be written");
 }

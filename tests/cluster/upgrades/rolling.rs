@@ -5,14 +5,14 @@ use std::path::Path;
 
 use reqwest::Method;
 use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, READY, places};
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 use super::contents::{assert_kept, completed, configured, describe, fill, must, submit};
 use super::{baseline, running};
-use crate::cluster::{Cluster, READY, places};
-use crate::example_provider::Provider;
 use crate::load::Load;
 use crate::rolling::{CLIENTS_WAIT, check_answers, restart};
-use crate::wait::until;
 
 /// Users whose buckets are counted to the unit: enough to be in most shards.
 const USERS: usize = 12;
@@ -26,7 +26,7 @@ fn install(binary: &Path, link: &Path) {
 #[tokio::test]
 #[ignore = "needs the baseline binary: cargo xtask upgrade"]
 async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing() {
-    let (old, new) = (baseline(), Path::new(env!("CARGO_BIN_EXE_tollgate")));
+    let (old, new) = (baseline(), tollgate_test_support::binary::path());
     let folder = tempfile::tempdir().expect("a folder can be made");
     let link = |node: usize| folder.path().join(node.to_string());
     (1..=3).for_each(|node| install(&old, &link(node)));
@@ -44,7 +44,7 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
     cluster.exact().await;
 
     let mut restarts = Vec::new();
-    for (node, binary) in [(1, new), (2, new), (3, new), (3, &old), (2, &old), (1, &old)] {
+    for (node, binary) in [(1, &new), (2, &new), (3, &new), (3, &old), (2, &old), (1, &old)] {
         // Work of the release before: a change, units, an open reservation, and a batch under way.
         let step = restarts.len() + 1;
         cluster.put_limit(node, "step", json!({"match": {"endpoint": "step"}, "rate": step, "per": "1h"})).await;
@@ -60,11 +60,11 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
         install(binary, &link(node));
         restarts.push(restart(&mut cluster, node, &load).await);
         until("the node leads again", READY, async || cluster.leads(node).await > 0).await;
-        assert_eq!(cluster.get(node, "/v1/backup").await.status == 404, binary == old, "the baseline has no backups");
+        assert_eq!(cluster.get(node, "/v1/backup").await.status == 404, binary == &old, "the baseline has no backups");
 
         // The older release may lack fields of the newer.
         let after = describe(&cluster, node).await;
-        let (of_old, of_new) = if binary == old { (after, before) } else { (before, after) };
+        let (of_old, of_new) = if binary == &old { (after, before) } else { (before, after) };
         assert_kept(&of_old, &of_new, &format!("step {step}"));
         for user in 0..USERS {
             assert_eq!(cluster.remaining(node, "saved", &user.to_string()).await, 100 - step, "user {user}");

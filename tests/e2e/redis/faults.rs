@@ -1,5 +1,9 @@
 //! Faults of a Redis under load: none holds up a decision, and none loses a request or doubles it.
-#![expect(clippy::disallowed_types, clippy::print_stdout, reason = "a network that can be cut; a table for the README")]
+#![expect(
+    clippy::disallowed_types,
+    clippy::print_stdout,
+    reason = "a network that can be cut; a table of measurements"
+)]
 
 use futures::future::join_all;
 use rustix::process::Signal;
@@ -7,10 +11,9 @@ use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-
-use crate::harness::tell;
-use crate::node::Home;
-use crate::wait::until;
+use tollgate_test_support::binary::tell;
+use tollgate_test_support::node::Home;
+use tollgate_test_support::wait::until;
 
 use super::server::{Redis, SOON, acquire, redis_health};
 
@@ -62,7 +65,7 @@ async fn pass_on(
     }
 }
 
-/// A row of the table in the README: requests that were admitted while it lasted, and those that were lost or doubled.
+/// A row of the table in `docs/reference/benchmarks.md`: requests that were admitted while it lasted, and those that were lost or doubled.
 async fn row(fault: Fault) -> String {
     let mut redis = Redis::start().await;
     let network = Network::start(redis.port).await;

@@ -1,13 +1,13 @@
 //! Older limiters beside a node, and the way from them to Tollgate.
 
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
-
-use crate::harness::tollgate;
-use crate::node::{Home, Node};
-use crate::wait::until;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::programs::python;
+use tollgate_test_support::repository;
+use tollgate_test_support::wait::until;
 
 use super::server::{Redis, SOON, acquire, redis_health};
 
@@ -21,17 +21,15 @@ const SEARCH: &str = "limits: [{name: search, match: {endpoint: search}, rate: 1
 const PACE: u64 = 40;
 
 /// An older limiter that is asked for a while.
-fn start_older(redis: &Redis, endpoint: &str) -> Child {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut command = Command::new(root.join("target/python/bin/python"));
-    command.arg(root.join("tests/e2e/redis/older_limiter.py"));
+fn start_older(mut command: Command, redis: &Redis, endpoint: &str) -> Child {
+    command.arg(repository("tests/e2e/redis/older_limiter.py"));
     command.args([&redis.port.to_string(), endpoint, &LIMIT.to_string(), &PACE.to_string(), "4"]);
-    command.stdout(Stdio::piped()).spawn().expect("it starts: `cargo xtask test` installs redis-py in target/python")
+    command.stdout(Stdio::piped()).spawn().expect("Python starts")
 }
 
 /// Requests that a node and an older limiter have admitted to an endpoint together.
-async fn admitted_together(redis: &Redis, node: &Node, endpoint: &str) -> u64 {
-    let mut older = start_older(redis, endpoint);
+async fn admitted_together(python: Command, redis: &Redis, node: &Node, endpoint: &str) -> u64 {
+    let mut older = start_older(python, redis, endpoint);
     let mut admitted = 0;
     while older.try_wait().expect("it can be asked").is_none() {
         admitted += acquire(node, endpoint, 1).await;
@@ -46,6 +44,7 @@ async fn admitted_together(redis: &Redis, node: &Node, endpoint: &str) -> u64 {
 
 #[tokio::test]
 async fn older_limiters_and_a_node_keep_one_limit() {
+    let (Some(first), Some(second)) = (python("python", &["redis"]), python("python", &["redis"])) else { return };
     let redis = Redis::start().await;
     let limits = format!(
         "redis: {{url: 'redis://127.0.0.1:{}'}}\nlimits:
@@ -58,9 +57,9 @@ async fn older_limiters_and_a_node_keep_one_limit() {
     until("Redis is reached", SOON, async || redis_health(&node).await == json!(["ok", "ok"])).await;
 
     // As much more as the older one admits until the node has read it, which takes 0.1 s, and here a second at most.
-    let together = admitted_together(&redis, &node, "both").await;
+    let together = admitted_together(first, &redis, &node, "both").await;
     assert!((LIMIT..=LIMIT + 1 + PACE).contains(&together), "{together} were admitted");
-    let together = admitted_together(&redis, &node, "strict").await;
+    let together = admitted_together(second, &redis, &node, "strict").await;
     assert!((LIMIT..=LIMIT + 1).contains(&together), "{together} were admitted");
 }
 

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::node::{Home, Node};
-use crate::wait::until;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 use super::server::{Redis, SOON, acquire, redis_health};
 

@@ -1,20 +1,9 @@
 //! A node beside a Redis.
 
 use serde_json::{Value, json};
+use tollgate_test_support::node::Node;
 
-use crate::node::{Home, Node};
-pub(super) use crate::redis_server::{Redis, SOON};
-
-impl Redis {
-    /// A node that tells it of what it admits, with a limit of 5 requests to `search`.
-    pub(super) fn home(&self, more: &str) -> Home {
-        let config = format!(
-            "redis: {{url: 'redis://127.0.0.1:{}'}}\nlimits:\n  - {{name: search, match: {{endpoint: search}}, rate: 5, per: 1h}}\n{more}",
-            self.port
-        );
-        Home::with_config(&config)
-    }
-}
+pub(super) use tollgate_test_support::redis_server::{Redis, SOON};
 
 /// Asks for a unit so often, and returns how many were admitted.
 pub(super) async fn acquire(node: &Node, endpoint: &str, times: usize) -> u64 {

@@ -4,9 +4,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::node::{Home, Node};
-use crate::wait::until;
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 use super::server::{Redis, SOON, acquire, redis_health};
 
@@ -49,8 +48,7 @@ async fn a_planned_failover_loses_nothing() {
 #[tokio::test]
 async fn a_user_needs_few_rights_and_lacks_only_what_is_refused() {
     let redis = Redis::start().await;
-    let readme = include_str!("../../../crates/services/redis/README.md");
-    let rule = readme.lines().find(|line| line.starts_with("ACL SETUSER tollgate")).expect("the README has it");
+    let rule = include_str!("../../../deploy/redis/acl.txt").trim();
     assert_eq!(redis.cli(rule), "OK");
     let url = format!("redis: {{url: 'redis://tollgate:secret@127.0.0.1:{}'}}\n", redis.port);
     let mut node = Home::with_config(&url).start();

@@ -4,9 +4,8 @@ use std::io::Write;
 
 use rustix::process::Signal;
 use serde_json::json;
-
-use crate::harness::tell;
-use crate::wait::until;
+use tollgate_test_support::binary::tell;
+use tollgate_test_support::wait::until;
 
 use super::server::{Redis, SOON, acquire, redis_health};
 

@@ -1,17 +1,15 @@
 //! The blocking client, against servers that answer and others.
 
-mod scripted;
-
 use std::thread;
 use std::time::Duration;
 
-use scripted::{Answer, Scripted, answer, refusing_url};
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use tollgate_api::AcquireRequest;
 use tollgate_client::blocking::{Client, ClusterClient};
 use tollgate_client::{Error, Options};
+use tollgate_test_support::scripted::{Answer, Scripted, answer, refusing_url};
 
 const DEADLINE: Duration = Duration::from_millis(300);
 

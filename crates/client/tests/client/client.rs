@@ -1,16 +1,14 @@
 //! The client against a real HTTP server that answers from a script.
 
-mod scripted;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use scripted::{Scripted, answer};
 use serde_json::{Value, json};
 use tollgate_api::{
     AcquireManyRequest, AcquireRequest, AddNodeRequest, HealthStatus, LimitDocument, Problem, SettleRequest,
 };
 use tollgate_client::{BucketQuery, Client, Error, Options};
+use tollgate_test_support::scripted::{Answer, Scripted, answer, refusing_url};
 
 fn options() -> Options {
     Options { deadline: Duration::from_secs(60), attempts: 3, backoff: Duration::from_millis(1), ..Options::default() }
@@ -210,7 +208,7 @@ async fn an_answer_that_is_none_is_said_to_be_garbled() {
         (429, "slow down"),
         (503, "down"),
     ] {
-        let script = vec![scripted::Answer::text(status, body); 3];
+        let script = vec![Answer::text(status, body); 3];
         let server = Scripted::start(script).await;
         let error = client(&server.url).acquire(&AcquireRequest::new("users")).await;
         assert!(matches!(error, Err(Error::Garbled { status: found, .. }) if found == status), "{body}: {error:?}");
@@ -228,7 +226,7 @@ async fn a_redirect_is_not_followed() {
 
 #[tokio::test]
 async fn a_refused_connection_is_an_error_that_names_the_node() {
-    let url = scripted::refusing_url();
+    let url = refusing_url();
     let error = client(&url).acquire(&AcquireRequest::new("users")).await.expect_err("nobody listens");
     assert!(matches!(&error, Error::Connect { url: named, .. } if *named == url), "{error:?}");
     let line = error.to_string();
@@ -285,7 +283,7 @@ async fn extreme_patience_is_no_trouble() {
 
 #[tokio::test]
 async fn a_name_that_a_path_would_lose_is_refused() {
-    let client = client(&scripted::refusing_url());
+    let client = client(&refusing_url());
     for name in ["", ".", ".."] {
         assert_eq!(client.limit(name).await, Err(Error::InvalidName { name: name.to_owned() }));
     }

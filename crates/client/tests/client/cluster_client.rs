@@ -1,14 +1,12 @@
 //! The client of a cluster against real HTTP servers, each of which plays a node.
 
-mod scripted;
-
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use scripted::Scripted;
-use scripted::fake_node::{FakeNode, map};
 use tollgate_api::{AcquireManyRequest, AcquireRequest};
 use tollgate_client::{ClusterClient, Error, Options};
+use tollgate_test_support::fake_node::{FakeNode, map};
+use tollgate_test_support::scripted::Scripted;
 
 fn options() -> Options {
     Options { deadline: Duration::from_secs(60), attempts: 3, backoff: Duration::from_millis(1), ..Options::default() }

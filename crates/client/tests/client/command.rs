@@ -1,13 +1,11 @@
 //! The command line: arguments as data, and whole commands against a scripted node.
 
-mod scripted;
-
 use std::fs;
 
 use clap::{CommandFactory, Parser};
-use scripted::{Answer, Scripted, answer};
 use serde_json::{Value, json};
 use tollgate_client::command::{Command, Connection, Outcome, Verdict, execute};
+use tollgate_test_support::scripted::{Answer, Scripted, answer, refusing_url};
 
 /// A binary's parser, as the real one flattens it.
 #[derive(Debug, Parser)]
@@ -560,7 +558,7 @@ async fn a_command_that_cannot_be_carried_out_says_why() {
     fails("tollgate acquire users --label a=1 --label a=2", none.clone(), "`a` is given twice").await;
     fails("tollgate limits get ..", none.clone(), "cannot be the name of a limit").await;
     fails("tollgate health", none, "is not one of Tollgate's").await;
-    let line = format!("tollgate health --url {}", scripted::refusing_url());
+    let line = format!("tollgate health --url {}", refusing_url());
     let parsed = parse(&line).expect(&line);
     let outcome = execute(&parsed.command, &parsed.connection, false).await;
     let failure = outcome.verdict.expect_err("nobody listens").to_string();

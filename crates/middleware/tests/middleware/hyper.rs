@@ -1,7 +1,5 @@
 //! The layer before a service of hyper.
 
-mod support;
-
 use std::convert::Infallible;
 
 use bytes::Bytes;
@@ -11,11 +9,12 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use support::scripted::{Scripted, answer};
-use support::{decision, layer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tollgate_middleware::Fallback;
+use tollgate_test_support::scripted::{Scripted, answer};
 use tower::{Layer, service_fn};
+
+use crate::support::{decision, layer};
 
 /// The response to one request over a connection of its own.
 async fn get(node: &Scripted, path: &str) -> String {

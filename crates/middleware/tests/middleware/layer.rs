@@ -1,7 +1,5 @@
 //! The layer with answers of a node.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -9,10 +7,11 @@ use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use serde_json::{Value, json};
-use support::scripted::{Answer, Scripted, answer};
-use support::{application, client, decision, identify, layer, request, send};
 use tollgate_middleware::{Fallback, RateLimitLayer};
+use tollgate_test_support::scripted::{Answer, Scripted, answer};
 use tower::{Layer, Service, ServiceExt};
+
+use crate::support::{application, client, decision, identify, layer, request, send};
 
 const POLICY: &str = r#""pro";q=10;w=9"#;
 

@@ -1,8 +1,4 @@
 //! Nodes that exist only on paper, and services to put a layer before.
-#![allow(dead_code, reason = "each test binary uses a part")]
-
-#[path = "../../../client/tests/scripted/mod.rs"]
-pub(crate) mod scripted;
 
 use std::convert::Infallible;
 use std::time::Duration;

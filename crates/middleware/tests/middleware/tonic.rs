@@ -1,15 +1,14 @@
 //! The layer before a service of tonic, called by a client of tonic.
 
-mod support;
-
-use support::scripted::{Scripted, answer};
-use support::{client, decision};
 use tollgate_middleware::{Fallback, RateLimitLayer, grpc_method};
+use tollgate_test_support::scripted::{Scripted, answer};
 use tonic::Code;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
+
+use crate::support::{client, decision};
 
 #[tokio::test]
 async fn a_denied_call_fails_with_resource_exhausted_and_an_allowed_one_does_not() {

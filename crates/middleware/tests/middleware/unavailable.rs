@@ -1,7 +1,5 @@
 //! The layer without decisions of a node.
 
-mod support;
-
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,12 +8,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures::future::{join_all, pending};
 use serde_json::json;
-use support::scripted::{Answer, Scripted, answer, refusing_url};
-use support::{DEADLINE, application, client, decision, layer, request, send};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use tollgate_client::ClusterClient;
 use tollgate_middleware::{Fallback, RateLimitLayer};
+use tollgate_test_support::scripted::{Answer, Scripted, answer, refusing_url, serve_at};
+
+use crate::support::{DEADLINE, application, client, decision, identify, layer, request, send};
 
 /// Time beyond the deadline that a busy machine may need.
 const SLACK: Duration = Duration::from_millis(700);
@@ -119,7 +118,7 @@ fn start_node(address: &str) -> (Runtime, String) {
     let router = Router::new()
         .route("/v1/limits", get(async || Json(limits)))
         .route("/v1/acquire", post(async || Json(decision(true))));
-    let url = runtime.block_on(support::scripted::serve_at(address, router));
+    let url = runtime.block_on(serve_at(address, router));
     (runtime, url)
 }
 
@@ -128,7 +127,7 @@ fn the_last_known_limits_hold_when_the_node_is_killed_under_load() {
     let ((node, url), runtime) = (start_node("127.0.0.1:0"), Runtime::new().expect("a runtime"));
     runtime.block_on(async {
         let client = ClusterClient::new([&url]).expect("an address");
-        let service = application(RateLimitLayer::new(client, support::identify).deadline(DEADLINE));
+        let service = application(RateLimitLayer::new(client, identify).deadline(DEADLINE));
         let ask = |_| async {
             let started = Instant::now();
             let status = send(&service, request("GET /")).await.status.as_u16();

@@ -1,10 +1,42 @@
-//! Commands of the binary that run to their end.
+//! The `tollgate` binary under test.
 
-use crate::harness::tollgate;
+use std::env;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The path of the binary: as the test runner reports it, or else above the `deps` folder that holds the test binary.
+#[must_use]
+pub fn path() -> PathBuf {
+    let reported = ["NEXTEST_BIN_EXE_tollgate", "CARGO_BIN_EXE_tollgate"].into_iter().find_map(env::var_os);
+    let path = reported.map(PathBuf::from).unwrap_or_else(|| {
+        let test = env::current_exe().expect("the test binary has a path");
+        test.ancestors().nth(2).expect("the test binary is in target/<profile>/deps").join("tollgate")
+    });
+    assert!(path.is_file(), "{} does not exist: cargo builds it for the tests of the package tollgate", path.display());
+    path
+}
+
+/// A command that runs the binary without the `TOLLGATE*` variables of this process.
+#[must_use]
+pub fn tollgate() -> Command {
+    let mut command = Command::new(path());
+    let names = env::vars_os().map(|(name, _)| name);
+    names.filter(|name| name.to_string_lossy().starts_with("TOLLGATE")).for_each(|name| {
+        command.env_remove(name);
+    });
+    command
+}
+
+/// Sends a signal to a child process that has not been waited for.
+pub fn tell(child: &Child, signal: Signal) {
+    kill_process(Pid::from_child(child), signal).expect("the process exists");
+}
 
 /// Runs a command line, whose words hold no spaces, against the node at `url`. Expects the exit code, and returns all that it printed.
 #[track_caller]
-pub(crate) fn run(url: &str, line: &str, code: i32) -> String {
+pub fn run(url: &str, line: &str, code: i32) -> String {
     let output = tollgate().args(line.split(' ')).env("TOLLGATE_URL", url).output().expect("the binary starts");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("it prints text");
     assert_eq!(output.status.code(), Some(code), "tollgate {line}: {text}");

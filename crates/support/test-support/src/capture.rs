@@ -14,11 +14,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use tollgate_test_support::Message;
+
+use crate::Message;
 
 /// Behaviour of the server on a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Answering {
+pub enum Answering {
     /// Answer of the receiver when all is well.
     Fine,
     /// The same, this much later.
@@ -35,25 +36,27 @@ pub(crate) enum Answering {
 
 /// A request as it arrived.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
-    pub(crate) at: Instant,
+pub struct Seen {
+    /// When it arrived.
+    pub at: Instant,
     /// The node that sent it.
-    pub(crate) node: usize,
+    pub node: usize,
     /// The receiver that it was for, by its name in the configuration.
-    pub(crate) receiver: String,
-    pub(crate) head: String,
+    pub receiver: String,
+    /// The request line and the headers.
+    pub head: String,
     /// The body as it came.
-    #[allow(dead_code, reason = "read by tests of signatures alone")]
-    pub(crate) text: String,
+    pub text: String,
     /// The same as JSON; null if it is none.
-    pub(crate) body: Value,
+    pub body: Value,
     /// True if the sender was answered that it arrived.
-    pub(crate) is_taken: bool,
+    pub is_taken: bool,
 }
 
 /// Paths begin with `/n<node>/<receiver>`, so each request says by whom it was sent and for whom. Ends when it is dropped.
-pub(crate) struct Capture {
-    pub(crate) port: u16,
+pub struct Capture {
+    /// The port that it listens on.
+    pub port: u16,
     shared: Arc<Shared>,
     accepting: JoinHandle<()>,
 }
@@ -70,7 +73,7 @@ struct Shared {
 
 impl Capture {
     /// Listens on all addresses, so that nodes in other network namespaces reach it.
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).await.expect("there is a free port");
         let port = listener.local_addr().expect("it is bound").port();
         let shared = Arc::new(Shared::default());
@@ -79,27 +82,27 @@ impl Capture {
     }
 
     /// Sets the behaviour of a receiver from now on, one after the other and then always the last.
-    pub(crate) fn answers(&self, receiver: &str, answers: &[Answering]) {
+    pub fn answers(&self, receiver: &str, answers: &[Answering]) {
         self.shared.answers().insert(receiver.to_owned(), answers.iter().copied().collect());
     }
 
     /// Takes connections and reads nothing of them, as long as this is so; what came meanwhile is never read.
-    pub(crate) fn is_deaf(&self, is_deaf: bool) {
+    pub fn is_deaf(&self, is_deaf: bool) {
         self.shared.is_deaf.store(is_deaf, Ordering::Relaxed);
     }
 
     /// Number of connections that were taken of which nothing is read.
-    pub(crate) fn unread(&self) -> usize {
+    pub fn unread(&self) -> usize {
         self.shared.unread.load(Ordering::Relaxed)
     }
 
     /// All that was sent, in order.
-    pub(crate) fn seen(&self) -> Vec<Seen> {
+    pub fn seen(&self) -> Vec<Seen> {
         self.shared.seen().clone()
     }
 
     /// All that was sent to one receiver, in order.
-    pub(crate) fn seen_by(&self, receiver: &str) -> Vec<Seen> {
+    pub fn seen_by(&self, receiver: &str) -> Vec<Seen> {
         self.seen().into_iter().filter(|seen| seen.receiver == receiver).collect()
     }
 }

@@ -13,21 +13,17 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::harness::{Answer, call};
+use crate::http::{self, Answer, call, client_builder};
 use crate::member::{Launch, Member};
 use crate::wait::until;
 
-/// Tests take turns where there would be too many clusters at once.
-static TURNS: Semaphore = Semaphore::const_new(crate::CLUSTERS_AT_ONCE);
-
 /// Deadline of a cluster to be ready, with a debug build on a machine that compiles beside it.
-pub(crate) const READY: Duration = Duration::from_secs(30);
+pub const READY: Duration = Duration::from_secs(30);
 
 /// Deadline of a cluster after a fault is over to answer exactly again.
-pub(crate) const HEALED: Duration = Duration::from_secs(10);
+pub const HEALED: Duration = Duration::from_secs(10);
 
 /// Deadline of any answer. Longer than a change of the limits waits for a node that is silent.
 const ANSWER: Duration = Duration::from_secs(8);
@@ -39,45 +35,45 @@ const PROBES: u32 = 256;
 const KEY_FILE: &str = "cluster.key";
 
 /// Nodes by their numbers, from 1.
-pub(crate) struct Cluster {
+pub struct Cluster {
     members: Vec<Member>,
     client: Client,
     folder: TempDir,
-    _turns: SemaphorePermit<'static>,
 }
 
 /// Where a node is.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
-    pub(crate) http: String,
+pub struct Place {
+    /// Host and port of its HTTP API.
+    pub http: String,
     /// Where it listens for the other nodes.
-    pub(crate) peer: String,
+    pub peer: String,
     /// Where the others reach it.
-    pub(crate) advertised: String,
+    pub advertised: String,
     /// See [`Launch::prefix`].
-    pub(crate) prefix: Vec<String>,
+    pub prefix: Vec<String>,
     /// Settings that only this node has.
-    pub(crate) environment: Vec<(String, String)>,
+    pub environment: Vec<(String, String)>,
     /// Where its data is; `None`: in a folder of the cluster's.
-    pub(crate) data: Option<PathBuf>,
+    pub data: Option<PathBuf>,
 }
 
 impl Place {
     /// The same place, with a setting from the environment.
-    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
+    pub fn with(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 }
 
 /// Free places on loopback whose nodes are so patient that nothing is degraded only because a debug build has little of a busy machine.
-pub(crate) fn patient_places(nodes: usize) -> Vec<Place> {
+pub fn patient_places(nodes: usize) -> Vec<Place> {
     places(nodes).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", "900ms")).collect()
 }
 
 /// Free places on loopback: an address of this test's own, so that nobody else's outgoing connection takes a port of it while a
 /// node is down, and ports that are free on it.
-pub(crate) fn places(nodes: usize) -> Vec<Place> {
+pub fn places(nodes: usize) -> Vec<Place> {
     let host = Ipv4Addr::new(127, fastrand::u8(1..255), fastrand::u8(..), fastrand::u8(1..255));
     let bind = |_| TcpListener::bind((host, 0)).expect("there is a free port");
     let listeners: Vec<TcpListener> = (0..2 * nodes).map(bind).collect();
@@ -94,7 +90,7 @@ pub(crate) fn places(nodes: usize) -> Vec<Place> {
 }
 
 /// The list of nodes, as `--nodes` takes it.
-pub(crate) fn list(places: &[Place]) -> String {
+pub fn list(places: &[Place]) -> String {
     let entry = |(index, place): (usize, &Place)| format!("{}={}", index + 1, place.advertised);
     places.iter().enumerate().map(entry).collect::<Vec<_>>().join(",")
 }
@@ -137,61 +133,44 @@ fn members(places: &[Place], folder: &Path) -> Vec<Member> {
 
 impl Cluster {
     /// A cluster of which no node is started yet.
-    pub(crate) async fn at(places: &[Place]) -> Self {
-        Self::at_in_turns(places, 1).await
-    }
-
-    /// Three nodes that are ready, beside which no other cluster runs.
-    pub(crate) async fn of_three_alone() -> Self {
-        Self::alone(&places(3)).await
-    }
-
-    /// Nodes at these places, ready, beside which no other cluster runs.
-    pub(crate) async fn alone(places: &[Place]) -> Self {
-        let mut cluster = Self::at_in_turns(places, crate::CLUSTERS_AT_ONCE as u32).await;
-        cluster.start_all().await;
-        cluster
-    }
-
-    /// A cluster that takes so many of the turns.
-    async fn at_in_turns(places: &[Place], turns: u32) -> Self {
-        let turns = TURNS.acquire_many(turns).await.expect("nobody closes it");
+    pub fn at(places: &[Place]) -> Self {
         let folder = TempDir::new().expect("a temporary folder can be made");
         write_key(folder.path());
         let members = members(places, folder.path());
-        let client = Client::builder().timeout(ANSWER).no_proxy().build().expect("a client can be made");
-        Self { members, client, folder, _turns: turns }
+        let client = client_builder().timeout(ANSWER).build().expect("a client can be made");
+        Self { members, client, folder }
     }
 
     /// Three nodes that are ready.
-    pub(crate) async fn of_three() -> Self {
+    pub async fn of_three() -> Self {
         Self::of(&places(3)).await
     }
 
     /// Three nodes with a setting from the environment, ready.
-    pub(crate) async fn of_three_with(name: &str, value: &str) -> Self {
+    pub async fn of_three_with(name: &str, value: &str) -> Self {
         Self::of(&places(3).into_iter().map(|place| place.with(name, value)).collect::<Vec<_>>()).await
     }
 
     /// Nodes at these places, ready.
-    pub(crate) async fn of(places: &[Place]) -> Self {
-        let mut cluster = Self::at(places).await;
+    pub async fn of(places: &[Place]) -> Self {
+        let mut cluster = Self::at(places);
         cluster.start_all().await;
         cluster
     }
 
-    pub(crate) async fn start_all(&mut self) {
+    /// Starts all nodes and waits until they are ready.
+    pub async fn start_all(&mut self) {
         self.numbers().for_each(|node| self.start(node));
         self.ready().await;
     }
 
     /// Kills all nodes. They are started next at other places, with their data.
-    pub(crate) fn relocate(&mut self, places: &[Place]) {
+    pub fn relocate(&mut self, places: &[Place]) {
         self.members = members(places, self.folder.path());
     }
 
     /// Another process with its own data and log, that counts as one more node.
-    pub(crate) fn add(&mut self, place: &Place, arguments: &[&str]) -> usize {
+    pub fn add(&mut self, place: &Place, arguments: &[&str]) -> usize {
         let number = self.members.len() + 1;
         let data = data(number, place, self.folder.path());
         let all = ["serve", "--http", &place.http, "--data", &data, "--peer", &place.peer];
@@ -202,7 +181,8 @@ impl Cluster {
         number
     }
 
-    pub(crate) fn numbers(&self) -> std::ops::RangeInclusive<usize> {
+    /// The numbers of all nodes, started or not.
+    pub fn numbers(&self) -> std::ops::RangeInclusive<usize> {
         1..=self.members.len()
     }
 
@@ -210,46 +190,50 @@ impl Cluster {
         &mut self.members[node - 1]
     }
 
-    pub(crate) fn start(&mut self, node: usize) {
+    /// Starts a node without waiting for it.
+    pub fn start(&mut self, node: usize) {
         self.member(node).start();
     }
 
     /// Starts a node unless its process runs, as a supervisor does.
-    pub(crate) fn keep_running(&mut self, node: usize) {
+    pub fn keep_running(&mut self, node: usize) {
         self.member(node).keep_running();
     }
 
     /// `kill -9`.
-    pub(crate) fn kill(&mut self, node: usize) {
+    pub fn kill(&mut self, node: usize) {
         self.member(node).kill();
     }
 
-    pub(crate) fn pause(&mut self, node: usize) {
+    /// Sends SIGSTOP.
+    pub fn pause(&mut self, node: usize) {
         self.tell(node, Signal::STOP);
     }
 
-    pub(crate) fn resume(&mut self, node: usize) {
+    /// Sends SIGCONT.
+    pub fn resume(&mut self, node: usize) {
         self.tell(node, Signal::CONT);
     }
 
-    pub(crate) fn tell(&self, node: usize, signal: Signal) {
+    /// Sends a signal to a node.
+    pub fn tell(&self, node: usize, signal: Signal) {
         self.members[node - 1].tell(signal);
     }
 
     /// SIGTERM; returns the exit code, and how long it took.
-    pub(crate) async fn stop(&mut self, node: usize, deadline: Duration) -> (Option<i32>, Duration) {
+    pub async fn stop(&mut self, node: usize, deadline: Duration) -> (Option<i32>, Duration) {
         let begun = Instant::now();
         self.tell(node, Signal::TERM);
         (self.member(node).ended(deadline).await, begun.elapsed())
     }
 
     /// Waits until a node has ended by itself.
-    pub(crate) async fn ended(&mut self, node: usize, deadline: Duration) -> Option<i32> {
+    pub async fn ended(&mut self, node: usize, deadline: Duration) -> Option<i32> {
         self.member(node).ended(deadline).await
     }
 
     /// Copies the data of a node that is in the cluster's folder, and that does not write meanwhile.
-    pub(crate) fn copy_data(&self, node: usize) -> PathBuf {
+    pub fn copy_data(&self, node: usize) -> PathBuf {
         let [data, copy] = ["data", "copy"].map(|name| self.folder.path().join(format!("{name}-{node}")));
         let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status();
         assert!(copied.expect("cp runs").success());
@@ -257,27 +241,28 @@ impl Cluster {
     }
 
     /// Exchanges the data of a node with its copy.
-    pub(crate) fn swap_data(&self, node: usize) {
+    pub fn swap_data(&self, node: usize) {
         let [data, copy] = ["data", "copy"].map(|name| self.folder.path().join(format!("{name}-{node}")));
         renameat_with(CWD, data, CWD, copy, RenameFlags::EXCHANGE).expect("both are there");
     }
 
-    pub(crate) fn log(&self, node: usize) -> String {
+    /// Everything that a node has logged, across restarts.
+    pub fn log(&self, node: usize) -> String {
         self.members[node - 1].log_text()
     }
 
     /// Where each node answers.
-    pub(crate) fn urls(&self) -> Vec<String> {
+    pub fn urls(&self) -> Vec<String> {
         self.members.iter().map(|member| format!("http://{}", member.http)).collect()
     }
 
     /// The nodes that run, or are paused.
-    pub(crate) fn started(&self) -> Vec<usize> {
+    pub fn started(&self) -> Vec<usize> {
         self.numbers().filter(|node| self.members[node - 1].is_started()).collect()
     }
 
     /// Waits until all nodes that were started are ready, and returns how long it took.
-    pub(crate) async fn ready(&self) -> Duration {
+    pub async fn ready(&self) -> Duration {
         let is_ready = async |node| matches!(self.ask(node, Method::GET, "/ready", Value::Null).await, Ok(answer) if answer.status == 200);
         let all_are_ready = async || {
             for node in self.started() {
@@ -291,69 +276,72 @@ impl Cluster {
     }
 
     /// A call that may not be answered.
-    pub(crate) async fn ask(&self, node: usize, method: Method, path: &str, body: Value) -> reqwest::Result<Answer> {
+    pub async fn ask(&self, node: usize, method: Method, path: &str, body: Value) -> reqwest::Result<Answer> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let url = format!("http://{}{path}", self.members[node - 1].http);
         call(&self.client, method, url, body).await
     }
 
     /// A call that must be answered.
-    pub(crate) async fn call(&self, node: usize, method: Method, path: &str, body: Value) -> Answer {
+    pub async fn call(&self, node: usize, method: Method, path: &str, body: Value) -> Answer {
         let answer = self.ask(node, method.clone(), path, body).await;
         answer.unwrap_or_else(|error| panic!("node {node} does not answer {method} {path}: {error:?}"))
     }
 
-    pub(crate) async fn get(&self, node: usize, path: &str) -> Answer {
+    /// A GET request that must get a response.
+    pub async fn get(&self, node: usize, path: &str) -> Answer {
         self.call(node, Method::GET, path, Value::Null).await
     }
 
-    pub(crate) async fn post(&self, node: usize, path: &str, body: Value) -> Answer {
+    /// A POST request that must get a response.
+    pub async fn post(&self, node: usize, path: &str, body: Value) -> Answer {
         self.call(node, Method::POST, path, body).await
     }
 
-    pub(crate) async fn put_limit(&self, node: usize, name: &str, document: Value) {
+    /// Creates or replaces a limit, which must succeed.
+    pub async fn put_limit(&self, node: usize, name: &str, document: Value) {
         let answer = self.call(node, Method::PUT, &format!("/v1/limits/{name}"), document).await;
         assert!(matches!(answer.status, 200 | 201), "{name} at node {node}: {answer:?}");
     }
 
     /// Asks for one unit for a user of an endpoint.
-    pub(crate) async fn acquire(&self, node: usize, endpoint: &str, user: &str) -> Answer {
+    pub async fn acquire(&self, node: usize, endpoint: &str, user: &str) -> Answer {
         self.post(node, "/v1/acquire", json!({"endpoint": endpoint, "labels": {"user": user}})).await
     }
 
     /// Number of units of a bucket that are left, as a node says.
-    pub(crate) async fn remaining(&self, node: usize, limit: &str, user: &str) -> Value {
+    pub async fn remaining(&self, node: usize, limit: &str, user: &str) -> Value {
         self.get(node, &format!("/v1/buckets/{limit}?user={user}")).await.body["remaining"].clone()
     }
 
     /// By which second since 1970 a node dates its answers.
-    pub(crate) async fn date(&self, node: usize) -> i64 {
+    pub async fn date(&self, node: usize) -> i64 {
         let url = format!("http://{}/health", self.members[node - 1].http);
-        let response = self.client.get(url).send().await.expect("it answers");
+        let response = http::send(self.client.get(url)).await.expect("it answers");
         let date = response.headers()[DATE].to_str().expect("a date is text");
         jiff::fmt::rfc2822::parse(date).expect("a date of HTTP").timestamp().as_second()
     }
 
     /// Number of shards that a node leads.
-    pub(crate) async fn leads(&self, node: usize) -> usize {
+    pub async fn leads(&self, node: usize) -> usize {
         self.metric(node, "tollgate_shards_led").await as usize
     }
 
     /// Value of a metric without labels at a node; 0 if it does not answer.
-    pub(crate) async fn metric(&self, node: usize, name: &str) -> f64 {
+    pub async fn metric(&self, node: usize, name: &str) -> f64 {
         let text = self.metrics(node).await.unwrap_or_default();
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(0.0)
     }
 
     /// All metrics of a node.
-    pub(crate) async fn metrics(&self, node: usize) -> reqwest::Result<String> {
+    pub async fn metrics(&self, node: usize) -> reqwest::Result<String> {
         let url = format!("http://{}/metrics", self.members[node - 1].http);
-        self.client.get(url).send().await?.text().await
+        http::text(self.client.get(url)).await
     }
 
     /// The node that leads the most shards.
-    pub(crate) async fn busiest(&self) -> usize {
+    pub async fn busiest(&self) -> usize {
         let mut busiest = (0, 0);
         for node in self.started() {
             busiest = busiest.max((self.leads(node).await, node));
@@ -363,7 +351,7 @@ impl Cluster {
 
     /// Waits until every node that was started has answered for every shard, not degraded; returns how long it took. What is shed, by
     /// a machine that has too much to do, is asked for again.
-    pub(crate) async fn exact(&self) -> Duration {
+    pub async fn exact(&self) -> Duration {
         let begun = Instant::now();
         for node in self.started() {
             let mut unanswered: Vec<u32> = (0..PROBES).collect();

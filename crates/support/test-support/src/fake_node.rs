@@ -1,5 +1,5 @@
 //! A node of a cluster that exists only on paper: it answers calls, and says of the cluster what the test tells it.
-#![expect(clippy::disallowed_types, reason = "the tests need a server, and a client's crate has none of its own")]
+#![expect(clippy::disallowed_types, reason = "a server needs sockets")]
 
 use std::sync::{Arc, Mutex};
 
@@ -22,14 +22,15 @@ struct Played {
 }
 
 /// The node; it stops with the test's runtime.
-pub(crate) struct FakeNode {
+pub struct FakeNode {
     /// Where it listens, as `host:port`.
-    pub(crate) http: String,
+    pub http: String,
     played: Arc<Played>,
 }
 
 impl FakeNode {
-    pub(crate) async fn start() -> Self {
+    /// Listens on a free port of loopback.
+    pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has free ports");
         let http = listener.local_addr().expect("it is bound").to_string();
         let played = Arc::new(Played::default());
@@ -38,22 +39,23 @@ impl FakeNode {
         Self { http, played }
     }
 
-    pub(crate) fn url(&self) -> String {
+    /// Its base URL.
+    pub fn url(&self) -> String {
         format!("http://{}", self.http)
     }
 
     /// Has the node say that the cluster is so.
-    pub(crate) fn tell(&self, map: &Value) {
+    pub fn tell(&self, map: &Value) {
         *self.played.map.lock().expect("no handler panics") = map.clone();
     }
 
     /// Has the node answer every call but that for the map with `status`.
-    pub(crate) fn refuse_with(&self, status: StatusCode) {
+    pub fn refuse_with(&self, status: StatusCode) {
         *self.played.refusal.lock().expect("no handler panics") = Some(status);
     }
 
     /// Number of requests for `path`.
-    pub(crate) fn seen(&self, path: &str) -> usize {
+    pub fn seen(&self, path: &str) -> usize {
         self.played.seen.lock().expect("no handler panics").iter().filter(|seen| *seen == path).count()
     }
 }
@@ -86,7 +88,7 @@ fn allowed() -> Value {
 }
 
 /// A cluster of nodes at these addresses, numbered from 1, of which number `leader` leads shard 0 and nobody shard 1.
-pub(crate) fn map(addresses: &[&str], leader: u64) -> Value {
+pub fn map(addresses: &[&str], leader: u64) -> Value {
     let node = |(http, id): (&&str, u64)| json!({"id":id,"http":http,"peer":"127.0.0.1:1","alive":true,"leads":0,"duty":"serving"});
     let nodes: Vec<Value> = addresses.iter().zip(1..).map(node).collect();
     json!({"nodes":nodes,"ready":true,"shards":[

@@ -1,43 +1,56 @@
-//! Shared by all tests that drive the real binary: its command, signals to it, and calls.
+//! HTTP clients for tests.
 
-use std::process::{Child, Command};
-
-use reqwest::{Body, Client, Method};
-use rustix::process::{Pid, Signal, kill_process};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use reqwest::{Body, Client, ClientBuilder, Method, RequestBuilder, Response};
 use serde_json::Value;
 
-/// A command of the binary under test, without this machine's settings.
-pub(crate) fn tollgate() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
-    let ours = std::env::vars_os().map(|(name, _)| name);
-    ours.filter(|name| name.to_string_lossy().starts_with("TOLLGATE")).for_each(|name| {
-        command.env_remove(name);
-    });
-    command
-}
-
-/// Sends a signal to a process that was started here and not waited for yet.
-pub(crate) fn tell(child: &Child, signal: Signal) {
-    let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a child has a number");
-    kill_process(pid, signal).expect("the node is there to be told");
-}
-
-/// An answer: its status and its body, `Null` where that is not JSON.
+/// A response that has been read to its end.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) body: Value,
+pub struct Answer {
+    /// The status code.
+    pub status: u16,
+    /// The body, or `Null` if it is not JSON.
+    pub body: Value,
 }
 
-/// Sends a request and reads its answer.
-pub(crate) async fn call(
+/// A builder of clients that ignore proxies and trust no certificate. Loading the system's certificates is slow in a debug build.
+pub fn client_builder() -> ClientBuilder {
+    Client::builder().no_proxy().tls_certs_only([])
+}
+
+/// A client with the defaults of [`client_builder`].
+#[must_use]
+pub fn client() -> Client {
+    client_builder().build().expect("a client can be built")
+}
+
+/// Sends a request and reads the response.
+pub fn call(
     client: &Client,
     method: Method,
     url: String,
     body: impl Into<Body>,
-) -> reqwest::Result<Answer> {
-    let response = client.request(method, url).body(body).send().await?;
-    let status = response.status().as_u16();
-    let text = response.text().await?;
-    Ok(Answer { status, body: serde_json::from_str(&text).unwrap_or(Value::Null) })
+) -> BoxFuture<'static, reqwest::Result<Answer>> {
+    answer(client.request(method, url).body(body))
+}
+
+// The futures below are boxed so that their code is compiled here, and not again in every test binary.
+
+fn answer(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<Answer>> {
+    async move {
+        let response = send(request).await?;
+        let status = response.status().as_u16();
+        let text = response.text().await?;
+        Ok(Answer { status, body: serde_json::from_str(&text).unwrap_or(Value::Null) })
+    }
+    .boxed()
+}
+
+pub(crate) fn send(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<Response>> {
+    async move { request.send().await }.boxed()
+}
+
+pub(crate) fn text(request: RequestBuilder) -> BoxFuture<'static, reqwest::Result<String>> {
+    async move { send(request).await?.text().await }.boxed()
 }

@@ -1,56 +1,24 @@
-//! The example provider, and a node or a cluster that calls it.
+//! Nodes that proxy calls to a provider, and calls through them.
 
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, HEALED, Place, patient_places};
-pub(crate) use crate::example_provider::Provider;
-use crate::harness::{Answer, call};
+use crate::http::{Answer, call, client};
 use crate::wait::until;
 
 /// A master key for tests.
-pub(crate) const MASTER_KEY: &str = "7f3ac2d05be4496187d0f1a2c3b4e5968778695a4b3c2d1e0f00112233445566";
-
-/// A client that takes no detour, and is made at once because it needs no certificates.
-pub(crate) fn client() -> Client {
-    Client::builder().no_proxy().tls_certs_only([]).build().expect("a client can be made")
-}
-
-impl Provider {
-    /// Calls and tokens as the provider has counted them.
-    pub(crate) async fn counted(&self) -> Counted {
-        let told = call(&client(), Method::GET, format!("{}/calls", self.url), "").await.expect("it answers").body;
-        let figure = |name: &str| told[name].as_u64().expect("it is a number");
-        Counted {
-            answered: figure("answered"),
-            refused: figure("refused"),
-            tokens: figure("input_tokens") + figure("output_tokens"),
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Counted {
-    pub(crate) answered: u64,
-    pub(crate) refused: u64,
-    pub(crate) tokens: u64,
-}
+pub const MASTER_KEY: &str = "7f3ac2d05be4496187d0f1a2c3b4e5968778695a4b3c2d1e0f00112233445566";
 
 /// Nodes with a master key, ready; and where they answer.
-pub(crate) async fn nodes(number: usize) -> (Cluster, Vec<String>) {
+pub async fn nodes(number: usize) -> (Cluster, Vec<String>) {
     nodes_with(number, &[]).await
 }
 
 /// The same, with further variables.
-pub(crate) async fn nodes_with(number: usize, variables: &[(&str, &str)]) -> (Cluster, Vec<String>) {
+pub async fn nodes_with(number: usize, variables: &[(&str, &str)]) -> (Cluster, Vec<String>) {
     let (places, urls) = places_with(number, variables);
     (Cluster::of(&places).await, urls)
-}
-
-/// The same, beside which no other cluster runs.
-pub(crate) async fn nodes_alone(number: usize) -> (Cluster, Vec<String>) {
-    let (places, urls) = places_with(number, &[]);
-    (Cluster::alone(&places).await, urls)
 }
 
 fn places_with(number: usize, variables: &[(&str, &str)]) -> (Vec<Place>, Vec<String>) {
@@ -64,7 +32,7 @@ fn places_with(number: usize, variables: &[(&str, &str)]) -> (Vec<Place>, Vec<St
 }
 
 /// Adds a provider, or sets a route or a limit. A node that is busy may be without a lease for a moment, and is asked again.
-pub(crate) async fn set(url: &str, method: Method, path: &str, document: &Value) {
+pub async fn set(url: &str, method: Method, path: &str, document: &Value) {
     let is_set = async || {
         let answer = call(&client(), method.clone(), format!("{url}{path}"), document.to_string()).await;
         let answer = answer.expect("it answers");
@@ -75,14 +43,14 @@ pub(crate) async fn set(url: &str, method: Method, path: &str, document: &Value)
 }
 
 /// Units that are left of a limit of the provider `example`.
-pub(crate) async fn left(url: &str, limit: &str) -> u64 {
+pub async fn left(url: &str, limit: &str) -> u64 {
     let url = format!("{url}/v1/buckets/provider%2Fexample%2F{limit}");
     let bucket = call(&client(), Method::GET, url, "").await.expect("it answers");
     bucket.body["remaining"].as_u64().unwrap_or_else(|| panic!("{bucket:?}"))
 }
 
 /// Asks a model something, in OpenAI's form; the answer is JSON.
-pub(crate) async fn ask(url: &str, model: &str, text: &str, more: Value) -> Answer {
+pub async fn ask(url: &str, model: &str, text: &str, more: Value) -> Answer {
     let mut body = json!({"model": model, "messages": [{"role": "user", "content": text}]});
     body.as_object_mut().expect("it is an object").extend(more.as_object().cloned().unwrap_or_default());
     let url = format!("{url}/openai/v1/chat/completions");

@@ -7,22 +7,24 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::harness::{tell, tollgate};
+use crate::binary::{tell, tollgate};
 use crate::wait::until;
 
 /// Options of the start of a node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Launch {
+pub struct Launch {
     /// Beginning of the command line: programs that set something up and become the node, so that signals reach it.
-    pub(crate) prefix: Vec<String>,
-    pub(crate) arguments: Vec<String>,
-    pub(crate) environment: Vec<(String, String)>,
+    pub prefix: Vec<String>,
+    /// Arguments of the binary.
+    pub arguments: Vec<String>,
+    /// Additional environment variables.
+    pub environment: Vec<(String, String)>,
 }
 
 /// A node that is killed when it is dropped.
-pub(crate) struct Member {
+pub struct Member {
     /// Host and port of its HTTP API.
-    pub(crate) http: String,
+    pub http: String,
     launch: Launch,
     log: PathBuf,
     child: Option<Child>,
@@ -30,11 +32,12 @@ pub(crate) struct Member {
 
 impl Member {
     /// A node that is not started yet.
-    pub(crate) fn new(http: String, launch: Launch, log: PathBuf) -> Self {
+    pub fn new(http: String, launch: Launch, log: PathBuf) -> Self {
         Self { http, launch, log, child: None }
     }
 
-    pub(crate) fn start(&mut self) {
+    /// Starts its process without waiting for readiness.
+    pub fn start(&mut self) {
         assert!(self.child.is_none(), "it runs already");
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log can be written");
         let mut command = self.command();
@@ -55,23 +58,25 @@ impl Member {
     }
 
     /// Starts it unless its process runs.
-    pub(crate) fn keep_running(&mut self) {
+    pub fn keep_running(&mut self) {
         self.child.take_if(|child| child.try_wait().expect("it can be asked").is_some());
         if self.child.is_none() {
             self.start();
         }
     }
 
-    pub(crate) fn is_started(&self) -> bool {
+    /// True if it was started and has not been killed or waited for.
+    pub fn is_started(&self) -> bool {
         self.child.is_some()
     }
 
-    pub(crate) fn tell(&self, signal: Signal) {
+    /// Sends a signal to its process.
+    pub fn tell(&self, signal: Signal) {
         tell(self.child.as_ref().expect("it runs"), signal);
     }
 
     /// Kills it as a crash does.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("it is there to be killed");
             child.wait().expect("it ends");
@@ -79,7 +84,7 @@ impl Member {
     }
 
     /// Waits until it has ended by itself, at most for `deadline`, and returns its exit code.
-    pub(crate) async fn ended(&mut self, deadline: Duration) -> Option<i32> {
+    pub async fn ended(&mut self, deadline: Duration) -> Option<i32> {
         let mut child = self.child.take().expect("it runs");
         let mut code = None;
         let has_ended = async || {
@@ -97,12 +102,13 @@ impl Member {
         code.expect("it has ended")
     }
 
-    pub(crate) fn log_text(&self) -> String {
+    /// Everything that it has logged, across restarts.
+    pub fn log_text(&self) -> String {
         read(&self.log)
     }
 
     /// The last lines of its log.
-    pub(crate) fn log_tail(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let text = self.log_text();
         let lines: Vec<_> = text.lines().collect();
         lines[lines.len().saturating_sub(25)..].join("\n")

@@ -7,6 +7,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::cluster::Place;
+use crate::programs::succeeds;
+use crate::require;
 
 /// Where nodes listen; each namespace has all ports to itself.
 const HTTP_PORT: u16 = 8080;
@@ -15,8 +17,11 @@ const PEER_PORT: u16 = 9101;
 /// Half a period of a link that comes and goes.
 const FLAP: Duration = Duration::from_millis(300);
 
+/// Random subnets to try, of 512. Only concurrent tests and killed ones hold any.
+const CLAIM_ATTEMPTS: usize = 8;
+
 /// Removed when dropped, and with them all links.
-pub(crate) struct Namespaces {
+pub struct Namespaces {
     /// Begins the name of every namespace and link of this test: at most 11 characters, for links have at most 15.
     name: String,
     nodes: usize,
@@ -26,19 +31,28 @@ pub(crate) struct Namespaces {
 }
 
 impl Namespaces {
-    /// `None`, said loudly, where that is not allowed, or there is no iproute2.
-    pub(crate) fn make(nodes: usize) -> Option<Self> {
-        let name = format!("tg{:x}{:04x}", std::process::id() & 0xffff, fastrand::u16(..));
-        let subnet = (18 + fastrand::u8(..2), fastrand::u8(..));
-        let namespaces = Self { name, nodes, subnet };
-        if let Err(problem) = try_ip(&["netns", "add", &namespaces.bridge()]) {
-            eprintln!("SKIPPED: network namespaces cannot be made here (it takes root and iproute2): {problem}");
-            return None;
-        }
+    /// Requires root and iproute2.
+    pub fn make(nodes: usize) -> Option<Self> {
+        let namespaces = require(Self::claim(nodes).map_err(|error| format!("root and iproute2: {error}")))?;
         namespaces.ip_at_bridge(&["link", "add", "bridge", "type", "bridge"]);
         namespaces.ip_at_bridge(&["link", "set", "bridge", "up"]);
         (1..=nodes).for_each(|node| namespaces.make_node(node));
         Some(namespaces)
+    }
+
+    /// Creates the namespace of the bridge. Its name contains the subnet and `ip netns add` fails if a name exists, so no two tests share a
+    /// subnet, even in different processes.
+    fn claim(nodes: usize) -> Result<Self, String> {
+        let mut last_error = String::new();
+        for _ in 0..CLAIM_ATTEMPTS {
+            let subnet = (18 + fastrand::u8(..2), fastrand::u8(..));
+            let name = format!("tg{}-{}", subnet.0, subnet.1);
+            match try_ip(&["netns", "add", &format!("{name}-b")]) {
+                Ok(()) => return Ok(Self { name, nodes, subnet }),
+                Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
     }
 
     fn make_node(&self, node: usize) {
@@ -57,7 +71,7 @@ impl Namespaces {
     }
 
     /// Where the nodes are.
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub fn places(&self) -> Vec<Place> {
         let place = |node| {
             let peer = format!("{}:{PEER_PORT}", peer_host(node));
             Place {
@@ -75,31 +89,31 @@ impl Namespaces {
     }
 
     /// Nothing goes between a node and the others. Nobody is told: the link stays up.
-    pub(crate) fn cut(&self, node: usize) {
+    pub fn cut(&self, node: usize) {
         self.ip_at_bridge(&["link", "set", &format!("port{node}"), "nomaster"]);
     }
 
     /// Undoes [`Namespaces::cut`].
-    pub(crate) fn mend(&self, node: usize) {
+    pub fn mend(&self, node: usize) {
         self.ip_at_bridge(&["link", "set", &format!("port{node}"), "master", "bridge"]);
     }
 
     /// No other node hears a node for a while; it hears them.
-    pub(crate) async fn make_unheard(&self, node: usize, span: Duration) {
+    pub async fn make_unheard(&self, node: usize, span: Duration) {
         others(node).into_iter().for_each(|other| self.cut_one_way(node, other));
         sleep(span).await;
         others(node).into_iter().for_each(|other| self.mend_one_way(node, other));
     }
 
     /// A node hears no other for a while; they hear it.
-    pub(crate) async fn make_deaf(&self, node: usize, span: Duration) {
+    pub async fn make_deaf(&self, node: usize, span: Duration) {
         others(node).into_iter().for_each(|other| self.cut_one_way(other, node));
         sleep(span).await;
         others(node).into_iter().for_each(|other| self.mend_one_way(other, node));
     }
 
     /// The links of a node come and go, for six seconds.
-    pub(crate) async fn flap(&self, node: usize) {
+    pub async fn flap(&self, node: usize) {
         for _ in 0..10 {
             self.cut(node);
             sleep(FLAP).await;
@@ -127,7 +141,7 @@ impl Namespaces {
     }
 
     /// The address of one end of the link on which clients reach a node: 1 on the machine, 2 at the node.
-    pub(crate) fn client_host(&self, node: usize, end: usize) -> String {
+    pub fn client_host(&self, node: usize, end: usize) -> String {
         format!("198.{}.{}.{}", self.subnet.0, self.subnet.1, 4 * node + end)
     }
 
@@ -142,6 +156,8 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
+        // The kernel removes the links of a deleted namespace later, when another test may have claimed their names.
+        (1..=self.nodes).for_each(|node| drop(try_ip(&["link", "del", &format!("{}-{node}", self.name)])));
         let all = (1..=self.nodes).map(|node| self.of(node)).chain([self.bridge()]);
         // One that was not made yet cannot be removed.
         all.for_each(|namespace| drop(try_ip(&["netns", "del", &namespace])));
@@ -149,7 +165,7 @@ impl Drop for Namespaces {
 }
 
 /// The other two of three nodes.
-pub(crate) fn others(node: usize) -> [usize; 2] {
+pub fn others(node: usize) -> [usize; 2] {
     [node % 3 + 1, (node + 1) % 3 + 1]
 }
 
@@ -162,6 +178,5 @@ fn ip(arguments: &[&str]) {
 }
 
 fn try_ip(arguments: &[&str]) -> Result<(), String> {
-    let output = Command::new("ip").args(arguments).output().map_err(|error| error.to_string())?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+    succeeds(Command::new("ip").args(arguments))
 }

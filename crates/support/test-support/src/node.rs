@@ -9,67 +9,80 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub(crate) use crate::harness::{Answer, tollgate};
-use crate::harness::{call, tell};
+use crate::binary::{tell, tollgate};
+use crate::http::{self, Answer, call, client};
 
 /// A node that is killed when it is dropped.
-pub(crate) struct Node {
+pub struct Node {
     child: Child,
     stderr: BufReader<ChildStderr>,
     /// The part of its log that was read.
     log: String,
-    pub(crate) url: String,
+    /// Its base URL.
+    pub url: String,
     /// Its output when it started.
-    pub(crate) greeting: String,
+    pub greeting: String,
     client: Client,
     /// Where its data is; kept over restarts.
-    pub(crate) home: Home,
+    pub home: Home,
 }
 
 /// A folder with a node's configuration, and where its data is.
-pub(crate) struct Home {
+pub struct Home {
     folder: TempDir,
     data: PathBuf,
     /// The most files that the node may have open; `None` for as many as the test itself.
     open_files: Option<u64>,
 }
 
+impl Default for Home {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Home {
-    pub(crate) fn new() -> Self {
+    /// An empty temporary folder, for a node with the default configuration.
+    pub fn new() -> Self {
         let folder = TempDir::new().expect("a temporary folder can be made");
         let data = folder.path().join("data");
         Self { folder, data, open_files: None }
     }
 
     /// With its data somewhere else.
-    pub(crate) fn with_data(data: PathBuf) -> Self {
+    pub fn with_data(data: PathBuf) -> Self {
         Self { data, ..Self::new() }
     }
 
     /// With a node that may have so many files open.
-    pub(crate) fn with_open_files(most: u64) -> Self {
+    pub fn with_open_files(most: u64) -> Self {
         Self { open_files: Some(most), ..Self::new() }
     }
 
-    pub(crate) fn with_config(yaml: &str) -> Self {
+    /// With a configuration file.
+    pub fn with_config(yaml: &str) -> Self {
         let home = Self::new();
         home.write_config(yaml);
         home
     }
 
-    pub(crate) fn write_config(&self, yaml: &str) {
+    /// Replaces the configuration file.
+    pub fn write_config(&self, yaml: &str) {
         std::fs::write(self.config(), yaml).expect("the configuration can be written");
     }
 
-    pub(crate) fn config(&self) -> PathBuf {
+    /// The path of the configuration file.
+    pub fn config(&self) -> PathBuf {
         self.folder.path().join("tollgate.yaml")
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
+    /// The path of the data directory.
+    pub fn data(&self) -> PathBuf {
         self.data.clone()
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// The path of the folder.
+    pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
@@ -94,12 +107,12 @@ impl Home {
     }
 
     /// Starts a node that is expected to start.
-    pub(crate) fn start(self) -> Node {
+    pub fn start(self) -> Node {
         self.start_with(&[])
     }
 
     /// The same, with further arguments.
-    pub(crate) fn start_with(self, arguments: &[&str]) -> Node {
+    pub fn start_with(self, arguments: &[&str]) -> Node {
         let mut command = self.command();
         command.args(arguments);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
@@ -117,11 +130,11 @@ impl Home {
             panic!("the node did not start: {greeting:?}, {errors}");
         };
         let (url, log) = (format!("http://{}", address.trim()), String::new());
-        Node { child, stderr, log, url, greeting, client: Client::new(), home: self }
+        Node { child, stderr, log, url, greeting, client: client(), home: self }
     }
 
     /// Starts a node that is expected to refuse, and returns what it printed.
-    pub(crate) fn refused(&self) -> String {
+    pub fn refused(&self) -> String {
         let Output { status, stderr, .. } = self.command().output().expect("the binary starts");
         let errors = String::from_utf8(stderr).expect("errors are text");
         assert_eq!(status.code(), Some(2), "{errors}");
@@ -131,44 +144,50 @@ impl Home {
 
 impl Node {
     /// Starts a node with defaults on a new folder.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Home::new().start()
     }
 
-    pub(crate) async fn send(&self, method: Method, path: &str, body: impl Into<reqwest::Body>) -> Response {
+    /// Sends a request, and returns the response with its body unread.
+    pub async fn send(&self, method: Method, path: &str, body: impl Into<reqwest::Body>) -> Response {
         let url = format!("{}{path}", self.url);
-        self.client.request(method, url).body(body).send().await.expect("the node answers")
+        http::send(self.client.request(method, url).body(body)).await.expect("the node answers")
     }
 
-    pub(crate) async fn call(&self, method: Method, path: &str, body: Value) -> Answer {
+    /// Sends a request with a JSON body, or with none if `body` is null.
+    pub async fn call(&self, method: Method, path: &str, body: Value) -> Answer {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         self.call_text(method, path, body).await
     }
 
-    pub(crate) async fn call_text(&self, method: Method, path: &str, body: impl Into<reqwest::Body>) -> Answer {
+    /// Sends a request with any body.
+    pub async fn call_text(&self, method: Method, path: &str, body: impl Into<reqwest::Body>) -> Answer {
         call(&self.client, method, format!("{}{path}", self.url), body).await.expect("the node answers")
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    /// A GET request that must get a response.
+    pub async fn get(&self, path: &str) -> Answer {
         self.call(Method::GET, path, Value::Null).await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: Value) -> Answer {
+    /// A POST request that must get a response.
+    pub async fn post(&self, path: &str, body: Value) -> Answer {
         self.call(Method::POST, path, body).await
     }
 
-    pub(crate) async fn put_limit(&self, name: &str, document: Value) {
+    /// Creates or replaces a limit, which must succeed.
+    pub async fn put_limit(&self, name: &str, document: Value) {
         let answer = self.call(Method::PUT, &format!("/v1/limits/{name}"), document).await;
         assert!(matches!(answer.status, 200 | 201), "{answer:?}");
     }
 
     /// Asks for one unit for a user of endpoint `e`.
-    pub(crate) async fn acquire(&self, user: &str) -> Answer {
+    pub async fn acquire(&self, user: &str) -> Answer {
         self.post("/v1/acquire", json!({"endpoint": "e", "labels": {"user": user}})).await
     }
 
     /// Number of requests of one unit that pass until one is denied.
-    pub(crate) async fn admitted(&self, user: &str) -> u64 {
+    pub async fn admitted(&self, user: &str) -> u64 {
         let mut admitted = 0;
         loop {
             match self.acquire(user).await.status {
@@ -179,16 +198,18 @@ impl Node {
         }
     }
 
-    pub(crate) async fn metrics(&self) -> String {
-        self.send(Method::GET, "/metrics", "").await.text().await.expect("metrics are text")
+    /// The body of `/metrics`.
+    pub async fn metrics(&self) -> String {
+        http::text(self.client.get(format!("{}/metrics", self.url))).await.expect("the node serves its metrics")
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    /// Sends a signal to its process.
+    pub fn signal(&self, signal: Signal) {
         tell(&self.child, signal);
     }
 
     /// Waits until it logs a line with this in it.
-    pub(crate) fn until_logged(&mut self, what: &str) {
+    pub fn until_logged(&mut self, what: &str) {
         loop {
             let before = self.log.len();
             let read = self.stderr.read_line(&mut self.log).expect("its log is text");
@@ -200,21 +221,21 @@ impl Node {
     }
 
     /// Kills it as a crash does, and starts it anew on the same data.
-    pub(crate) fn kill_and_restart(mut self) -> Self {
+    pub fn kill_and_restart(mut self) -> Self {
         self.signal(Signal::KILL);
         self.child.wait().expect("it ends");
         self.into_home().start()
     }
 
     /// Kills it, and gives back where its data is.
-    pub(crate) fn kill(mut self) -> Home {
+    pub fn kill(mut self) -> Home {
         self.signal(Signal::KILL);
         self.child.wait().expect("it ends");
         self.into_home()
     }
 
     /// Tells it to stop, waits until it has, and returns its exit code, what it logged, and where its data is.
-    pub(crate) fn stop(mut self) -> (Option<i32>, String, Home) {
+    pub fn stop(mut self) -> (Option<i32>, String, Home) {
         self.signal(Signal::TERM);
         let status = self.child.wait().expect("it ends");
         self.stderr.read_to_string(&mut self.log).expect("they are text");

@@ -5,30 +5,36 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::free_port;
+use crate::node::Home;
 use crate::wait::until;
 
 /// Deadline for what takes milliseconds on a machine that is not busy.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub const SOON: Duration = Duration::from_secs(30);
 
 /// A Redis of its own, killed when it is dropped.
-pub(crate) struct Redis {
-    pub(crate) child: Child,
-    pub(crate) port: u16,
-    pub(crate) folder: TempDir,
+pub struct Redis {
+    /// Its process.
+    pub child: Child,
+    /// Its port on `127.0.0.1`.
+    pub port: u16,
+    /// Its working directory.
+    pub folder: TempDir,
     /// Options of the server and of `redis-cli`, beside the usual ones.
     options: Vec<String>,
     cli_options: Vec<String>,
 }
 
 impl Redis {
-    pub(crate) async fn start() -> Self {
+    /// Starts a plain server and waits until it responds.
+    pub async fn start() -> Self {
         let redis = Self::spawn(&[]);
         redis.until_up().await;
         redis
     }
 
     /// A server for those who know the password `secret`.
-    pub(crate) async fn start_with_password() -> Self {
+    pub async fn start_with_password() -> Self {
         let mut redis = Self::spawn(&["--requirepass", "secret", "--masterauth", "secret"]);
         redis.cli_options = owned(&["-a", "secret", "--no-auth-warning"]);
         redis.until_up().await;
@@ -36,7 +42,7 @@ impl Redis {
     }
 
     /// A server of a cluster that is to be.
-    pub(crate) async fn start_in_cluster() -> Self {
+    pub async fn start_in_cluster() -> Self {
         let bus = free_port().to_string();
         let redis = Self::spawn(&[
             "--cluster-enabled",
@@ -53,7 +59,7 @@ impl Redis {
     }
 
     /// A sentinel with these lines of configuration, and the same password.
-    pub(crate) async fn start_sentinel(lines: &str) -> Self {
+    pub async fn start_sentinel(lines: &str) -> Self {
         let folder = TempDir::new().expect("a temporary folder can be made");
         let file = folder.path().join("sentinel.conf");
         std::fs::write(&file, lines).expect("the configuration can be written");
@@ -65,7 +71,7 @@ impl Redis {
     }
 
     /// A server that speaks TLS only, and to those only that show a certificate. The folder has `ca.pem`, and for both sides `node.pem` and `node.key`.
-    pub(crate) async fn start_tls(folder: TempDir) -> Self {
+    pub async fn start_tls(folder: TempDir) -> Self {
         let path = |name: &str| folder.path().join(name).to_str().expect("it is text").to_owned();
         let (authority, certificate, key) = (path("ca.pem"), path("node.pem"), path("node.key"));
         let options = ["--tls-ca-cert-file", &authority, "--tls-cert-file", &certificate, "--tls-key-file", &key];
@@ -104,19 +110,29 @@ impl Redis {
     }
 
     /// Kills it, and starts an empty one in its place.
-    pub(crate) async fn kill_and_restart(&mut self) {
+    pub async fn kill_and_restart(&mut self) {
         self.kill();
         self.child = Self::process(self.port, &self.folder, &self.options);
         self.until_up().await;
     }
 
-    pub(crate) fn kill(&mut self) {
+    /// Sends SIGKILL and waits for the exit.
+    pub fn kill(&mut self) {
         self.child.kill().expect("it can be killed");
         self.child.wait().expect("it ends");
     }
 
+    /// The home of a node that mirrors its decisions to this server, with a limit of 5 requests to `search`.
+    pub fn home(&self, more: &str) -> Home {
+        let config = format!(
+            "redis: {{url: 'redis://127.0.0.1:{}'}}\nlimits:\n  - {{name: search, match: {{endpoint: search}}, rate: 5, per: 1h}}\n{more}",
+            self.port
+        );
+        Home::with_config(&config)
+    }
+
     /// The answer to a command, as `redis-cli` prints it.
-    pub(crate) fn cli(&self, command: &str) -> String {
+    pub fn cli(&self, command: &str) -> String {
         let mut cli = Command::new("redis-cli");
         cli.args(["-c", "-p", &self.port.to_string()]).args(&self.cli_options).args(command.split(' '));
         cli.stderr(Stdio::null());
@@ -124,25 +140,26 @@ impl Redis {
         String::from_utf8(output.stdout).expect("it prints text").trim().to_owned()
     }
 
-    pub(crate) fn number(&self, command: &str) -> u64 {
+    /// The reply to a command as a number, or 0 if it is not one.
+    pub fn number(&self, command: &str) -> u64 {
         self.cli(command).parse().unwrap_or(0)
     }
 
     /// Present time, in Unix seconds.
-    pub(crate) fn now(&self) -> f64 {
+    pub fn now(&self) -> f64 {
         let time = self.cli("TIME").replace('\n', ".");
         let (seconds, micros) = time.split_once('.').expect("seconds, and microseconds");
         format!("{seconds}.{micros:0>6}").parse().expect("a time is a number")
     }
 
     /// Number of requests that an older limiter counts within the last minute.
-    pub(crate) fn requests(&self, endpoint: &str) -> u64 {
+    pub fn requests(&self, endpoint: &str) -> u64 {
         let since = self.now() - 60.0;
         self.number(&format!("ZCOUNT app:{endpoint}:requests {since} +inf"))
     }
 
     /// An older limiter admits a request: it writes its time in seconds as the score and as the member.
-    pub(crate) fn admit(&self, endpoint: &str) {
+    pub fn admit(&self, endpoint: &str) {
         let at = self.now();
         assert_eq!(self.cli(&format!("ZADD app:{endpoint}:requests {at:.6} {at:.6}")), "1");
     }
@@ -156,9 +173,4 @@ impl Drop for Redis {
 
 fn owned(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()
-}
-
-fn free_port() -> u16 {
-    let address = std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    address.expect("a port is free").port()
 }

@@ -1,8 +1,5 @@
 //! A real HTTP server on loopback that answers from a script and remembers what it was asked.
-#![expect(clippy::disallowed_types, reason = "the tests need a server, and a client's crate has none of its own")]
-#![allow(dead_code, reason = "each test binary uses a part")]
-
-pub(crate) mod fake_node;
+#![expect(clippy::disallowed_types, reason = "a server needs sockets")]
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -17,23 +14,25 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// One answer of the script.
 #[derive(Clone)]
-pub(crate) struct Answer {
+pub struct Answer {
     status: u16,
     header: Option<(&'static str, String)>,
     body: String,
 }
 
 /// The answer `status` with `body`; without one if it is null.
-pub(crate) fn answer(status: u16, body: &Value) -> Answer {
+pub fn answer(status: u16, body: &Value) -> Answer {
     Answer::text(status, &if body.is_null() { String::new() } else { body.to_string() })
 }
 
 impl Answer {
-    pub(crate) fn text(status: u16, body: &str) -> Self {
+    /// A response with any body.
+    pub fn text(status: u16, body: &str) -> Self {
         Self { status, header: None, body: body.to_owned() }
     }
 
-    pub(crate) fn with_header(self, name: &'static str, value: &str) -> Self {
+    /// The same response with a header.
+    pub fn with_header(self, name: &'static str, value: &str) -> Self {
         Self { header: Some((name, value.to_owned())), ..self }
     }
 }
@@ -48,15 +47,15 @@ impl IntoResponse for Answer {
 type Seen = Arc<Mutex<Vec<String>>>;
 
 /// The server; it stops with the test's runtime.
-pub(crate) struct Scripted {
+pub struct Scripted {
     /// Where it listens.
-    pub(crate) url: String,
+    pub url: String,
     seen: Seen,
 }
 
 impl Scripted {
     /// A server that gives these answers in turn, and then 500.
-    pub(crate) async fn start(script: impl IntoIterator<Item = Answer>) -> Self {
+    pub async fn start(script: impl IntoIterator<Item = Answer>) -> Self {
         let seen = Seen::default();
         let script: VecDeque<Answer> = script.into_iter().collect();
         let state = (Arc::new(Mutex::new(script)), seen.clone());
@@ -65,13 +64,13 @@ impl Scripted {
     }
 
     /// A server that takes requests and never answers.
-    pub(crate) async fn silent() -> Self {
+    pub async fn silent() -> Self {
         let url = serve(Router::new().fallback(std::future::pending::<Response>)).await;
         Self { url, seen: Seen::default() }
     }
 
     /// A server that reads from each connection and then hangs up.
-    pub(crate) async fn hanging_up() -> Self {
+    pub async fn hanging_up() -> Self {
         let (listener, url) = listen().await;
         let seen = Seen::default();
         tokio::spawn(hang_up_on_everyone(listener, seen.clone()));
@@ -80,23 +79,23 @@ impl Scripted {
 
     /// All requests, in order: method, path and query, and the body if there is one, as JSON
     /// without spaces and with sorted keys.
-    pub(crate) fn seen(&self) -> Vec<String> {
+    pub fn seen(&self) -> Vec<String> {
         self.seen.lock().expect("no handler panics").clone()
     }
 }
 
 /// An address where nobody listens: port 1 is never given out to those who ask for any free port.
-pub(crate) fn refusing_url() -> String {
+pub fn refusing_url() -> String {
     "http://127.0.0.1:1".to_owned()
 }
 
 /// Serves these routes until the runtime ends; returns the address.
-pub(crate) async fn serve(router: Router) -> String {
+pub async fn serve(router: Router) -> String {
     serve_at("127.0.0.1:0", router).await
 }
 
 /// Serves these routes at an address such as `127.0.0.1:0`, which takes any free port.
-pub(crate) async fn serve_at(address: &str, router: Router) -> String {
+pub async fn serve_at(address: &str, router: Router) -> String {
     let listener = TcpListener::bind(address).await.expect("the port is free");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     tokio::spawn(async move { axum::serve(listener, router).await });

@@ -9,44 +9,47 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::programs::succeeds;
+use crate::require;
+
 /// A small file system of its own, unmounted at the end.
-pub(crate) struct SmallDisk {
+pub struct SmallDisk {
     directory: TempDir,
 }
 
 impl SmallDisk {
-    /// `None`, said loudly, where mounting is not allowed: only root may.
-    pub(crate) fn mount(size_bytes: u64) -> Option<Self> {
+    /// Requires permission to mount a file system, which takes root.
+    pub fn mount(size_bytes: u64) -> Option<Self> {
         let directory = TempDir::new().expect("a temporary directory can be made");
         let size = format!("size={size_bytes}");
-        if !run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"], directory.path()) {
-            eprintln!("SKIPPED: a small disk cannot be mounted here (it takes root)");
-            return None;
-        }
+        let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"], directory.path());
+        require(mounted.map_err(|error| format!("root, to mount a file system: {error}")))?;
         Some(Self { directory })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// The mount point.
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    pub(crate) fn make_read_only(&self) {
+    /// Remounts it read-only.
+    pub fn make_read_only(&self) {
         // A process that another test starts inherits open log files, and keeps the disk busy for a moment.
         let is_read_only = (0..500).any(|_| {
             thread::park_timeout(Duration::from_millis(20));
-            run("mount", &["-o", "remount,ro"], self.path())
+            run("mount", &["-o", "remount,ro"], self.path()).is_ok()
         });
         assert!(is_read_only, "a mounted disk can be made read-only");
     }
 
     /// Takes all the space that is left.
-    pub(crate) fn fill(&self) {
+    pub fn fill(&self) {
         let mut filler = fs::File::create(self.filler()).expect("a file can be made");
         while filler.write_all(&[0; 4096]).is_ok() {}
     }
 
     /// Gives the space back.
-    pub(crate) fn free(&self) {
+    pub fn free(&self) {
         fs::remove_file(self.filler()).expect("the filler is there");
     }
 
@@ -57,11 +60,10 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        run("umount", &["--lazy"], self.directory.path());
+        drop(run("umount", &["--lazy"], self.directory.path()));
     }
 }
 
-fn run(program: &str, arguments: &[&str], path: &Path) -> bool {
-    let output = Command::new(program).args(arguments).arg(path).output();
-    output.is_ok_and(|output| output.status.success())
+fn run(program: &str, arguments: &[&str], path: &Path) -> Result<(), String> {
+    succeeds(Command::new(program).args(arguments).arg(path))
 }

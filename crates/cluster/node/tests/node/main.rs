@@ -6,6 +6,7 @@ mod contention;
 mod decisions;
 mod failures;
 mod limits;
+mod nodes;
 mod queues;
 mod restarts;
 mod settlements;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use tollgate_storage::{DiskOptions, DiskStorage, OpenError};
+use tollgate_test_support::small_disk::SmallDisk;
 
-use crate::small_disk::SmallDisk;
 use crate::support::{open_quietly, options, temporary_directory};
 
 fn refusal(path: &Path) -> OpenError {

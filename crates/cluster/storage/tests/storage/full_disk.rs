@@ -1,8 +1,8 @@
 //! A full disk stops writes, loses none, and lets them go on in order.
 
 use tollgate_storage::{Completion, DiskStorage, GroupId, LogBatch, Snapshot, Storage, StorageError, StorageHealth};
+use tollgate_test_support::small_disk::SmallDisk;
 
-use crate::small_disk::SmallDisk;
 use crate::support::{all_entries, append_synced, block_on, done, open, open_quietly};
 
 const GROUP: GroupId = GroupId(1);

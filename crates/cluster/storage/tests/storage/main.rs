@@ -8,6 +8,5 @@ mod failed_disk;
 mod faults;
 mod full_disk;
 mod records;
-mod small_disk;
 mod snapshots;
 mod support;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tollgate_storage::{GroupId, MemoryRecords, RecordStorage, RecordStorages, Storage, StorageHealth, contract};
+use tollgate_test_support::small_disk::SmallDisk;
 
 use crate::full_disk::wait_until_full;
-use crate::small_disk::SmallDisk;
 use crate::support::{block_on, copy_directory, done, open_quietly, temporary_directory};
 
 const GROUP: GroupId = GroupId(1);

@@ -1,14 +1,16 @@
 //! A real Alertmanager.
 
 use std::fs;
-use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
 use tempfile::TempDir;
 use tollgate_alerts::{Alerts, Content, Delivery, Status};
+use tollgate_test_support::free_port;
+use tollgate_test_support::http::client;
+use tollgate_test_support::programs::tool;
 
 use super::{alertmanager, alerts, check, delivery, every_kind, hostile, named, settings};
 use crate::Receivers;
@@ -23,23 +25,21 @@ struct Running {
 }
 
 impl Running {
-    /// `None`, and a note, where it is not installed.
+    /// Requires that it is installed.
     async fn start() -> Option<Self> {
+        let mut command = tool(PROGRAM)?;
         let folder = tempfile::tempdir().expect("a temporary directory");
         let config = folder.path().join("config.yml");
         fs::write(&config, "route: {receiver: none}\nreceivers: [{name: none}]\n").expect("a file");
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
-        let started = Command::new(PROGRAM)
+        let free = format!("127.0.0.1:{}", free_port());
+        let process = command
             .arg(format!("--config.file={}", config.display()))
             .arg(format!("--storage.path={}", folder.path().display()))
             .arg(format!("--web.listen-address={free}"))
             .arg("--cluster.listen-address=")
             .stderr(Stdio::null())
-            .spawn();
-        let Ok(process) = started else {
-            eprintln!("skipped: {PROGRAM} is not installed; `cargo xtask test` installs it");
-            return None;
-        };
+            .spawn()
+            .expect("the Alertmanager starts");
         let running = Self { process, url: format!("http://{free}"), _folder: folder };
         running.wait().await;
         Some(running)
@@ -47,7 +47,12 @@ impl Running {
 
     async fn wait(&self) {
         for _ in 0..200 {
-            if reqwest::get(format!("{}/-/ready", self.url)).await.is_ok_and(|answer| answer.status().is_success()) {
+            if client()
+                .get(format!("{}/-/ready", self.url))
+                .send()
+                .await
+                .is_ok_and(|answer| answer.status().is_success())
+            {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -57,7 +62,7 @@ impl Running {
 
     /// The alerts that it has, as `name{labels}`, in order.
     async fn alerts(&self) -> Vec<String> {
-        let answer = reqwest::get(format!("{}/api/v2/alerts", self.url)).await.expect("it answers");
+        let answer = client().get(format!("{}/api/v2/alerts", self.url)).send().await.expect("it answers");
         let alerts: Vec<Value> = answer.json().await.expect("JSON");
         let mut shown: Vec<_> = alerts.iter().map(shown).collect();
         shown.sort();

@@ -2,12 +2,13 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 
 use futures::future::join_all;
 use serde_json::Value;
 use tollgate_alerts::Attempt;
 use tollgate_api::Secret;
+use tollgate_test_support::programs::python;
 
 use super::servers::{Act, acting};
 use super::{CLUSTER, NOW_S, check, deliver, every_kind, firing, hostile, settings};
@@ -25,17 +26,11 @@ struct MailServer {
 }
 
 impl MailServer {
-    /// `None`, and a note, where there is no aiosmtpd.
+    /// Requires aiosmtpd.
     fn start() -> Option<Self> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let python = folder.join("../../../target/python/bin/python");
-        let has_aiosmtpd = Command::new(&python).args(["-c", "import aiosmtpd"]).stderr(Stdio::null()).status();
-        if !has_aiosmtpd.is_ok_and(|status| status.success()) {
-            eprintln!("skipped: there is no aiosmtpd in target/python; `cargo xtask test` installs it");
-            return None;
-        }
-        let script = folder.join("src/tests/smtp_server.py");
-        let mut process = Command::new(python).arg(script).stdout(Stdio::piped()).spawn().expect("a mail server");
+        let mut python = python("python", &["aiosmtpd"])?;
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/smtp_server.py");
+        let mut process = python.arg(script).stdout(Stdio::piped()).spawn().expect("a mail server");
         let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         let ports = read(&mut lines);
         let ports = [&ports[0], &ports[1]].map(|port| port.as_u64().expect("a port"));

@@ -11,7 +11,7 @@ use tollgate_alerts::{
 };
 use tollgate_node::{ChangeError, NodeId};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::SECOND;
 
 /// A rule on the mode that fires and ends at once.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tollgate_limiter::{Algorithm, Costs, Limit, OnUnavailable};
 use tollgate_node::{AcquireError, Node, Request};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{QUORUM_TIMEOUT, SECOND, limit, quota, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tollgate_limiter::{Costs, Limit, OnUnavailable};
 use tollgate_node::Request;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

@@ -1,6 +1,6 @@
 //! Wall clocks that step, on machines that fail.
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tollgate_limiter::{Algorithm, Costs, Limit};
 use tollgate_node::{Request, Verdict};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, quota, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tollgate_limiter::Algorithm;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, quota, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

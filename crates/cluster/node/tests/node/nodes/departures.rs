@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tollgate_limiter::{Algorithm, Costs};
 use tollgate_node::{AcquireError, Node, Request, Verdict};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, leaky_bucket, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

@@ -10,7 +10,7 @@ use tollgate_jobs::{
     NewMessage, Progress, QueueName, Report, WorkerId,
 };
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 const WAIT: Duration = Duration::from_millis(500);
 

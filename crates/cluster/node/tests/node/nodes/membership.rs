@@ -2,7 +2,7 @@
 
 use tollgate_node::{ChangeError, NodeId};
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};
 
 const HOUR: i64 = 3_600 * SECOND;

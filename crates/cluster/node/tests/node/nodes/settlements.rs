@@ -4,7 +4,7 @@ use futures::future::join_all;
 use tollgate_limiter::Costs;
 use tollgate_node::SettleReservationError;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,6 @@
+//! The wire types: how they are parsed, validated, serialized and described.
+
+mod answers;
+mod limits;
+mod requests;
+mod schema;

@@ -1,0 +1,7 @@
+//! The clients and the command line, against scripted servers.
+
+mod blocking;
+mod client;
+mod cluster_client;
+#[cfg(feature = "cli")]
+mod command;

@@ -1,0 +1,8 @@
+//! The layer in front of axum, hyper and tonic services, against scripted nodes.
+
+mod support;
+
+mod hyper;
+mod layer;
+mod tonic;
+mod unavailable;
