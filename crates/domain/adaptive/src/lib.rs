@@ -42,3 +42,8 @@ pub use sage::Sage;
 pub use sizing::Sizing;
 pub use unimodal_bandit::UnimodalBandit;
 pub use vegas::Vegas;
+
+/// Compiles the examples of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../../docs/guides/adaptive-batching.md")]
+struct Guide;
