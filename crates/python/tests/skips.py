@@ -1,9 +1,10 @@
-"""Reports skipped tests as the Rust tests do: a skip fails when `CI` is set, and is appended to `TEST_SKIP_LOG` otherwise."""
+"""Treats skips as the Rust tests do: they fail when `CI` is set, and are appended to `TEST_SKIP_LOG` otherwise."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Generator
+from pathlib import Path
 from typing import TypeVar
 
 import pytest
@@ -31,6 +32,6 @@ def _checked(report: Report) -> Report:
         report.outcome = "failed"
         report.longrepr = f"missing requirement: {missing}. No test is skipped when CI is set"
     elif log := os.environ.get("TEST_SKIP_LOG"):
-        with open(log, "a", encoding="utf-8") as file:
+        with Path(log).open("a", encoding="utf-8") as file:
             file.write(f"{report.nodeid}\t{missing}\n")
     return report
