@@ -1,0 +1,258 @@
+"""Records data directories that hold every kind of state, and what the same binary reports when it opens them."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from archives import pack, write_json
+from processes import Binary, Server, clock_at, expect, free_address, on_another_boot, wait_until
+
+#: The wall clock of the recording, 2026-01-15T12:00:00Z. No calendar window ends near it.
+RECORDED_AT_S = 1_768_478_400
+
+#: The wall clock at which the data is opened. Nothing has expired by then, and no unit has refilled.
+OPENED_AT_S = RECORDED_AT_S + 1_800
+
+HALF_A_DAY_MS = 12 * 3_600_000
+PROVIDER_KEY = "sk-fixture-0123456789"
+MESSAGES = 12
+
+#: Limits of ten units for each user. The name of a limit is also its endpoint.
+LIMITS: dict[str, dict[str, Any]] = {
+    "token_bucket": {"algorithm": "token_bucket", "rate": 10, "per": "30d", "max_debt": 5},
+    "leaky_bucket": {"algorithm": "leaky_bucket", "rate": 10, "per": "30d", "burst_limit": 10},
+    "sliding_window": {"algorithm": "sliding_window", "rate": 10, "per": "30d"},
+    "fixed_window": {"algorithm": "fixed_window", "rate": 10, "per": "30d", "on_unavailable": "deny"},
+    "calendar": {"algorithm": "fixed_window", "rate": 10, "per": "1d", "calendar": "Europe/Berlin"},
+    "eventual": {"rate": 10, "per": "30d", "consistency": "eventual"},
+    "concurrency": {"algorithm": "concurrency", "burst_limit": 10, "ttl": "12h"},
+}
+
+#: Limits that are only defined.
+UNUSED_LIMITS: dict[str, dict[str, Any]] = {
+    "shadow": {"requests_per_minute": 5, "shadow": True, "prefix": "other", "on_unavailable": "allow"},
+    "sliced": {"rate": 1000, "per": "1s", "slices": {"max_share": 0.1, "ttl": "1s"}},
+    "adaptive": {"rate": 1000, "per": "1m", "unit": "tokens", "adaptive": True},
+}
+
+
+@dataclass(frozen=True)
+class Layout:
+    """A cluster to record."""
+
+    name: str
+    nodes: int
+    shards: int
+    #: A sealed key is bound to the address of its provider, so the tests start theirs at the same one.
+    provider: str
+
+    def environment(self) -> dict[str, str]:
+        """The settings that the data depends on."""
+        return {
+            "TOLLGATE_CLUSTER__SHARDS": str(self.shards),
+            "TOLLGATE_CLUSTER__DEADLINE": "5s",
+            "TOLLGATE_JOBS__GROUPS": "1",
+            "TOLLGATE_SECRETS__MASTER_KEY": "a" * 64,
+        }
+
+
+ONE_NODE = Layout("one-node", nodes=1, shards=1, provider="127.29.42.1:19555")
+THREE_NODES = Layout("three-nodes", nodes=3, shards=4, provider="127.29.42.3:19555")
+
+
+def record(binary: Binary, layout: Layout, work: Path, out: Path) -> None:
+    """Records one cluster. A single node has snapshots and stops cleanly; three nodes have only logs and are killed."""
+    data = work / layout.name
+    with binary.provider(layout.provider, PROVIDER_KEY) as provider:
+        with cluster(binary, layout, data, RECORDED_AT_S) as nodes:
+            state = fill(nodes[0], provider, with_snapshots=layout.nodes == 1)
+            if layout.nodes == 1:
+                backup = binary.run(["backup", "--url", nodes[0].url, str(out / "backup.json")])
+                expect(backup.returncode == 0, backup.stderr)
+                nodes[0].process.terminate()
+                expect(nodes[0].process.wait() == 0, "the node did not stop cleanly")
+            else:
+                # Every replica gets the last entries, so the state does not depend on which one is elected.
+                time.sleep(3)
+
+        # Preallocated log files hold no data.
+        for file in [*data.rglob("*.reserved"), *data.rglob("admin.sock")]:
+            file.unlink()
+        pack(out / f"{layout.name}.tar.xz", data, sorted(data.iterdir()))
+
+        copy = shutil.copytree(data, work / f"{layout.name}-copy")
+        with cluster(binary, layout, copy, OPENED_AT_S) as nodes:
+            state["responses"] = responses(nodes[0], state)
+
+    setup = {"nodes": layout.nodes, "environment": layout.environment(), "opened_at_s": OPENED_AT_S}
+    provider_setup = {"provider_address": layout.provider, "provider_key": PROVIDER_KEY}
+    write_json(out / f"{layout.name}.json", {**setup, **provider_setup, **state})
+
+
+@contextmanager
+def cluster(binary: Binary, layout: Layout, data: Path, unix_s: int) -> Iterator[list[Server]]:
+    """Starts the nodes, each on a machine that has just booted."""
+    key = data.parent / "cluster.key"
+    key.touch(mode=0o600)
+    key.write_text("b" * 64)
+    variables = {**layout.environment(), **clock_at(unix_s), "TOLLGATE_CLUSTER__KEY_FILE": str(key)}
+    peers = {number: free_address(f"127.29.43.{number}") for number in range(1, layout.nodes + 1)}
+    members = ",".join(f"{number}={peer}" for number, peer in peers.items())
+
+    with ExitStack() as stack:
+        nodes = []
+        for number in peers:
+            http = free_address(f"127.29.44.{number}")
+            arguments = ["serve", "--http", http, "--data", str(data / str(number)), "--node", str(number)]
+            node = binary.serving(http, [*arguments, "--nodes", members], variables, on_another_boot(data.parent))
+            nodes.append(stack.enter_context(node))
+        wait_until("the nodes are ready", lambda: all(node.responds("/ready") for node in nodes))
+        wait_until("the batch service is ready", lambda: nodes[0].responds("/v1/queues"))
+        yield nodes
+
+
+def fill(node: Server, provider: Server, *, with_snapshots: bool) -> dict[str, Any]:
+    """Creates the state, and returns the handles that clients would hold."""
+    for name, limit in {**LIMITS, **UNUSED_LIMITS}.items():
+        node.call("PUT", f"/v1/limits/{name}", {"match": {"endpoint": name}, "by": ["user"], **limit})
+    add_provider(node, provider)
+
+    # With snapshots, the first round is in a snapshot and the second is in the log after it.
+    rounds = [spend(node, "early")]
+    if with_snapshots:
+        force_snapshots(node)
+    rounds.append(spend(node, "late"))
+    return {"rounds": rounds, "batch": start_batch(node, provider)}
+
+
+def add_provider(node: Server, provider: Server) -> None:
+    """Adds a provider with a key, and a route to it."""
+    document = {
+        "id": "example",
+        "kind": "openai_compatible",
+        "base_url": f"{provider.url}/v1",
+        "api_key": PROVIDER_KEY,
+        "models": {"small": {"name": "example-small", "context_window": 8000, "input_price": 0.5, "output_price": 2}},
+        "limits": {"rpm": 6000, "tpm": 1_000_000, "concurrency": 50},
+        "headers": {"x-team": "fixtures"},
+    }
+    node.call("POST", "/v1/providers", document)
+    node.call("PUT", "/v1/routes/chat", {"providers": [{"id": "example", "weight": 2}], "attempts": 2})
+
+
+def spend(node: Server, name: str) -> dict[str, Any]:
+    """Creates usage, reservations, a permit, tokens and a silence, for users whose names start with `name`."""
+
+    def request(endpoint: str, user: str, cost: int) -> dict[str, Any]:
+        return {"endpoint": endpoint, "labels": {"user": f"{name}-{user}"}, "cost": cost}
+
+    def reserve(endpoint: str, user: str, cost: int) -> dict[str, Any]:
+        body = request(endpoint, user, cost)
+        return {
+            "user": body["labels"]["user"],
+            "id": node.call("POST", "/v1/reserve", {**body, "ttl_ms": HALF_A_DAY_MS})["reservation"],
+        }
+
+    exhausted = []
+    for limit in LIMITS:
+        for user, cost in [("partial", 4), ("exhausted", 10)]:
+            path = "/v1/reserve" if limit == "concurrency" else "/v1/acquire"
+            node.call("POST", path, request(limit, user, cost))
+        exhausted.append(request(limit, "exhausted", 1))
+
+    inline = {**request("inline", "exhausted", 1), "limit": {"by": ["user"], "rate": 1, "per": "30d"}}
+    node.call("POST", "/v1/acquire", inline)
+
+    settled = reserve("token_bucket", "settled", 3)
+    node.call("POST", "/v1/settle", {"reservation": settled["id"], "actual": 5})
+
+    token = {"name": name, "scopes": ["acquire"], "prefixes": ["app"], "ttl_ms": HALF_A_DAY_MS}
+    revoked = node.call("POST", "/v1/tokens", {"name": f"{name}-revoked", "scopes": ["acquire"]})
+    node.call("DELETE", f"/v1/tokens/{revoked['id']}")
+    silence = {"matchers": {"rule": "error_rate"}, "duration_ms": HALF_A_DAY_MS, "author": name, "comment": "known"}
+    node.call("POST", "/v1/silences", silence)
+
+    return {
+        "name": name,
+        "exhausted": [*exhausted, inline],
+        "open_reservation": reserve("token_bucket", "open", 3),
+        "settled_reservation": settled,
+        "permit": reserve("concurrency", "holder", 10),
+        "token": node.call("POST", "/v1/tokens", token)["token"],
+        "revoked_token": revoked["token"],
+    }
+
+
+def force_snapshots(node: Server) -> None:
+    """Grows the logs of the shard and of the metadata group, with entries that compress well."""
+
+    def snapshots() -> int:
+        lines = node.send("GET", "/metrics").text.splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith("tollgate_snapshots_total "))
+
+    # Each request needs a grant, and the same keys recur in every entry.
+    filler: dict[str, Any] = {
+        "match": {"endpoint": "filler"},
+        "by": ["user"],
+        "algorithm": "fixed_window",
+        "rate": 10,
+        "per": "30d",
+    }
+    requests = [{"endpoint": "filler", "labels": {"user": str(user)}, "cost": 10} for user in range(500)]
+    while snapshots() == 0:
+        filler["rate"] += 10
+        node.call("PUT", "/v1/limits/filler", filler)
+        node.call("POST", "/v1/acquire_many", {"requests": requests})
+    node.call("DELETE", "/v1/limits/filler")
+
+    before = snapshots()
+    for _ in range(270):
+        node.call("PATCH", "/v1/providers/example", {"config": {"filler": "x" * 16_000}})
+    wait_until("the metadata group has a snapshot", lambda: snapshots() > before)
+    node.call("PATCH", "/v1/providers/example", {"config": None})
+
+
+def start_batch(node: Server, provider: Server) -> dict[str, Any]:
+    """Submits a batch, and removes the workers when about half of it is done."""
+    node.call("POST", "/v1/queues", {"name": "mail", "model": "small", "route": "chat", "workers": {"total": 0}})
+    messages = [{"custom_id": f"m{number}", "prompt": f"message {number}"} for number in range(MESSAGES)]
+    for message in messages[MESSAGES // 2 :]:
+        message["not_before"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(OPENED_AT_S - 60))
+    batch = node.call("POST", "/v1/queues/mail/batches", {"messages": messages, "metadata": {"of": "fixture"}})
+
+    node.call("PUT", "/v1/queues/mail/workers", {"total": 1})
+    path = f"/v1/batches/{batch['id']}"
+    wait_until("half of the batch is done", lambda: node.call("GET", path)["succeeded"] == MESSAGES // 2)
+    node.call("PUT", "/v1/queues/mail/workers", {"total": 0})
+    wait_until("the worker has left", lambda: not node.call("GET", "/v1/queues/mail/workers")["workers"])
+    expect(provider.call("GET", "/calls")["answered"] == MESSAGES // 2, "a message was sent twice")
+    return {"path": path, "messages": MESSAGES, "done": MESSAGES // 2}
+
+
+def responses(node: Server, state: dict[str, Any]) -> dict[str, Any]:
+    """The responses that describe the state, without the fields that change with time."""
+    batch = state["batch"]["path"]
+    paths = ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens", "/v1/silences", "/v1/audit?limit=8"]
+    wait_until("the batch is visible", lambda: node.responds(batch))
+    described = {path: node.call("GET", path) for path in [*paths, "/v1/webhooks/secret", batch, f"{batch}/results"]}
+
+    queue = node.call("GET", "/v1/queues/mail")
+    described["/v1/queues/mail"] = {key: queue[key] for key in ["name", "model", "route", "workers", "created_at"]}
+    members = node.call("GET", "/v1/cluster")
+    described["/v1/cluster"] = {
+        "nodes": [{"id": member["id"]} for member in members["nodes"]],
+        "shards": [{"id": shard["id"]} for shard in members["shards"]],
+    }
+
+    for name in [spent["name"] for spent in state["rounds"]]:
+        for limit in LIMITS:
+            for user in ["unused", "partial", "exhausted"]:
+                path = f"/v1/buckets/{limit}?user={name}-{user}"
+                described[path] = {"remaining": node.call("GET", path)["remaining"]}
+    return described
