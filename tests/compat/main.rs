@@ -1,0 +1,17 @@
+//! Compatibility with earlier commits: their stored data opens, and their interfaces remain.
+//!
+//! `recorder/record.py` writes the fixtures in `tests/fixtures`. Each guard reads the recorded and the current version of
+//! an interface in the same way, and reports what was removed, changed or made required. Additions pass.
+
+mod checksums;
+mod command_line;
+mod configuration;
+mod conversation;
+mod encoding_3;
+mod fixture;
+mod metrics;
+mod openapi;
+mod rust_api;
+mod shape;
+mod stored_data;
+mod surface;

@@ -1,0 +1,306 @@
+//! Data directories and a backup, opened with the current binary.
+//!
+//! The nodes run under libfaketime, half an hour after the recording, and the data names a boot that no machine has. So
+//! reservations, permits, tokens, silences and calendar windows have the same age on any date and any machine.
+
+mod raft_log;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tollgate_test_support::binary::tollgate;
+use tollgate_test_support::cluster::{Cluster, Place, READY, places};
+use tollgate_test_support::http::{Answer, client};
+use tollgate_test_support::programs::libfaketime;
+use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
+
+use crate::fixture::{Fixture, output_of};
+use crate::surface::{assert_compatible, assert_reported};
+
+const ONE_NODE: &str = "one-node";
+const THREE_NODES: &str = "three-nodes";
+
+/// The description that `recorder/stored_data.py` writes beside an archive.
+#[derive(Deserialize)]
+struct Recording {
+    nodes: usize,
+    environment: BTreeMap<String, String>,
+    opened_at_s: i64,
+    provider_address: String,
+    provider_key: String,
+    rounds: Vec<Round>,
+    batch: Batch,
+    /// The responses of the recorded binary after it had opened the same data, by path.
+    responses: BTreeMap<String, Value>,
+}
+
+/// What clients hold. On one node, the first round is in the snapshots and the second in the log.
+#[derive(Deserialize)]
+struct Round {
+    /// Requests to buckets that are empty: one for each algorithm, and one with an inline limit.
+    exhausted: Vec<Value>,
+    /// Three units of ten.
+    open_reservation: Reservation,
+    /// Three units that were settled as five.
+    settled_reservation: Reservation,
+    /// All permits of its user.
+    permit: Reservation,
+    token: String,
+    revoked_token: String,
+}
+
+#[derive(Deserialize)]
+struct Reservation {
+    user: String,
+    id: String,
+}
+
+#[derive(Deserialize)]
+struct Batch {
+    path: String,
+    messages: u64,
+    done: u64,
+}
+
+/// The example provider, at the address to which the sealed key is bound.
+struct RecordedProvider {
+    process: Provider,
+    /// Makes tests take turns at the address. It is dropped after the process.
+    _lock: File,
+}
+
+impl Recording {
+    fn read(fixture: Fixture, name: &str) -> Self {
+        fixture.json(&format!("{name}.json"))
+    }
+
+    fn start_provider(&self) -> RecordedProvider {
+        let path = std::env::temp_dir().join(format!("tollgate-compat-{}.lock", self.provider_address));
+        let lock = File::open(&path).or_else(|_| File::create(&path)).expect("the temporary folder is writable");
+        lock.lock().expect("the file can be locked");
+        let process = Provider::start_at(&self.provider_address, &["--key", &self.provider_key]);
+        RecordedProvider { process, _lock: lock }
+    }
+
+    /// Places for nodes that have the recorded settings and clock, and their data in `folder`.
+    fn places(&self, faketime: &Path, folder: &TempDir) -> Vec<Place> {
+        let offset_s = self.opened_at_s - jiff::Timestamp::now().as_second();
+        let configured = |(number, mut place): (usize, Place)| {
+            place.data = Some(folder.path().join(number.to_string()));
+            place.environment.extend(self.environment.clone());
+            let place = place.with("LD_PRELOAD", &faketime.display().to_string());
+            place.with("FAKETIME", &format!("{offset_s:+}")).with("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+        };
+        (1..).zip(places(self.nodes)).map(configured).collect()
+    }
+
+    /// The differences between the recorded responses and those of a node.
+    async fn differences_at(&self, cluster: &Cluster, node: usize) -> Vec<String> {
+        // Readiness does not wait for the groups of the batch service.
+        until("the batch service is ready", READY, async || cluster.get(node, "/v1/queues").await.status == 200).await;
+        let mut found = Vec::new();
+        for (path, recorded) in &self.responses {
+            differences(&format!("GET {path} $"), recorded, &read(cluster, node, path).await, &mut found);
+        }
+        found
+    }
+}
+
+/// Collects the values of `recorded` that `current` lacks. Objects may have gained fields.
+fn differences(place: &str, recorded: &Value, current: &Value, found: &mut Vec<String>) {
+    match (recorded, current) {
+        (Value::Object(fields), Value::Object(_)) => {
+            fields
+                .iter()
+                .for_each(|(name, value)| differences(&format!("{place}.{name}"), value, &current[name], found));
+        }
+        (Value::Array(recorded), Value::Array(current)) if recorded.len() == current.len() => {
+            for (index, (recorded, current)) in recorded.iter().zip(current).enumerate() {
+                differences(&format!("{place}[{index}]"), recorded, current, found);
+            }
+        }
+        _ if recorded != current => found.push(format!("{place} was {recorded} and is {current}")),
+        _ => {}
+    }
+}
+
+/// Reads a path, and retries while its shard has no leader.
+async fn read(cluster: &Cluster, node: usize, path: &str) -> Value {
+    let mut body = Value::Null;
+    until(&format!("{path} is available"), READY, async || {
+        let answer = cluster.get(node, path).await;
+        body = answer.body;
+        answer.status != 503
+    })
+    .await;
+    body
+}
+
+async fn remaining(cluster: &Cluster, limit: &str, user: &str) -> Value {
+    read(cluster, 1, &format!("/v1/buckets/{limit}?user={user}")).await["remaining"].clone()
+}
+
+async fn settle(cluster: &Cluster, reservation: &Reservation, actual: u64) -> Answer {
+    cluster.post(1, "/v1/settle", json!({"reservation": reservation.id, "actual": actual})).await
+}
+
+async fn check_usage(cluster: &Cluster, round: &Round) {
+    for request in &round.exhausted {
+        let answer = cluster.post(1, "/v1/acquire", request.clone()).await;
+        assert_eq!((answer.status, &answer.body["degraded"]), (429, &json!(false)), "{request}: {answer:?}");
+    }
+}
+
+async fn check_reservations(cluster: &Cluster, round: &Round) {
+    let open = &round.open_reservation;
+    assert_eq!(remaining(cluster, "token_bucket", &open.user).await, 7, "the reserved units are still taken");
+
+    let first = settle(cluster, open, 5).await;
+    assert_eq!((first.status, &first.body["charged"]), (200, &json!(2)), "{}: {first:?}", open.user);
+    assert_eq!(remaining(cluster, "token_bucket", &open.user).await, 5, "the extra units are charged");
+
+    for settled in [open, &round.settled_reservation] {
+        // After a crash, a unit that was granted to the leader and not spent also counts as spent.
+        let before = remaining(cluster, "token_bucket", &settled.user).await;
+        assert!(before == 5 || before == 4, "{} has {before} units", settled.user);
+        let again = settle(cluster, settled, 5).await;
+        assert_eq!(again.status, 409, "{} is settled only once: {again:?}", settled.user);
+        assert_eq!(remaining(cluster, "token_bucket", &settled.user).await, before, "{}", settled.user);
+    }
+}
+
+async fn check_permit(cluster: &Cluster, permit: &Reservation) {
+    let reserve = async || {
+        let request = json!({"endpoint": "concurrency", "labels": {"user": permit.user}, "cost": 10});
+        cluster.post(1, "/v1/reserve", request).await.status
+    };
+    assert_eq!(reserve().await, 429, "the permit of {} is still held", permit.user);
+    let released = settle(cluster, permit, 10).await;
+    assert_eq!(released.status, 200, "{released:?}");
+    assert_eq!(reserve().await, 200, "the permit of {} was released", permit.user);
+}
+
+async fn check_tokens(cluster: &Cluster, round: &Round) {
+    for (token, prefix, status) in
+        [(&round.token, "app", 200), (&round.token, "other", 403), (&round.revoked_token, "app", 401)]
+    {
+        let request = client().post(format!("{}/v1/acquire", cluster.urls()[0])).bearer_auth(token);
+        let response = request.json(&json!({"prefix": prefix, "endpoint": "any"})).send().await;
+        assert_eq!(response.expect("the node responds").status(), status, "{token} with the prefix {prefix}");
+    }
+}
+
+/// The provider rejects a call without its key.
+async fn check_provider_key(cluster: &Cluster) {
+    let call = json!({"model": "chat/small", "messages": [{"role": "user", "content": "Hello"}]});
+    let answer = cluster.post(1, "/openai/v1/chat/completions", call).await;
+    assert_eq!(answer.status, 200, "the provider's key is sent: {answer:?}");
+}
+
+async fn check_batch(cluster: &Cluster, batch: &Batch, provider: &Provider) {
+    let workers = cluster.call(1, Method::PUT, "/v1/queues/mail/workers", json!({"total": 1})).await;
+    assert_eq!(workers.status, 200, "{workers:?}");
+    until("the batch completes", READY, async || cluster.get(1, &batch.path).await.body["status"] == "completed").await;
+
+    let results = read(cluster, 1, &format!("{}/results", batch.path)).await;
+    let outcome = |result: &Value| json!([result["custom_id"], result["status"], result["attempts"]]);
+    let outcomes: Vec<_> = results["results"].as_array().expect("it is a list").iter().map(outcome).collect();
+    let expected: Vec<_> = (0..batch.messages).map(|number| json!([format!("m{number}"), "succeeded", 1])).collect();
+    assert_eq!(outcomes, expected);
+    assert_eq!(provider.counted().await.answered, batch.messages - batch.done, "only the waiting messages are sent");
+}
+
+async fn opens_whole(name: &str) {
+    let Some(faketime) = libfaketime() else { return };
+    for fixture in Fixture::ALL {
+        let (recording, data) = (Recording::read(fixture, name), fixture.unpack(&format!("{name}.tar.xz")));
+        let provider = recording.start_provider();
+        let cluster = Cluster::of(&recording.places(&faketime, &data)).await;
+
+        for node in cluster.numbers() {
+            assert_compatible(&format!("node {node}"), fixture.0, &recording.differences_at(&cluster, node).await);
+            let set_aside = data.path().join(format!("{node}/state.damaged-1"));
+            assert!(!set_aside.exists(), "node {node} could not read its snapshots");
+        }
+        for round in &recording.rounds {
+            check_usage(&cluster, round).await;
+            check_reservations(&cluster, round).await;
+            check_permit(&cluster, &round.permit).await;
+            check_tokens(&cluster, round).await;
+        }
+        check_batch(&cluster, &recording.batch, &provider.process).await;
+        check_provider_key(&cluster).await;
+    }
+}
+
+#[tokio::test]
+async fn one_node_that_stopped_cleanly_opens_whole() {
+    opens_whole(ONE_NODE).await;
+}
+
+#[tokio::test]
+async fn three_nodes_that_were_killed_open_whole() {
+    opens_whole(THREE_NODES).await;
+}
+
+#[tokio::test]
+async fn a_backup_restores() {
+    let Some(faketime) = libfaketime() else { return };
+    for fixture in Fixture::ALL {
+        let (recording, empty) = (Recording::read(fixture, ONE_NODE), TempDir::new().expect("a folder can be created"));
+        let _provider = recording.start_provider();
+        let cluster = Cluster::of(&recording.places(&faketime, &empty)).await;
+        output_of(tollgate().args(["restore", "--url", &cluster.urls()[0]]).arg(fixture.path("backup.json")));
+
+        // A restored token has a new id and a new secret.
+        let mut expected = recording.responses;
+        let tokens = expected.get_mut("/v1/tokens").and_then(|list| list["tokens"].as_array_mut());
+        for token in tokens.expect("tokens are recorded") {
+            *token = json!({"scopes": token["scopes"], "prefixes": token["prefixes"]});
+        }
+        let mut found = Vec::new();
+        for path in ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens"] {
+            differences(&format!("GET {path} $"), &expected[path], &read(&cluster, 1, path).await, &mut found);
+        }
+        assert_compatible("the restored cluster", fixture.0, &found);
+        check_provider_key(&cluster).await;
+    }
+}
+
+/// The differences from the recording of one node, after `plant` has changed the recording or the data.
+async fn planted(faketime: &Path, plant: impl FnOnce(&mut Recording, &Path)) -> Vec<String> {
+    let mut recording = Recording::read(Fixture::BASELINE, ONE_NODE);
+    let data = Fixture::BASELINE.unpack(&format!("{ONE_NODE}.tar.xz"));
+    plant(&mut recording, &data.path().join("1"));
+    let _provider = recording.start_provider();
+    let cluster = Cluster::of(&recording.places(faketime, &data)).await;
+    recording.differences_at(&cluster, 1).await
+}
+
+#[tokio::test]
+async fn a_changed_stored_type_is_reported() {
+    let Some(faketime) = libfaketime() else { return };
+
+    // The author and the comment of a silence change places, as if the fields of its type had been reordered.
+    let (author, comment) = (&b"\x04\0\0\0\0\0\0\0late"[..], &b"\x05\0\0\0\0\0\0\0known"[..]);
+    let (from, to) = ([author, comment].concat(), [comment, author].concat());
+    let found = planted(&faketime, |_, data| raft_log::replace(data, &from, &to)).await;
+    assert_reported(&found, r#"GET /v1/silences $.silences[1].author was "late" and is "known""#);
+}
+
+#[tokio::test]
+async fn refilled_buckets_are_reported() {
+    let Some(faketime) = libfaketime() else { return };
+
+    // A day later, the calendar window has ended and the permits have expired.
+    let found = planted(&faketime, |recording, _| recording.opened_at_s += 86_400).await;
+    for limit in ["calendar", "concurrency"] {
+        assert_reported(&found, &format!("GET /v1/buckets/{limit}?user=early-exhausted $.remaining was 0 and is 10"));
+    }
+}
