@@ -17,6 +17,7 @@ pub use node::author::acting_for;
 pub use node::dispatcher::PeerService;
 pub use node::handle::{Definitions, Node, Slice};
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
+pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
 pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};

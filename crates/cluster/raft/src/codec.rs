@@ -24,7 +24,7 @@ pub enum DecodeError {
     Empty,
     /// Another version of Tollgate encoded it.
     #[error(
-        "encoded in format {found}, and this version of Tollgate reads format {VERSION}: run the version that wrote it; `tollgate backup` there and `tollgate restore` carry the limits over to a new cluster"
+        "encoded in format {found}, and this version of Tollgate reads format {VERSION}: run the version that wrote it, or export the limits there (`GET /v1/limits`) and create them in a new cluster; see docs/operations/upgrading.md"
     )]
     Version {
         /// The version that encoded it.
@@ -47,7 +47,7 @@ impl From<DecodeError> for std::io::Error {
     }
 }
 
-const fn configuration() -> Configuration<LittleEndian, Fixint, Limit<MAX_DECODED_BYTES>> {
+pub(crate) const fn configuration() -> Configuration<LittleEndian, Fixint, Limit<MAX_DECODED_BYTES>> {
     bincode::config::standard().with_little_endian().with_fixed_int_encoding().with_limit()
 }
 

@@ -8,6 +8,7 @@ use tollgate_storage::{GroupId, RecordStorage, Storage};
 use crate::arrivals::{Arrivals, NoteArrivals, ReadClock};
 use crate::calls::Calls;
 use crate::check_quorum::CheckQuorum;
+use crate::encoding_3::NewOldState;
 use crate::endpoint::HostedGroups;
 use crate::errors::GroupStartError;
 use crate::events::Events;
@@ -75,6 +76,20 @@ impl Host {
         founding: Founding,
         clock: ReadClock<M::Reading>,
     ) -> Result<Arc<Group<M>>, GroupStartError> {
+        self.open_migrating(id, founding, clock, None).await
+    }
+
+    /// Like [`Host::open`]. With `old_state`, the group's snapshots and entries may also be in [encoding 3](crate::encoding_3).
+    ///
+    /// # Errors
+    /// Data that cannot be read.
+    pub async fn open_migrating<M: Machine>(
+        &self,
+        id: GroupId,
+        founding: Founding,
+        clock: ReadClock<M::Reading>,
+        old_state: Option<NewOldState>,
+    ) -> Result<Arc<Group<M>>, GroupStartError> {
         // Opening reads a log and a snapshot: a few groups at a time bound the memory of a start.
         let _turn = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
@@ -82,8 +97,8 @@ impl Host {
         let snapshot = Planted::UnreadableSnapshotIsNone.swallow(storage.load_snapshot(id).await);
         let snapshot = snapshot.map_err(|error| unreadable(id, std::io::Error::other(error)))?;
         let snapshot = snapshot.as_ref().map(|snapshot| &*snapshot.data);
-        let state = Replicated::<M>::open(snapshot, Arc::clone(&arrivals)).map_err(|error| unreadable(id, error))?;
-        let state = Arc::new(state);
+        let state = Replicated::<M>::open(snapshot, Arc::clone(&arrivals), old_state);
+        let state = Arc::new(state.map_err(|error| unreadable(id, error))?);
 
         let kept = SnapshottedState {
             state: Arc::clone(&state) as Arc<dyn ReplicatedState>,
@@ -91,6 +106,7 @@ impl Host {
             saving: Arc::default(),
         };
         let replica = self.start(id, founding, arrivals, State::InMemory(kept)).await?;
+        state.refresh().map_err(|error| unreadable(id, error))?;
         Ok(Arc::new(Group::new(replica, state)))
     }
 

@@ -16,6 +16,7 @@ mod arrivals;
 mod calls;
 mod check_quorum;
 pub mod codec;
+pub mod encoding_3;
 mod endpoint;
 mod errors;
 mod events;

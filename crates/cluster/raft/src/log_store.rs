@@ -17,6 +17,7 @@ use tollgate_storage::{Completion, GroupId, LogBatch, MetadataKey, Storage, Stor
 
 use crate::arrivals::NoteArrivals;
 use crate::codec::{decode, encode};
+use crate::encoding_3::{upgrade_entry, upgrade_value};
 use crate::events::{Events, GroupEvent};
 use crate::planted::Planted;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
@@ -108,8 +109,9 @@ impl LogStore {
         arrivals: Arc<dyn NoteArrivals>,
     ) -> io::Result<Self> {
         let value = |key| storage.metadata(group, key);
-        let vote = value(MetadataKey::Vote).map(|bytes| decode(&bytes)).transpose()?;
-        let purged: Option<LogId> = value(MetadataKey::Purged).map(|bytes| decode(&bytes)).transpose()?;
+        let vote = value(MetadataKey::Vote).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
+        let purged: Option<LogId> =
+            value(MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
         let mut view = View { vote, purged, last: purged, ..View::default() };
 
         // The last entry tells the term of the log's end, which an election compares.
@@ -118,7 +120,7 @@ impl LogStore {
             let entries = storage.entries(group, last..last + 1).await;
             if entries.is_ok() || !Planted::UnreadableLogIsEmpty.is_made() {
                 let (_, bytes) = entries.map_err(io::Error::other)?.pop().ok_or_else(|| missing(last))?;
-                view.last = Some(decode::<Entry>(&bytes)?.log_id());
+                view.last = Some(decode::<Entry>(&upgrade_entry(&bytes))?.log_id());
                 view.durable = last;
             }
         }
@@ -181,7 +183,7 @@ impl LogStore {
 
     async fn stored(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let stored = self.storage.entries(self.group, from..to).await.map_err(io::Error::other)?;
-        stored.iter().map(|(_, bytes)| decode(bytes).map_err(io::Error::from)).collect()
+        stored.iter().map(|(_, bytes)| decode(&upgrade_entry(bytes)).map_err(io::Error::from)).collect()
     }
 }
 
@@ -293,7 +295,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         let bytes = self.storage.metadata(self.group, MetadataKey::Committed);
-        Ok(bytes.map(|bytes| decode(&bytes)).transpose()?)
+        Ok(bytes.map(|bytes| decode(&upgrade_value(&bytes))).transpose()?)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>

@@ -134,7 +134,8 @@ mod tests {
 
     /// Sends one byte of a snapshot; `Ok(true)` if that makes it whole.
     async fn send(to: &Receiving, turns: &Turns, offset: u64, is_last: bool) -> Result<bool, RaftRefusal> {
-        let state = Replicated::<Nothing>::open(None, Arc::new(Arrivals::new(Arc::new(|| ())))).expect("it is empty");
+        let state =
+            Replicated::<Nothing>::open(None, Arc::new(Arrivals::new(Arc::new(|| ()))), None).expect("it is empty");
         let storage = Arc::new(MemoryStorage::new());
         let state = State::InMemory(SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() });
         let part =

@@ -291,13 +291,14 @@ impl Replica {
         self.raft.metrics().borrow_watched().to_string()
     }
 
-    /// Takes a snapshot if the log has grown enough, so that its beginning can be purged; earlier if the storage asks for room.
+    /// Takes a snapshot if the log has grown enough, so that its beginning can be purged; earlier if the storage asks for room, or if the
+    /// state was converted from encoding 3.
     pub async fn compact(&self, asked: bool) {
         drop_abandoned(&self.receiving);
         let state_bytes = self.state.encoded_bytes() as u64;
         let grown = self.log.bytes_since_purge();
         let enough = if asked { WORTH_A_SNAPSHOT_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
-        if grown > enough {
+        if grown > enough || self.state.has_unsaved_conversion() {
             self.snapshot().await;
         }
     }

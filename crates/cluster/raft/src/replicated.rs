@@ -1,16 +1,18 @@
 //! The replicated state of a group: applied to by openraft, read by everybody else.
 
 use std::io;
+use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::arrivals::{Arrival, Arrivals};
-use crate::codec::{decode, decode_state, encode, encode_into};
+use crate::codec::{self, DecodeError, decode, decode_state, encode, encode_into};
+use crate::encoding_3::{self, NewOldState, OldState};
 use crate::machine::Machine;
 use crate::types::{LogId, NodeId, Payload, SnapshotMeta, StoredMembership};
 
@@ -25,18 +27,67 @@ struct Position<M: Machine> {
     /// with another.
     #[serde(skip)]
     arrival: Option<Arrival<M::Reading>>,
+    #[serde(skip)]
+    migration: Migration,
+}
+
+/// The progress of a state's migration from [`encoding_3`].
+#[derive(Default)]
+enum Migration {
+    /// There is nothing to migrate.
+    #[default]
+    None,
+    /// All commands so far were in encoding 3. The machine is a converted copy for readers, which `is_stale` after each command.
+    Replaying { old: Box<dyn OldState>, is_stale: bool },
+    /// The machine is converted, and no snapshot holds it yet.
+    Unsaved,
 }
 
 impl<M: Machine> Default for Position<M> {
     fn default() -> Self {
-        Self { machine: M::default(), applied: None, membership: StoredMembership::default(), arrival: None }
+        let (membership, migration) = (StoredMembership::default(), Migration::None);
+        Self { machine: M::default(), applied: None, membership, arrival: None, migration }
     }
 }
 
-impl<M: Machine> Clone for Position<M> {
-    fn clone(&self) -> Self {
-        let Self { machine, applied, membership, arrival } = self;
-        Self { machine: machine.clone(), applied: *applied, membership: membership.clone(), arrival: *arrival }
+impl<M: Machine> Position<M> {
+    /// Decodes a snapshot, which may be in encoding 3 if the group has an `old_state`.
+    fn decode(snapshot: &[u8], old_state: Option<NewOldState>) -> Result<Self, DecodeError> {
+        let Some(old_state) = old_state.filter(|_| encoding_3::is_old(snapshot)) else { return decode_state(snapshot) };
+        let mut old = old_state();
+        let read = old.load(snapshot)?;
+        let (applied, membership) = decode(&[&[codec::VERSION], &snapshot[read..]].concat())?;
+        Ok(Self { applied, membership, migration: Migration::Replaying { old, is_stale: true }, ..Self::default() })
+    }
+
+    /// Applies a command in encoding 3.
+    fn replay(&mut self, command: &[u8], old_state: NewOldState) -> Result<(), DecodeError> {
+        debug_assert!(!matches!(self.migration, Migration::Unsaved), "an old command follows a current one");
+        let mut old = match mem::take(&mut self.migration) {
+            Migration::Replaying { old, .. } => old,
+            Migration::None | Migration::Unsaved => old_state(),
+        };
+        let applied = old.apply(command);
+        self.migration = Migration::Replaying { old, is_stale: true };
+        applied
+    }
+
+    /// Brings the machine up to date with the old state. This copies the whole state, so it is done on demand.
+    fn refresh(&mut self) -> Result<(), DecodeError> {
+        if let Migration::Replaying { old, is_stale: is_stale @ true } = &mut self.migration {
+            self.machine = decode_state(&old.converted())?;
+            *is_stale = false;
+        }
+        Ok(())
+    }
+
+    /// Converts the old state for good, if there is one.
+    fn finish_replay(&mut self) -> Result<(), DecodeError> {
+        if matches!(self.migration, Migration::Replaying { .. }) {
+            self.refresh()?;
+            self.migration = Migration::Unsaved;
+        }
+        Ok(())
     }
 }
 
@@ -46,29 +97,52 @@ pub struct Replicated<M: Machine> {
     arrivals: Arc<Arrivals<M::Reading>>,
     /// Counts what was applied.
     changes: watch::Sender<u64>,
+    /// `None` if the group has no data in encoding 3.
+    old_state: Option<NewOldState>,
 }
 
 impl<M: Machine> Replicated<M> {
     /// The state of a snapshot, or that of a new group.
-    pub(crate) fn open(snapshot: Option<&[u8]>, arrivals: Arc<Arrivals<M::Reading>>) -> io::Result<Self> {
-        let position = snapshot.map_or_else(|| Ok(Position::default()), decode_state)?;
-        Ok(Self { position: Mutex::new(position), arrivals, changes: watch::Sender::new(0) })
+    pub(crate) fn open(
+        snapshot: Option<&[u8]>,
+        arrivals: Arc<Arrivals<M::Reading>>,
+        old_state: Option<NewOldState>,
+    ) -> io::Result<Self> {
+        let position = snapshot.map(|snapshot| Position::decode(snapshot, old_state)).transpose()?.unwrap_or_default();
+        Ok(Self { position: Mutex::new(position), arrivals, changes: watch::Sender::new(0), old_state })
+    }
+
+    /// Converts what was replayed in encoding 3 now, so that the first reader does not have to.
+    pub(crate) fn refresh(&self) -> io::Result<()> {
+        Ok(self.position.lock().refresh()?)
+    }
+
+    /// Locks the position, with its machine up to date.
+    fn current(&self) -> MutexGuard<'_, Position<M>> {
+        let mut position = self.position.lock();
+        position.refresh().expect("the conversion of an old state decodes");
+        position
+    }
+
+    /// Returns whether the state was built from commands in encoding 3, and none in the current encoding has followed yet.
+    pub fn is_in_encoding_3(&self) -> bool {
+        matches!(self.position.lock().migration, Migration::Replaying { .. })
     }
 
     /// Reads the state. The lock is held for `read`, and the group waits for it to apply commands: keep it short.
     pub fn read<T>(&self, read: impl FnOnce(&M) -> T) -> T {
-        read(&self.position.lock().machine)
+        read(&self.current().machine)
     }
 
     /// Reads the state, and the arrival of its last command, if that arrived while this process ran.
     pub fn read_arrival<T>(&self, read: impl FnOnce(&M) -> T) -> (T, Option<Arrival<M::Reading>>) {
-        let position = self.position.lock();
+        let position = self.current();
         (read(&position.machine), position.arrival)
     }
 
     /// The position in the log, and a hash of the state there, if one is wanted of a state at this position.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
-        let position = self.position.lock();
+        let position = self.current();
         let index = position.applied.map(|applied| applied.index).filter(|index| is_wanted(*index))?;
         let encoded = encode_into(&*position, Vec::with_capacity(position.machine.encoded_bytes()));
         let bits: [u8; 16] = blake3::hash(&encoded).as_bytes()[..16].try_into().expect("a hash has 32 bytes");
@@ -100,6 +174,11 @@ pub(crate) trait GroupState: Send + Sync + 'static {
 
     /// Reports each change from here on.
     fn watch(&self) -> watch::Receiver<u64>;
+
+    /// Returns whether the state was converted from encoding 3 since the last snapshot.
+    fn has_unsaved_conversion(&self) -> bool {
+        false
+    }
 }
 
 /// A replicated state in memory of whatever machine, as openraft uses it.
@@ -132,6 +211,10 @@ impl<M: Machine> GroupState for Replicated<M> {
     fn watch(&self) -> watch::Receiver<u64> {
         self.changes()
     }
+
+    fn has_unsaved_conversion(&self) -> bool {
+        matches!(self.position.lock().migration, Migration::Unsaved)
+    }
 }
 
 impl<M: Machine> ReplicatedState for Replicated<M> {
@@ -142,9 +225,12 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         is_wanted: bool,
     ) -> io::Result<Payload> {
         // Decoded before the lock is taken, which readers wait for.
-        let command = match payload {
-            EntryPayload::Normal(command) => Some(decode::<M::Command>(&command.0)?),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        let (command, old_command) = match (payload, self.old_state) {
+            (EntryPayload::Normal(command), Some(old_state)) if encoding_3::is_old(&command.0) => {
+                (None, Some((command, old_state)))
+            }
+            (EntryPayload::Normal(command), _) => (Some(decode::<M::Command>(&command.0)?), None),
+            (EntryPayload::Blank | EntryPayload::Membership(_), _) => (None, None),
         };
 
         let arrival = self.arrivals.take(log_id.index);
@@ -161,13 +247,16 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
             position.membership = StoredMembership::new(Some(log_id), membership.clone());
         }
 
-        let applied = command.map(|command| {
-            if let Some(arrival) = arrival {
-                position.arrival = Some(arrival.after(position.arrival));
-            }
+        if let (Some(arrival), EntryPayload::Normal(_)) = (arrival, payload) {
+            position.arrival = Some(arrival.after(position.arrival));
+        }
 
-            position.machine.apply(&command)
-        });
+        if let Some((command, old_state)) = old_command {
+            position.replay(&command.0, old_state)?;
+        } else if command.is_some() {
+            position.finish_replay()?;
+        }
+        let applied = command.map(|command| position.machine.apply(&command));
 
         drop(position);
 
@@ -177,14 +266,27 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
     }
 
     fn snapshot(&self) -> Unencoded {
-        let position = self.position.lock().clone();
-        let meta = SnapshotMeta { last_log_id: position.applied, last_membership: position.membership.clone() };
+        let mut current = self.position.lock();
+        let (applied, membership) = (current.applied, current.membership.clone());
+        let meta = SnapshotMeta { last_log_id: applied, last_membership: membership.clone() };
+
+        // More old commands may follow, so a state that is not converted yet is saved in encoding 3.
+        if let Migration::Replaying { old, .. } = &current.migration {
+            let mut bytes = old.save();
+            bytes.extend_from_slice(&encode(&(applied, membership))[1..]);
+            return Unencoded { meta, encode: Box::new(move || bytes.into()) };
+        }
+
+        current.migration = Migration::None;
+        let machine = current.machine.clone();
+        drop(current);
+        let position = Position { machine, applied, membership, arrival: None, migration: Migration::None };
         let encode = move || Bytes::from(encode_into(&position, Vec::with_capacity(position.machine.encoded_bytes())));
         Unencoded { meta, encode: Box::new(encode) }
     }
 
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install> {
-        let mut installed: Position<M> = decode_state(snapshot)?;
+        let mut installed = Position::<M>::decode(snapshot, self.old_state)?;
         Ok(Box::new(move || {
             let arrival = self.arrivals.now(false);
             let mut current = self.position.lock();
@@ -194,5 +296,76 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
             drop(current);
             self.changes.send_modify(|count| *count += 1);
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::leadership;
+
+    /// Adds up its commands.
+    #[derive(Clone, Default, Deserialize, Serialize)]
+    struct Sum(u64);
+
+    impl Machine for Sum {
+        type Command = u64;
+        type Applied = ();
+        type Reading = ();
+
+        fn apply(&mut self, command: &u64) {
+            self.0 += command;
+        }
+
+        fn encoded_bytes(&self) -> usize {
+            0
+        }
+    }
+
+    /// Takes each command as a decimal digit, so old and current rules give different results.
+    struct Digits(u32);
+
+    impl OldState for Digits {
+        fn load(&mut self, snapshot: &[u8]) -> Result<usize, DecodeError> {
+            let length;
+            (self.0, length) = encoding_3::decode_prefix(snapshot)?;
+            Ok(length)
+        }
+
+        fn save(&self) -> Vec<u8> {
+            encoding_3::encode(&self.0)
+        }
+
+        fn apply(&mut self, command: &[u8]) -> Result<(), DecodeError> {
+            self.0 = self.0 * 10 + encoding_3::decode::<u32>(command)?;
+            Ok(())
+        }
+
+        fn converted(&self) -> Vec<u8> {
+            encode(&Sum(self.0.into()))
+        }
+    }
+
+    fn open(snapshot: Option<&[u8]>) -> Replicated<Sum> {
+        let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
+        Replicated::open(snapshot, arrivals, Some(|| Box::new(Digits(0)))).expect("the snapshot decodes")
+    }
+
+    #[test]
+    fn migrated_state_does_not_depend_on_the_index_of_the_snapshot() {
+        let log = [encoding_3::encode(&1_u32), encoding_3::encode(&2_u32), encode(&5_u64), encode(&1_u64)];
+        for restart_at in 0..log.len() {
+            let mut state = open(None);
+            for (index, (command, sum)) in log.iter().zip([1, 12, 17, 18]).enumerate() {
+                if index == restart_at {
+                    state = open(Some(&(state.snapshot().encode)()));
+                }
+                let payload = EntryPayload::Normal(Payload(command.clone().into()));
+                state.apply(LogId::new(leadership(1, 1), index as u64), &payload, false).expect("the command decodes");
+                assert_eq!(state.read(|state| state.0), sum, "restart at {restart_at}");
+                assert_eq!(state.is_in_encoding_3(), index < 2);
+            }
+            assert_eq!(state.has_unsaved_conversion(), restart_at <= 2);
+        }
     }
 }

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tollgate_storage::{GroupId, Snapshot, Storage};
 
 use crate::codec::{decode, encode};
+use crate::encoding_3::upgrade_value;
 use crate::events::{Events, GroupEvent};
 use crate::replicated::{GroupState, ReplicatedState};
 use crate::stored::StoredState;
@@ -164,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             State::InMemory(state) => {
                 let saved = state.storage.load_snapshot(self.group).await.map_err(io::Error::other)?;
                 let Some(Snapshot { meta, data }) = saved else { return Ok(None) };
-                Ok(Some(Built { meta: decode(&meta)?, snapshot: SnapshotData::Encoded(data) }))
+                Ok(Some(Built { meta: decode(&upgrade_value(&meta))?, snapshot: SnapshotData::Encoded(data) }))
             }
             State::InRecords(state) => {
                 let (meta, view) = Arc::clone(state).saved().await?;
@@ -218,7 +219,7 @@ mod tests {
     /// A state machine that has applied all up to `index`.
     fn machine_at(index: u64) -> StateMachine {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
-        let state = Replicated::<Nothing>::open(Some(&state_at(index)), arrivals).expect("it was encoded");
+        let state = Replicated::<Nothing>::open(Some(&state_at(index)), arrivals, None).expect("it was encoded");
         let storage = Arc::new(TestStorage::default());
         let state = SnapshottedState { state: Arc::new(state), storage, saving: Arc::default() };
         StateMachine {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::credentials::{CredentialError, read_private};
 use futures::future::select_ok;
 use tollgate_config::{Address, Cluster};
-use tollgate_node::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of};
+use tollgate_node::{Bootstrap, Entropy, IdentityError, NodeIdentity, cluster_of, is_unmigrated_cluster};
 use tollgate_storage::Storage;
 use tollgate_transport::{
     BindError, ClusterId, ClusterKeys, Inbound, Instance, Introduction, JoinToken, KeyError, NodeId, PeerTrust,
@@ -73,6 +73,14 @@ pub enum PeeringError {
         "cluster: {0} is not on loopback, and whoever reaches it could take part: give all nodes one key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and name it in cluster.key_file), or certificates (cluster.tls); a node that joins can have a token instead (`tollgate cluster token`, --join-token-file)"
     )]
     Unprotected(String),
+    /// Data in encoding 3 has peers, and the configuration would make the node standalone.
+    #[error(
+        "cluster: the data belongs to a cluster of several nodes, and a node without a key no longer listens for peers by default: give all nodes one key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and name it in cluster.key_file), or certificates (cluster.tls); the data was not migrated"
+    )]
+    KeyRequired,
+    /// The stored members of the cluster cannot be read.
+    #[error("cannot read the members of the cluster from the data directory: {0}")]
+    Members(std::io::Error),
     /// A copy of a node that was alone is called by others.
     #[error(
         "a node at {0} calls this one as its peer, although its data knows no other: if the data directory is an old copy, remove the node from the cluster and join it anew with an empty directory; if the caller is of another cluster, keep the data, and stop the caller or change cluster.peer"
@@ -131,6 +139,10 @@ pub(crate) async fn meet(
     };
 
     let is_alone = forming == Bootstrap::Alone && matches!(trust, PeerTrust::Everybody);
+    if is_alone && is_unmigrated_cluster(storage).await.map_err(PeeringError::Members)? {
+        return Err(PeeringError::KeyRequired);
+    }
+
     let (transport, inbound) = if is_alone {
         TcpTransport::alone(introduction, trust, TcpOptions::default())?
     } else {

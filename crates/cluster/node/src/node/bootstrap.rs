@@ -18,6 +18,7 @@ use crate::Bootstrap;
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
 use crate::node::hosting::GroupHost;
 use crate::node::identity::NodeIdentity;
+use crate::node::migration;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
 
 /// Deadline of another node to answer while the cluster forms, and the pause between two questions.
@@ -138,7 +139,7 @@ impl Joiner<'_> {
             self.introduce().await?;
         }
 
-        Ok(identity)
+        Ok(migration::finish(self.meta, identity).await)
     }
 
     /// Waits until the cluster has an identity; whoever leads group 0 of a new one gives it.

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use futures::future::select_all;
 use ractor::ActorRef;
 use tokio::sync::watch;
@@ -117,14 +118,20 @@ impl Node {
     ///
     /// # Errors
     /// Data that cannot be read, settings that do not fit the data or the other nodes, a disk that takes no writes.
-    pub async fn start(options: NodeOptions, environment: Environment, link: Link) -> Result<Arc<Self>, StartError> {
-        let hosting = GroupHost::start(&options, environment, link).await?;
-        let census = Arc::clone(&hosting.census);
-        tokio::select! {
-            biased;
-            outdated = census.outdated() => Err(census.mark(outdated).await.into()),
-            started = Box::pin(Self::start_groups(options, hosting)) => started,
-        }
+    pub fn start(
+        options: NodeOptions,
+        environment: Environment,
+        link: Link,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(async move {
+            let hosting = GroupHost::start(&options, environment, link).await?;
+            let census = Arc::clone(&hosting.census);
+            tokio::select! {
+                biased;
+                outdated = census.outdated() => Err(census.mark(outdated).await.into()),
+                started = Box::pin(Self::start_groups(options, hosting)) => started,
+            }
+        })
     }
 
     async fn start_groups(options: NodeOptions, hosting: GroupHost) -> Result<Arc<Self>, StartError> {
@@ -258,7 +265,11 @@ impl Node {
     /// # Errors
     /// A token that this cluster never gave, that was settled before or has expired, or a shard that cannot commit.
     pub async fn settle(&self, token: &str, actuals: Costs<'_>) -> Result<Vec<Settled>, SettleReservationError> {
-        let reservation = self.verify::<Reservation>(token).ok_or(SettleReservationError::Unknown)?;
+        let reservation = self.verify::<Reservation>(token).or_else(|| {
+            let converted = tollgate_migration::convert_reservation(token, &self.identity.secret)?;
+            tollgate_raft::codec::decode(&converted).ok()
+        });
+        let reservation = reservation.ok_or(SettleReservationError::Unknown)?;
 
         // In a task of its own: a client that departs leaves no part unsettled.
         let (router, spent) = (Arc::clone(&self.router), reservation.spent(actuals));

@@ -9,6 +9,7 @@ use tollgate_limiter::ShardId;
 use tollgate_metadata::placement::Placement;
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
+use tollgate_migration::{first_members, job_founders, metadata_state, shard_state};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event, Events};
 use tollgate_peers::founding::SECOND_CHANCE;
@@ -18,6 +19,7 @@ use tollgate_raft::{CallFailure, Calls, Founding, GroupEvent, GroupStartError, H
 use tollgate_storage::GroupId;
 
 use crate::node::dispatcher::{RpcDispatcher, RpcHandler};
+use crate::node::migration;
 use crate::node::options::{Bootstrap, Link, NodeOptions, StartError};
 use crate::node::own_clock::OwnClock;
 
@@ -35,6 +37,7 @@ pub(crate) struct GroupHost {
 impl GroupHost {
     /// Begins to talk with the other nodes. No group is open yet.
     pub(crate) async fn start(options: &NodeOptions, environment: Environment, link: Link) -> Result<Self, StartError> {
+        migration::begin(&options.identity, &*environment.storage).await?;
         let (me, instance) = (options.identity.node, options.identity.instance);
         let incarnation = environment.entropy.bits() as u64;
         let clock = Arc::new(OwnClock { machine: environment.clock, instance });
@@ -59,12 +62,14 @@ impl GroupHost {
 
     /// Opens group 0.
     pub(crate) async fn open_meta(&self, founding: Founding) -> Result<Arc<MetaGroup>, GroupStartError> {
-        self.raft.open(GroupId(0), founding, Arc::new(|| ())).await
+        self.raft.open_migrating(GroupId(0), founding, Arc::new(|| ()), Some(metadata_state)).await
     }
 
     async fn open_shard(&self, shard: ShardId, founding: Founding) -> Result<Arc<ShardGroup>, GroupStartError> {
         let clock = Arc::clone(&self.environment.clock);
-        let group: Arc<ShardGroup> = self.raft.open(group_of(shard), founding, Arc::new(move || clock.read())).await?;
+        let opening =
+            self.raft.open_migrating(group_of(shard), founding, Arc::new(move || clock.read()), Some(shard_state));
+        let group: Arc<ShardGroup> = opening.await?;
         self.dispatcher.open_shard(shard, Arc::clone(&group));
         Ok(group)
     }
@@ -134,25 +139,42 @@ pub(crate) async fn open_groups(
     meta: &MetaGroup,
     hosting: &GroupHost,
 ) -> Result<BTreeMap<ShardId, KeptGroup>, StartError> {
-    let founders: BTreeSet<NodeId> = identity.founders.keys().copied().collect();
-    let groups = identity.shards + identity.job_groups;
-    let first = Placement::new(&founders, groups, identity.replication as usize);
-    let first_leaders = first.leaders(|_| true);
+    let may_found = !matches!(options.forming, Bootstrap::Join { .. });
+    let mut foundings = plan_foundings(identity, &first_members(identity), hosting.me, may_found);
 
-    // A shard that has data here is opened even if it is kept elsewhere now: it may be needed to move it.
+    // A migrated cluster names the founders of its job groups with their data, so a node that reuses a number founds nothing.
+    let late_founders = job_founders(identity);
+    if let Some(founders) = &late_founders {
+        let may_found = founders.get(&hosting.me) == Some(&options.identity.instance);
+        let jobs = plan_foundings(identity, &founders.keys().copied().collect(), hosting.me, may_found);
+        foundings.truncate(identity.shards as usize);
+        foundings.extend(jobs.into_iter().skip(identity.shards as usize));
+    }
+
+    // A shard that has data here is opened even if it is kept elsewhere now: it may be needed to move it. So is a job group that
+    // this node has to found after a migration.
     let view = meta.state().read(|state| View::of(state));
-    let has_data = |shard: ShardId| hosting.environment.storage.log_bounds(group_of(shard)).is_some();
-    let is_ours = |shard: &ShardId| view.placement.replicas(*shard).contains(&hosting.me) || has_data(*shard);
-
-    let open = |shard: ShardId| {
-        let voters: BTreeSet<NodeId> = first.replicas(shard).iter().copied().collect();
-        let founds = !matches!(options.forming, Bootstrap::Join { .. }) && voters.contains(&hosting.me);
-        let leads = first_leaders.get(shard as usize).copied().flatten() == Some(hosting.me);
-        let after = if leads { Duration::ZERO } else { SECOND_CHANCE };
-        let founding = if founds { Founding::Voters { voters, after } } else { Founding::Joined };
-        async move { hosting.open_group(shard, identity.shards, founding).await.map(|group| (shard, group)) }
+    let is_ours = |(shard, founding): &(ShardId, Founding)| {
+        let has_data = hosting.environment.storage.log_bounds(group_of(*shard)).is_some();
+        let founds_late = late_founders.is_some() && *shard >= identity.shards && !matches!(founding, Founding::Joined);
+        view.placement.replicas(*shard).contains(&hosting.me) || has_data || founds_late
     };
 
-    let opened = try_join_all((0..groups).filter(is_ours).map(open)).await?;
+    let open = |(shard, founding): (ShardId, Founding)| async move {
+        hosting.open_group(shard, identity.shards, founding).await.map(|group| (shard, group))
+    };
+
+    let opened = try_join_all((0..).zip(foundings).filter(is_ours).map(open)).await?;
     Ok(opened.into_iter().collect())
+}
+
+/// Returns how node `me` begins each group of which it has no data, if `founders` found them all.
+fn plan_foundings(identity: &Identity, founders: &BTreeSet<NodeId>, me: NodeId, may_found: bool) -> Vec<Founding> {
+    let first = Placement::new(founders, identity.shards + identity.job_groups, identity.replication as usize);
+    let plan = |(group, leader): (ShardId, Option<NodeId>)| {
+        let voters: BTreeSet<NodeId> = first.replicas(group).iter().copied().collect();
+        let after = if leader == Some(me) { Duration::ZERO } else { SECOND_CHANCE };
+        if may_found && voters.contains(&me) { Founding::Voters { voters, after } } else { Founding::Joined }
+    };
+    (0..).zip(first.leaders(|_| true)).map(plan).collect()
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_peers::environment::Entropy;
-use tollgate_raft::NodeId;
 use tollgate_raft::codec::{DecodeError, decode, encode};
+use tollgate_raft::{NodeId, encoding_3};
 use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 
 /// Identity of a node.
@@ -58,12 +58,17 @@ impl NodeIdentity {
             identity.save(storage).await?;
             return Ok(identity);
         };
-        let identity: Self = decode(&bytes)?;
+        let identity: Self = decode(&encoding_3::upgrade_value(&bytes))?;
         match identity {
             Self { node: found, .. } if found != node => Err(IdentityError::OtherNode { found, asked: node }),
             Self { left: true, .. } => Err(IdentityError::Left(node)),
             identity => Ok(identity),
         }
+    }
+
+    /// Returns whether the stored identity is in encoding 3, which means that the migration has not begun.
+    pub(crate) fn is_in_encoding_3(storage: &dyn Storage) -> bool {
+        storage.metadata(KEY.0, KEY.1).is_some_and(|bytes| encoding_3::is_old(&bytes))
     }
 
     pub(crate) async fn save(&self, storage: &dyn Storage) -> Result<(), IdentityError> {

@@ -11,6 +11,7 @@ pub(crate) mod hosting;
 pub(crate) mod identity;
 pub(crate) mod lasting;
 pub(crate) mod leaderships;
+pub(crate) mod migration;
 pub(crate) mod msg;
 pub(crate) mod options;
 pub(crate) mod own_clock;
