@@ -48,7 +48,7 @@ impl Log {
         }
         EnvFilter::try_new(&self.filter)
             .map(drop)
-            .map_err(|_| FieldError::new("filter", "must be a filter such as `info` or `warn,tollgate_server=debug`"))
+            .map_err(|_| FieldError::new("filter", "must be a filter such as `info` or `warn,tollgate_daemon=debug`"))
     }
 }
 

@@ -10,6 +10,7 @@ mod environment;
 mod greeting;
 mod https;
 mod invitations;
+mod log_filter;
 mod log_sampling;
 mod log_sink;
 mod logging;
@@ -24,6 +25,7 @@ mod trust;
 mod unrecorded_alerts;
 
 pub use check::{CheckArgs, check};
+pub use credentials::CredentialError;
 pub use peering::PeeringError;
 pub use serve::{ServeArgs, ServeError, serve};
 

@@ -7,6 +7,7 @@ use tollgate_config::{Config, Log, LogFormat};
 use tracing_appender::rolling::{RollingFileAppender, Rotation};
 use tracing_subscriber::EnvFilter;
 
+use crate::log_filter::directives;
 use crate::log_sink::LogSink;
 
 /// The log for as long as the node runs: when it ends, what was logged is written.
@@ -30,7 +31,7 @@ pub(crate) fn start(config: &Config) -> io::Result<OpenLog> {
     };
     let sink = LogSink::start(sink, *format)?;
     let log = tracing_subscriber::fmt()
-        .with_env_filter(to_filter(filter))
+        .with_env_filter(EnvFilter::new(directives(filter)))
         .with_writer(sink.clone())
         // By default, a line that cannot be written is told on stderr, which panics where that is what fails.
         .log_internal_errors(false)
@@ -56,12 +57,4 @@ fn daily_file(file: &Path, keep: u32) -> io::Result<RollingFileAppender> {
 /// Tells what was set in vain.
 pub(crate) fn warn(config: &Config) {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-}
-
-/// The filter that `log` asks for: a level is of our own messages, and of the libraries only warnings are shown. What Raft reports when it
-/// stops is told in our own words (`watch_failure`), and what Redis does by its adapter.
-fn to_filter(log: &str) -> EnvFilter {
-    let directives =
-        if log.contains(['=', ',']) { log.to_owned() } else { format!("warn,openraft=off,redis=off,tollgate={log}") };
-    EnvFilter::new(directives)
 }

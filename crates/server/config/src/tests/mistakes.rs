@@ -104,7 +104,7 @@ fn values_out_of_range_are_told_with_the_range() {
         ("connections: {max_per_address: 0}", "connections.max_per_address: must be from 1 to 1000000"),
         ("max_memory: 1KiB", "max_memory: must be at least 64KiB"),
         ("max_buckets: 0", "max_buckets: must be from 1 to 1000000000000"),
-        ("log: '[[['", "log.filter: must be a filter such as `info` or `warn,tollgate_server=debug`"),
+        ("log: '[[['", "log.filter: must be a filter such as `info` or `warn,tollgate_daemon=debug`"),
         ("cluster: {node: 0}", "cluster.node: must be at least 1"),
         ("cluster: {shards: 0}", "cluster.shards: must be from 1 to 256"),
         ("cluster: {shards: 257}", "cluster.shards: must be from 1 to 256"),

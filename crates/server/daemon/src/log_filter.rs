@@ -1,0 +1,64 @@
+//! From the `log.filter` setting to directives in the notation of `RUST_LOG`.
+
+/// Log targets of 0.2.0 and their present names. A filter that names the first also applies to the second.
+const RENAMED_TARGETS: [(&str, &str); 13] = [
+    ("tollgate_analytics", "tollgate_telemetry::analytics"),
+    ("tollgate_cluster", "tollgate_node"),
+    ("tollgate_http::admin_socket", "tollgate_http::conn::admin_socket"),
+    ("tollgate_http::cluster", "tollgate_http::admin::cluster"),
+    ("tollgate_http::connection_table", "tollgate_http::conn::connection_table"),
+    ("tollgate_http::listener", "tollgate_http::conn::listener"),
+    ("tollgate_http::open_files", "tollgate_http::conn::open_files"),
+    // Of that crate, only the legacy routes log.
+    ("tollgate_http_jobs::older", "tollgate_http::legacy"),
+    ("tollgate_http_jobs", "tollgate_http::legacy"),
+    ("tollgate_lanes", "tollgate_upstreams"),
+    ("tollgate_mesh", "tollgate_peers"),
+    ("tollgate_server", "tollgate_daemon"),
+    ("tollgate_workers", "tollgate_job_workers"),
+];
+
+/// The directives of a setting.
+///
+/// A bare level applies to Tollgate's own messages, and libraries log only warnings. openraft and redis log nothing,
+/// because the node and the Redis adapter report their failures.
+pub(crate) fn directives(filter: &str) -> String {
+    if !filter.contains(['=', ',']) {
+        return format!("warn,openraft=off,redis=off,tollgate={filter}");
+    }
+
+    // Aliases come first: of two directives for one target, the last applies.
+    let mut directives: Vec<String> = filter.split(',').filter_map(renamed).collect();
+    directives.push(filter.to_owned());
+    directives.join(",")
+}
+
+fn renamed(directive: &str) -> Option<String> {
+    RENAMED_TARGETS.iter().find_map(|(old, new)| {
+        let rest = directive.trim().strip_prefix(old)?;
+        (rest.is_empty() || rest.starts_with([':', '[', '='])).then(|| format!("{new}{rest}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bare_level_applies_to_tollgate_only() {
+        assert_eq!(directives("debug"), "warn,openraft=off,redis=off,tollgate=debug");
+    }
+
+    #[test]
+    fn a_target_of_an_older_release_also_selects_its_present_name() {
+        for (filter, aliases) in [
+            ("warn,tollgate_server=debug", "tollgate_daemon=debug,"),
+            ("tollgate_cluster::shard=trace,tollgate_mesh", "tollgate_node::shard=trace,tollgate_peers,"),
+            ("tollgate_lanes[call]=off", "tollgate_upstreams[call]=off,"),
+            ("tollgate_http_jobs::older::providers=off", "tollgate_http::legacy::providers=off,"),
+            ("warn,tollgate_node=debug,tollgate_serverless=off", ""),
+        ] {
+            assert_eq!(directives(filter), format!("{aliases}{filter}"));
+        }
+    }
+}
