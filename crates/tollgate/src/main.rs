@@ -15,7 +15,7 @@ use tollgate_replay::ReplayArgs;
 
 /// An answer allocates and frees a few kilobytes on several threads, which costs less here than in the allocator of the C library.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A rate limiter that never admits more than the limit and answers from memory.
 #[derive(Parser)]
