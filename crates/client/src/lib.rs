@@ -1,4 +1,4 @@
-//! Speaks to Tollgate nodes: as a library, [`Client`] and [`ClusterClient`], and as a command line, [`command`].
+//! Speaks to Tollgate nodes: as a library, [`Client`] and [`ClusterClient`], and as a command line, `command` (default feature `cli`).
 //!
 //! Any node answers for the whole cluster, so a [`Client`] needs the address of one: use it for a single node, behind a load
 //! balancer, from beside a node on the same machine, and to ask how one particular node is. A [`ClusterClient`] knows
@@ -18,6 +18,7 @@ mod bucket_query;
 mod call;
 mod client;
 mod cluster_client;
+#[cfg(feature = "cli")]
 pub mod command;
 mod environment;
 mod error;

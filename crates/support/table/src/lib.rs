@@ -47,7 +47,6 @@ pub fn render<const N: usize>(
         Style::Markdown => ASCII_MARKDOWN,
     });
 
-    table.force_no_tty();
     table.set_header(columns.map(Column::title));
     table.add_rows(rows);
 
