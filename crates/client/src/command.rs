@@ -42,6 +42,7 @@ pub use provider_arguments::{
 pub use subcommands::Command;
 
 use crate::reply::Reply;
+use futures::future::BoxFuture;
 
 /// Carries out `command` for a person or a script: prints, and returns the exit code.
 ///
@@ -87,16 +88,18 @@ pub async fn execute(command: &Command, connection: &Connection, is_terminal: bo
     if connection.json { outcome.with_raw(&reply.body) } else { outcome }
 }
 
-async fn send(command: &Command, connection: &Connection) -> Result<Reply, Failure> {
-    if let Command::Batches(arguments) = command
-        && let BatchesCommand::Submit(arguments) = arguments.command()
-    {
-        return submission::submit(arguments, connection).await;
-    }
-    let client = connection.client(DEADLINE)?;
-    let call = command.to_call()?;
-    let reply = client.send(&call).await?;
-    operations::follow_up(command, &client, reply).await
+fn send<'a>(command: &'a Command, connection: &'a Connection) -> BoxFuture<'a, Result<Reply, Failure>> {
+    Box::pin(async move {
+        if let Command::Batches(arguments) = command
+            && let BatchesCommand::Submit(arguments) = arguments.command()
+        {
+            return submission::submit(arguments, connection).await;
+        }
+        let client = connection.client(DEADLINE)?;
+        let call = command.to_call()?;
+        let reply = client.send(&call).await?;
+        operations::follow_up(command, &client, reply).await
+    })
 }
 
 fn one_line(failure: &Failure) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use tollgate_api::{
     ANALYTICS_SCHEMA, AnalyticsAnswer, AnalyticsInterval, BatchStats, ClusterAnswer, LaneStats, ModelCalls,
@@ -35,18 +36,24 @@ struct NodeReport {
 }
 
 /// Asks all nodes, and writes what they answer to a file or to standard output.
-pub(super) async fn execute(arguments: &AnalyticsArguments, connection: &Connection, is_terminal: bool) -> Outcome {
-    let written = async {
-        let report = collect(connection, arguments.begin_ms()).await?;
-        let verdict = Verdict::from_bool(report.missing.is_empty());
-        let text = match &arguments.output {
-            Some(file) => write(&report, file)?,
-            None if connection.json => json(&report),
-            None => summary(&report, is_terminal),
+pub(super) fn execute<'a>(
+    arguments: &'a AnalyticsArguments,
+    connection: &'a Connection,
+    is_terminal: bool,
+) -> BoxFuture<'a, Outcome> {
+    Box::pin(async move {
+        let written = async {
+            let report = collect(connection, arguments.begin_ms()).await?;
+            let verdict = Verdict::from_bool(report.missing.is_empty());
+            let text = match &arguments.output {
+                Some(file) => write(&report, file)?,
+                None if connection.json => json(&report),
+                None => summary(&report, is_terminal),
+            };
+            Ok::<_, Failure>(Outcome { text, verdict: Ok(verdict) })
         };
-        Ok::<_, Failure>(Outcome { text, verdict: Ok(verdict) })
-    };
-    written.await.unwrap_or_else(Outcome::failed)
+        written.await.unwrap_or_else(Outcome::failed)
+    })
 }
 
 async fn collect(connection: &Connection, from_ms: i64) -> Result<Report, Failure> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -69,7 +70,7 @@ impl AllOrNone {
     ) -> Result<Verdict, AcquireError> {
         debug_assert!(matched.len() > 1, "one limit alone needs no holds");
         let (client, verdict) = oneshot::channel();
-        let mut deciding = Box::pin(Arc::clone(self).serve(matched, options, until, client));
+        let mut deciding = Arc::clone(self).serve(matched, options, until, client);
 
         // Begun here, so that requests reach their buckets in the order in which they came; then in a task of its own, so that a client that
         // departs leaves no limit charged without the others.
@@ -81,24 +82,26 @@ impl AllOrNone {
     }
 
     /// Decides a request in a task of its own.
-    async fn serve(
+    fn serve(
         self: Arc<Self>,
         matched: Vec<Matched>,
         options: AcquireOptions,
         until: Instant,
         mut client: Client,
-    ) {
-        let taken = self.acquire_patiently(matched, options, until, &mut client).await;
-        let is_admitted = taken.as_ref().is_ok_and(|taken| !taken.iter().any(LimitResult::denies));
-        let verdict = match taken {
-            // The client is gone: units that nobody uses are given back.
-            Ok(taken) if is_admitted && client.is_closed() => return self.refund(&taken).await,
-            taken => taken.map(|taken| self.verdict(taken, options)),
-        };
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let taken = self.acquire_patiently(matched, options, until, &mut client).await;
+            let is_admitted = taken.as_ref().is_ok_and(|taken| !taken.iter().any(LimitResult::denies));
+            let verdict = match taken {
+                // The client is gone: units that nobody uses are given back.
+                Ok(taken) if is_admitted && client.is_closed() => return self.refund(&taken).await,
+                taken => taken.map(|taken| self.verdict(taken, options)),
+            };
 
-        if let Err(Ok(unheard)) = client.send(verdict) {
-            self.refund_verdict(&unheard).await;
-        }
+            if let Err(Ok(unheard)) = client.send(verdict) {
+                self.refund_verdict(&unheard).await;
+            }
+        })
     }
 
     /// Gives back what a verdict took that nobody has heard of.

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Key, Limits, Matched, Receipt, Unit};
@@ -303,12 +304,12 @@ impl Router {
     }
 
     /// Settles a reservation, once.
-    pub async fn settle(
-        &self,
-        reservation: &Reservation,
-        spent: &[UnitsSpent],
-    ) -> Result<Vec<Settled>, SettleReservationError> {
-        self.settler.settle(reservation, spent).await
+    pub fn settle<'a>(
+        &'a self,
+        reservation: &'a Reservation,
+        spent: &'a [UnitsSpent],
+    ) -> BoxFuture<'a, Result<Vec<Settled>, SettleReservationError>> {
+        Box::pin(async move { self.settler.settle(reservation, spent).await })
     }
 
     /// The node that leads the shard of this key, as far as is known.
@@ -317,14 +318,16 @@ impl Router {
     }
 
     /// Takes units from a bucket that somebody else has admitted without asking it, but no more than it holds.
-    pub async fn charge(&self, matched: Matched, units: u64) -> Result<(), AcquireError> {
-        self.take_away(matched, |status| units.min(status.remaining)).await
+    pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+        Box::pin(async move { self.take_away(matched, |status| units.min(status.remaining)).await })
     }
 
     /// Takes units from a bucket until so many are missing in it; none if as many are already.
-    pub async fn charge_up_to(&self, matched: Matched, missing: u64) -> Result<(), AcquireError> {
-        let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
-        self.take_away(matched, |status| more(status).min(status.remaining)).await
+    pub fn charge_up_to(&self, matched: Matched, missing: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+        Box::pin(async move {
+            let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
+            self.take_away(matched, |status| more(status).min(status.remaining)).await
+        })
     }
 
     async fn take_away(&self, matched: Matched, units: impl Fn(&BucketStatus) -> u64) -> Result<(), AcquireError> {
@@ -349,28 +352,32 @@ impl Router {
     }
 
     /// State of one bucket of a limit.
-    pub async fn peek(&self, matched: Matched) -> Result<Option<BucketStatus>, AcquireError> {
-        let version = self.limits.load().version();
-        let taken = self.buckets.acquire_one(matched, AcquireOptions::new(version)).await?;
-        if taken.answer.degraded { Err(AcquireError::Unavailable) } else { Ok(taken.status()) }
+    pub fn peek(&self, matched: Matched) -> BoxFuture<'_, Result<Option<BucketStatus>, AcquireError>> {
+        Box::pin(async move {
+            let version = self.limits.load().version();
+            let taken = self.buckets.acquire_one(matched, AcquireOptions::new(version)).await?;
+            if taken.answer.degraded { Err(AcquireError::Unavailable) } else { Ok(taken.status()) }
+        })
     }
 
     /// Makes one bucket whole. Waits while a leader that was deposed may still spend from it, for `RESET_DEADLINE` at most.
-    pub async fn reset(&self, matched: &Matched) -> Result<(), AcquireError> {
-        let bucket = matched.bucket;
+    pub fn reset<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<(), AcquireError>> {
+        Box::pin(async move {
+            let bucket = matched.bucket;
 
-        // It may be asked for again, and the first request may come late: a second reset would give what was spent after the first.
-        let request = self.shards.environment.entropy.bits();
-        let late = Instant::now() + RESET_DEADLINE;
-        let nobody = |reset: &Result<(), Unavailable>| reset.is_err();
-        while self.shards.ask(bucket.key, || ShardRequest::Reset(bucket, request), nobody).await? != Some(Ok(())) {
-            if Instant::now() >= late {
-                return Err(AcquireError::Unavailable);
+            // It may be asked for again, and the first request may come late: a second reset would give what was spent after the first.
+            let request = self.shards.environment.entropy.bits();
+            let late = Instant::now() + RESET_DEADLINE;
+            let nobody = |reset: &Result<(), Unavailable>| reset.is_err();
+            while self.shards.ask(bucket.key, || ShardRequest::Reset(bucket, request), nobody).await? != Some(Ok(())) {
+                if Instant::now() >= late {
+                    return Err(AcquireError::Unavailable);
+                }
             }
-        }
 
-        self.denials.forget(bucket);
-        Ok(())
+            self.denials.forget(bucket);
+            Ok(())
+        })
     }
 }
 

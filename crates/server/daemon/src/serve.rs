@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::credentials::CredentialError;
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
@@ -126,7 +127,11 @@ pub enum ServeError {
 ///
 /// # Errors
 /// Whatever keeps it from starting; once it answers, it stops only when it is told to.
-pub async fn serve(args: &ServeArgs) -> Result<(), ServeError> {
+pub fn serve(args: &ServeArgs) -> LocalBoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(run(args))
+}
+
+async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     // What a node keeps is for nobody else to read: files that it makes by this mask, and older ones by their folder.
     umask(Mode::RWXG | Mode::RWXO);
     let config = Config::load(&args.flags, std::env::vars_os())?;
@@ -160,7 +165,7 @@ pub async fn serve(args: &ServeArgs) -> Result<(), ServeError> {
 
     let (api, apis) = watch::channel(Api::starting());
     let (stop, stopped) = oneshot::channel::<()>();
-    let serving = tokio::spawn(listener.serve(apis, wait_for(stopped), DRAIN));
+    let serving = tokio::spawn(listener.serve(apis, Box::pin(wait_for(stopped)), DRAIN));
     let Some((node, peering)) = start_node(&config, environment, address, &mut signals).await? else { return Ok(()) };
     peering.transport.set_gatekeeper(Gate(Arc::downgrade(&node)));
     telemetry.know(&node.limits());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_adaptive::Mode;
 use tollgate_api::AcquireRequest;
@@ -66,27 +67,29 @@ impl LlmProxy {
     ///
     /// # Errors
     /// A call that makes no sense, that limits deny, or that no provider has answered.
-    pub async fn call(&self, call: &Call<'_>) -> Result<Answer, CallError> {
-        let record = CallRecord {
-            at_ms: self.caller.now_ms(),
-            tenant: call.tenant.clone(),
-            context: call.context.clone(),
-            ..CallRecord::default()
-        };
-        let trace = Trace::new(Arc::clone(&self.caller.tracker), record);
-        let mut stopping = self.caller.stopping.subscribe();
-        let answered = tokio::select! {
-            answered = self.answer(call, &trace) => answered,
-            _ = stopping.wait_for(|stopping| *stopping) => Err(CallError::Stopping),
-        };
-        match &answered {
-            Err(error) => trace.end(Some(error.class())),
-            Ok(answer) if answer.status >= 400 => trace.end(Some(class_of(answer.status))),
-            Ok(Answer { body: AnswerBody::Whole(_), .. }) => trace.end(None),
-            // The stream tells its end.
-            Ok(_) => {}
-        }
-        answered
+    pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<Answer, CallError>> {
+        Box::pin(async move {
+            let record = CallRecord {
+                at_ms: self.caller.now_ms(),
+                tenant: call.tenant.clone(),
+                context: call.context.clone(),
+                ..CallRecord::default()
+            };
+            let trace = Trace::new(Arc::clone(&self.caller.tracker), record);
+            let mut stopping = self.caller.stopping.subscribe();
+            let answered = tokio::select! {
+                answered = self.answer(call, &trace) => answered,
+                _ = stopping.wait_for(|stopping| *stopping) => Err(CallError::Stopping),
+            };
+            match &answered {
+                Err(error) => trace.end(Some(error.class())),
+                Ok(answer) if answer.status >= 400 => trace.end(Some(class_of(answer.status))),
+                Ok(Answer { body: AnswerBody::Whole(_), .. }) => trace.end(None),
+                // The stream tells its end.
+                Ok(_) => {}
+            }
+            answered
+        })
     }
 
     async fn answer(&self, call: &Call<'_>, trace: &Trace) -> Result<Answer, CallError> {

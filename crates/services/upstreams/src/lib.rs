@@ -22,6 +22,7 @@ mod turns;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tollgate_adaptive::{BreakerState, CallKind, Mode, ModeRules};
 use tollgate_node::{ChangeError, Clock, Entropy, GuardEntry, ModeChoice, Node, NodeId, PeerPart, PeerService, decode};
 
@@ -82,27 +83,29 @@ impl Lanes {
     ///
     /// # Errors
     /// A queue that is full, or a lane for which no node decides.
-    pub async fn acquire(&self, request: BatchRequest) -> Result<BatchGrant, BatchError> {
-        let within = request.patience.saturating_add(DEADLINE);
-        for _attempt in 0..ATTEMPTS {
-            let Some(home) = home_of(&self.node, &request.lane) else {
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            };
+    pub fn acquire(&self, request: BatchRequest) -> BoxFuture<'_, Result<BatchGrant, BatchError>> {
+        Box::pin(async move {
+            let within = request.patience.saturating_add(DEADLINE);
+            for _attempt in 0..ATTEMPTS {
+                let Some(home) = home_of(&self.node, &request.lane) else {
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                };
 
-            if home == self.node.number() {
-                return self.decider.acquire(&request).await;
+                if home == self.node.number() {
+                    return self.decider.acquire(&request).await;
+                }
+
+                // What another node has granted is not known if it does not answer, so it is not asked again.
+                let is_asked = || home_of(&self.node, &request.lane) == Some(home);
+                let question = Question::Acquire(request.clone());
+                return match self.calls.ask(&self.node, home, question, within, is_asked).await {
+                    Some(Reply::Acquire(answer)) => answer,
+                    _ => Err(BatchError::Unavailable),
+                };
             }
-
-            // What another node has granted is not known if it does not answer, so it is not asked again.
-            let is_asked = || home_of(&self.node, &request.lane) == Some(home);
-            let question = Question::Acquire(request.clone());
-            return match self.calls.ask(&self.node, home, question, within, is_asked).await {
-                Some(Reply::Acquire(answer)) => answer,
-                _ => Err(BatchError::Unavailable),
-            };
-        }
-        Err(BatchError::Unavailable)
+            Err(BatchError::Unavailable)
+        })
     }
 
     /// Learns how a call with items of a batch ended; returns the advised size of the next. What it changes in a breaker or in the mode is
@@ -110,66 +113,77 @@ impl Lanes {
     ///
     /// # Errors
     /// A batch that is unknown or reported already, more items than it has, or a lane for which no node decides.
-    pub async fn report(&self, id: &str, report: CallReport) -> Result<u32, ReportError> {
-        let token = id.strip_prefix(ID_PREFIX).ok_or(ReportError::Unknown)?;
-        let id: BatchId = self.node.verify(token).ok_or(ReportError::Unknown)?;
-        if self.table.wall_ms().saturating_sub(id.granted_ms) >= REPORT_WITHIN.as_millis() as i64 {
-            return Err(ReportError::Expired);
-        }
-
-        for _attempt in 0..ATTEMPTS {
-            let Some(home) = home_of(&self.node, &id.lane) else {
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            };
-
-            if home == self.node.number() {
-                return self.decider.report(id, report).await;
+    pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<u32, ReportError>> {
+        Box::pin(async move {
+            let token = id.strip_prefix(ID_PREFIX).ok_or(ReportError::Unknown)?;
+            let id: BatchId = self.node.verify(token).ok_or(ReportError::Unknown)?;
+            if self.table.wall_ms().saturating_sub(id.granted_ms) >= REPORT_WITHIN.as_millis() as i64 {
+                return Err(ReportError::Expired);
             }
 
-            let is_asked = || home_of(&self.node, &id.lane) == Some(home);
-            let question = Question::Report(id.clone(), report.clone());
-            return match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
-                Some(Reply::Report(answer)) => answer,
-                _ => Err(ReportError::Unavailable),
-            };
-        }
-        Err(ReportError::Unavailable)
+            for _attempt in 0..ATTEMPTS {
+                let Some(home) = home_of(&self.node, &id.lane) else {
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                };
+
+                if home == self.node.number() {
+                    return self.decider.report(id, report).await;
+                }
+
+                let is_asked = || home_of(&self.node, &id.lane) == Some(home);
+                let question = Question::Report(id.clone(), report.clone());
+                return match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
+                    Some(Reply::Report(answer)) => answer,
+                    _ => Err(ReportError::Unavailable),
+                };
+            }
+            Err(ReportError::Unavailable)
+        })
     }
 
     /// Asks the circuit breaker of a lane for one call whose units are granted elsewhere, as those to AI providers are.
     ///
     /// # Errors
     /// The breaker is open: the time until it may not be.
-    pub async fn permit_call(&self, lane: &LaneName) -> Result<CallKind, Duration> {
-        // One that is closed is written down nowhere: hardly any call needs another node for this.
-        let Some(written) = self.node.breaker(&lane.to_string()) else { return Ok(CallKind::Usual) };
-        let home = home_of(&self.node, lane);
-        if home == Some(self.node.number()) {
-            return self.decider.permit(lane).await;
-        }
+    pub fn permit_call<'a>(&'a self, lane: &'a LaneName) -> BoxFuture<'a, Result<CallKind, Duration>> {
+        Box::pin(async move {
+            // One that is closed is written down nowhere: hardly any call needs another node for this.
+            let Some(written) = self.node.breaker(&lane.to_string()) else { return Ok(CallKind::Usual) };
+            let home = home_of(&self.node, lane);
+            if home == Some(self.node.number()) {
+                return self.decider.permit(lane).await;
+            }
 
-        let left_ms = written.until_ms.saturating_sub(self.table.wall_ms()).max(1).unsigned_abs();
-        let left = Err(Duration::from_millis(left_ms));
-        let Some(home) = home else { return left };
-        match self.calls.ask(&self.node, home, Question::Permit(lane.clone()), DEADLINE, || true).await {
-            Some(Reply::Permit(permitted)) => permitted,
-            _ => left,
-        }
+            let left_ms = written.until_ms.saturating_sub(self.table.wall_ms()).max(1).unsigned_abs();
+            let left = Err(Duration::from_millis(left_ms));
+            let Some(home) = home else { return left };
+            match self.calls.ask(&self.node, home, Question::Permit(lane.clone()), DEADLINE, || true).await {
+                Some(Reply::Permit(permitted)) => permitted,
+                _ => left,
+            }
+        })
     }
 
     /// Learns how such a call ended: the breaker of its lane and the mode of the cluster follow from it. `None` for one that was given up, and says
     /// nothing of its upstream.
-    pub async fn observe_call(&self, lane: &LaneName, kind: CallKind, report: Option<CallReport>) {
-        match home_of(&self.node, lane) {
-            Some(home) if home == self.node.number() => self.decider.observe(lane, kind, report.as_ref()).await,
-            Some(home) => {
-                let question = Question::Observe(lane.clone(), kind, report);
-                drop(self.calls.ask(&self.node, home, question, DEADLINE, || true).await);
+    pub fn observe_call<'a>(
+        &'a self,
+        lane: &'a LaneName,
+        kind: CallKind,
+        report: Option<CallReport>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            match home_of(&self.node, lane) {
+                Some(home) if home == self.node.number() => self.decider.observe(lane, kind, report.as_ref()).await,
+                Some(home) => {
+                    let question = Question::Observe(lane.clone(), kind, report);
+                    drop(self.calls.ask(&self.node, home, question, DEADLINE, || true).await);
+                }
+                // A lane for which no node decides has forgotten what it knew, and learns from the next call.
+                None => {}
             }
-            // A lane for which no node decides has forgotten what it knew, and learns from the next call.
-            None => {}
-        }
+        })
     }
 
     /// Length of this node's fullest queue, and the number of its places.
@@ -217,15 +231,17 @@ impl Lanes {
     }
 
     /// State of a lane; `None` if nobody has used it, or no node answers for it.
-    pub async fn status(&self, lane: LaneName) -> Option<LaneStatus> {
-        let home = home_of(&self.node, &lane)?;
-        if home == self.node.number() {
-            return self.decider.status(&lane);
-        }
-        match self.calls.ask(&self.node, home, Question::Status(lane), DEADLINE, || true).await {
-            Some(Reply::Status(status)) => status,
-            _ => None,
-        }
+    pub fn status(&self, lane: LaneName) -> BoxFuture<'_, Option<LaneStatus>> {
+        Box::pin(async move {
+            let home = home_of(&self.node, &lane)?;
+            if home == self.node.number() {
+                return self.decider.status(&lane);
+            }
+            match self.calls.ask(&self.node, home, Question::Status(lane), DEADLINE, || true).await {
+                Some(Reply::Status(status)) => status,
+                _ => None,
+            }
+        })
     }
 }
 

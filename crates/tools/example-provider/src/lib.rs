@@ -23,6 +23,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use clap::Args;
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -61,19 +62,21 @@ struct Provider {
 ///
 /// # Errors
 /// An address that cannot be listened on.
-pub async fn run(arguments: ExampleProviderArgs) -> io::Result<()> {
-    let listener = TcpListener::bind(arguments.address).await?;
-    writeln!(io::stdout(), "example provider listens on http://{}", listener.local_addr()?)?;
-    let provider = Arc::new(Provider { key: arguments.key, tally: Tally::default() });
-    let router = Router::new()
-        .route("/v1/chat/completions", post(chat))
-        .route("/v1/embeddings", post(embeddings))
-        .route("/v1/messages", post(messages))
-        .route("/v1/messages/count_tokens", post(count_tokens))
-        .route("/v1/models", get(models))
-        .route("/calls", get(calls))
-        .with_state(provider);
-    axum::serve(listener, router).await
+pub fn run(arguments: ExampleProviderArgs) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(async move {
+        let listener = TcpListener::bind(arguments.address).await?;
+        writeln!(io::stdout(), "example provider listens on http://{}", listener.local_addr()?)?;
+        let provider = Arc::new(Provider { key: arguments.key, tally: Tally::default() });
+        let router = Router::new()
+            .route("/v1/chat/completions", post(chat))
+            .route("/v1/embeddings", post(embeddings))
+            .route("/v1/messages", post(messages))
+            .route("/v1/messages/count_tokens", post(count_tokens))
+            .route("/v1/models", get(models))
+            .route("/calls", get(calls))
+            .with_state(provider);
+        axum::serve(listener, router).await
+    })
 }
 
 async fn chat(State(provider): State<Arc<Provider>>, headers: HeaderMap, body: Json<Value>) -> Response {

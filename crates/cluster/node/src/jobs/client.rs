@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{Applied, BatchId, Change, FileId, LeaseRequest, QueueName};
@@ -115,16 +116,25 @@ impl Node {
     }
 
     /// Asks the leader of a group, and whoever leads it next.
-    async fn ask_jobs(&self, group: u8, request: &JobRequest, within: Duration) -> Result<JobResponse, JobError> {
-        let late = Instant::now() + within;
-        loop {
-            match self.ask_leader(group, request, within).await {
-                Err(JobError::Unavailable(failure)) if request.may_be_repeated(&failure) && Instant::now() < late => {
-                    sleep(PAUSE).await;
+    fn ask_jobs<'a>(
+        &'a self,
+        group: u8,
+        request: &'a JobRequest,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<JobResponse, JobError>> {
+        Box::pin(async move {
+            let late = Instant::now() + within;
+            loop {
+                match self.ask_leader(group, request, within).await {
+                    Err(JobError::Unavailable(failure))
+                        if request.may_be_repeated(&failure) && Instant::now() < late =>
+                    {
+                        sleep(PAUSE).await;
+                    }
+                    answer => return answer,
                 }
-                answer => return answer,
             }
-        }
+        })
     }
 
     async fn ask_leader(&self, group: u8, request: &JobRequest, within: Duration) -> Result<JobResponse, JobError> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ractor::ActorRef;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -42,51 +43,53 @@ pub(crate) struct ChangeClient {
 impl ChangeClient {
     /// Makes a change; returns when it holds on every node. When another node leads before it is answered, or the answer is lost, it is
     /// asked for again by the same number: it is made once.
-    pub(crate) async fn change(&self, change: Change) -> Result<Applied, ChangeError> {
-        let at_ms = self.environment.clock.wall_ms();
-        let change = match author() {
-            Some(author) => Change::Signed(Box::new(Signed { author, at_ms, change })),
-            None => change,
-        };
-        let id = self.environment.entropy.bits();
-        let given_up = Instant::now() + CHANGE_DEADLINE + LEADER_DEADLINE;
-        let mut late = Instant::now() + LEADER_DEADLINE;
-        loop {
-            let term = self.meta.term();
-            let made = match self.meta.leader() {
-                Some(leader) if leader == self.peers.me() => self.change_here(id, change.clone()).await,
-                // The leader of group 0 may change while it is asked: the change has an id, so asking the next one cannot make it twice.
-                Some(there) => tokio::select! {
-                    made = self.change_there(there, id, change.clone()) => match made {
-                        Ok(made) => made,
-                        Err(_) if Instant::now() >= given_up => return Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)),
-                        Err(error) => {
-                            tracing::debug!(leader = there, %error, "a change is asked for again");
-                            sleep(LEADER_PAUSE).await;
+    pub(crate) fn change(&self, change: Change) -> BoxFuture<'_, Result<Applied, ChangeError>> {
+        Box::pin(async move {
+            let at_ms = self.environment.clock.wall_ms();
+            let change = match author() {
+                Some(author) => Change::Signed(Box::new(Signed { author, at_ms, change })),
+                None => change,
+            };
+            let id = self.environment.entropy.bits();
+            let given_up = Instant::now() + CHANGE_DEADLINE + LEADER_DEADLINE;
+            let mut late = Instant::now() + LEADER_DEADLINE;
+            loop {
+                let term = self.meta.term();
+                let made = match self.meta.leader() {
+                    Some(leader) if leader == self.peers.me() => self.change_here(id, change.clone()).await,
+                    // The leader of group 0 may change while it is asked: the change has an id, so asking the next one cannot make it twice.
+                    Some(there) => tokio::select! {
+                        made = self.change_there(there, id, change.clone()) => match made {
+                            Ok(made) => made,
+                            Err(_) if Instant::now() >= given_up => return Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)),
+                            Err(error) => {
+                                tracing::debug!(leader = there, %error, "a change is asked for again");
+                                sleep(LEADER_PAUSE).await;
+                                continue;
+                            }
+                        },
+                        () = self.other_leadership(term) => {
+                            late = Instant::now() + LEADER_DEADLINE;
                             continue;
                         }
                     },
-                    () = self.other_leadership(term) => {
-                        late = Instant::now() + LEADER_DEADLINE;
-                        continue;
-                    }
-                },
-                None => Err(ChangeFailure::NotLeader),
-            };
+                    None => Err(ChangeFailure::NotLeader),
+                };
 
-            match made {
-                Ok(applied) => {
-                    // The caller reads its own write: this node answers once it has applied the change too.
-                    self.await_local_apply(id).await;
-                    return checked(applied);
+                match made {
+                    Ok(applied) => {
+                        // The caller reads its own write: this node answers once it has applied the change too.
+                        self.await_local_apply(id).await;
+                        return checked(applied);
+                    }
+                    Err(ChangeFailure::NotLeader) if Instant::now() >= late => {
+                        return Err(ChangeError::Unavailable(ChangeFailure::NoLeader));
+                    }
+                    Err(ChangeFailure::NotLeader) => sleep(LEADER_PAUSE).await,
+                    Err(failure) => return Err(ChangeError::Unavailable(failure)),
                 }
-                Err(ChangeFailure::NotLeader) if Instant::now() >= late => {
-                    return Err(ChangeError::Unavailable(ChangeFailure::NoLeader));
-                }
-                Err(ChangeFailure::NotLeader) => sleep(LEADER_PAUSE).await,
-                Err(failure) => return Err(ChangeError::Unavailable(failure)),
             }
-        }
+        })
     }
 
     async fn change_here(&self, id: u128, change: Change) -> Result<Applied, ChangeFailure> {

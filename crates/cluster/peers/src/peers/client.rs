@@ -91,8 +91,7 @@ impl Peers {
         request: &Request,
         deadline: Duration,
     ) -> Result<A, PeerError> {
-        let request = Bytes::from(encode(request));
-        let answer = self.calls.call(tollgate_transport::NodeId(to), request, deadline).await?;
+        let answer = self.calls.call(tollgate_transport::NodeId(to), encode_request(request), deadline).await?;
         decode(&answer).map_err(|error| PeerError::Garbled(error.to_string()))
     }
 
@@ -126,7 +125,7 @@ impl Peers {
 
 impl tollgate_raft::Calls for Peers {
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
-        let request = Bytes::from(encode(&Request::Raft(call)));
+        let request = encode_request(&Request::Raft(call));
         let answer = self.calls.call(tollgate_transport::NodeId(to), request, deadline);
         async move {
             match answer.await {
@@ -137,6 +136,11 @@ impl tollgate_raft::Calls for Peers {
         }
         .boxed()
     }
+}
+
+/// Not generic, so that the encoder of every kind of request is compiled here and not in each crate that makes a call.
+fn encode_request(request: &Request) -> Bytes {
+    Bytes::from(encode(request))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::{Extension, Router};
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -42,17 +43,19 @@ impl AdminSocket {
     }
 
     /// Answers everything that comes, until it is aborted.
-    pub async fn serve(self, api: Api) {
-        let router = api.router.layer(Extension(Origin::Operator));
-        loop {
-            match self.listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(answer(stream, router.clone()))),
-                Err(error) => {
-                    tracing::warn!(%error, "no connection to the admin socket could be taken");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+    pub fn serve(self, api: Api) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let router = api.router.layer(Extension(Origin::Operator));
+            loop {
+                match self.listener.accept().await {
+                    Ok((stream, _)) => drop(tokio::spawn(answer(stream, router.clone()))),
+                    Err(error) => {
+                        tracing::warn!(%error, "no connection to the admin socket could be taken");
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                    }
                 }
             }
-        }
+        })
     }
 }
 

@@ -166,7 +166,7 @@ mod tests {
         let address = listener.address().expect("it is bound");
         let (stop, stopped) = oneshot::channel::<()>();
         let (_, apis) = watch::channel(Api { router, gateway: None, pages: Arc::default(), proxies: Arc::default() });
-        tokio::spawn(listener.serve(apis, async { stopped.await.unwrap_or_default() }, Duration::ZERO));
+        tokio::spawn(listener.serve(apis, Box::pin(async { stopped.await.unwrap_or_default() }), Duration::ZERO));
         (waiting, TcpStream::connect(address).await.expect("it listens"), stop)
     }
 

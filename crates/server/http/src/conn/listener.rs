@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::BytesMut;
+use futures::future::BoxFuture;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::Join;
@@ -63,55 +64,61 @@ impl Listener {
 
     /// Serves until `stop` resolves, then takes no more connections, and lets those that are under way finish for at most `grace`. Each
     /// connection is answered by the API that there is when it begins.
-    pub async fn serve(self, api: watch::Receiver<Api>, stop: impl Future<Output = ()>, grace: Duration) {
-        let stopping = watch::Sender::new(false);
-        let mut table = ConnectionTable::new(&self.bounds);
-        let permits = Arc::new(Semaphore::new(table.sockets()));
-        tokio::pin!(stop);
-        loop {
-            let accepted = async {
-                let permit = Arc::clone(&permits).acquire_owned().await.expect("nobody closes the semaphore");
-                (self.listener.accept().await, permit)
-            };
+    pub fn serve(
+        self,
+        api: watch::Receiver<Api>,
+        mut stop: BoxFuture<'static, ()>,
+        grace: Duration,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let stopping = watch::Sender::new(false);
+            let mut table = ConnectionTable::new(&self.bounds);
+            let permits = Arc::new(Semaphore::new(table.sockets()));
+            loop {
+                let accepted = async {
+                    let permit = Arc::clone(&permits).acquire_owned().await.expect("nobody closes the semaphore");
+                    (self.listener.accept().await, permit)
+                };
 
-            // A connection that was displaced holds its socket for a moment longer.
-            let (accepted, permit) = tokio::select! {
-                () = &mut stop => break,
-                accepted = accepted => accepted,
-            };
+                // A connection that was displaced holds its socket for a moment longer.
+                let (accepted, permit) = tokio::select! {
+                    () = &mut stop => break,
+                    accepted = accepted => accepted,
+                };
 
-            match accepted {
-                Ok((stream, _)) => {
-                    let stream = shared(stream);
-                    let slot = table.admit(&stream);
-                    let connection = Connection {
-                        stream,
-                        admission: slot.admission,
-                        bounds: self.bounds,
-                        tls: self.tls.clone(),
-                        api: api.borrow().clone(),
-                        apis: api.clone(),
-                        stopping: stopping.subscribe(),
-                    };
-                    tokio::spawn(async move {
-                        connection.serve().await;
-                        drop((slot, permit));
-                    });
-                }
-                Err(error) if is_of_one_connection(&error) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "no connection could be taken");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                match accepted {
+                    Ok((stream, _)) => {
+                        let stream = shared(stream);
+                        let slot = table.admit(&stream);
+                        let connection = Connection {
+                            stream,
+                            admission: slot.admission,
+                            bounds: self.bounds,
+                            tls: self.tls.clone(),
+                            api: api.borrow().clone(),
+                            apis: api.clone(),
+                            stopping: stopping.subscribe(),
+                        };
+                        tokio::spawn(async move {
+                            connection.serve().await;
+                            drop((slot, permit));
+                        });
+                    }
+                    Err(error) if is_of_one_connection(&error) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "no connection could be taken");
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                    }
                 }
             }
-        }
 
-        // From here on clients are refused, and go to another node.
-        drop(self.listener);
-        stopping.send_replace(true);
-        if tokio::time::timeout(grace, stopping.closed()).await.is_err() {
-            tracing::warn!("some requests did not finish in time and are cut off");
-        }
+            // From here on clients are refused, and go to another node.
+            drop(self.listener);
+            stopping.send_replace(true);
+            if tokio::time::timeout(grace, stopping.closed()).await.is_err() {
+                tracing::warn!("some requests did not finish in time and are cut off");
+            }
+        })
     }
 }
 

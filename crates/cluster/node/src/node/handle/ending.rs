@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::{join, join_all};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -60,27 +61,29 @@ impl Node {
 
     /// Hands every leadership that another node can take up to that node, without a loss. Requests are answered all the while, and
     /// from then on forwarded.
-    pub async fn drain(&self) {
-        let _paused = self.hand_over(SupervisorMsg::Drain).await;
+    pub fn drain(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _paused = self.hand_over(SupervisorMsg::Drain).await;
 
-        // Group 0 is handed over when the shards are.
-        if self.meta.leader() == Some(self.me)
-            && let Some(to) = self.meta.successors().into_iter().filter(|node| self.peers.is_alive(*node)).min()
-        {
-            self.meta.transfer(to).await;
-        }
-
-        // Requests are answered here until others lead.
-        let leads_nothing = async {
-            let leads = || self.reporter.kept_groups().iter().any(|group| group.leader.is_none() || group.leads);
-            while self.has_successors() && (leads() || self.meta.leader() == Some(self.me)) {
-                sleep(PAUSE).await;
+            // Group 0 is handed over when the shards are.
+            if self.meta.leader() == Some(self.me)
+                && let Some(to) = self.meta.successors().into_iter().filter(|node| self.peers.is_alive(*node)).min()
+            {
+                self.meta.transfer(to).await;
             }
-        };
 
-        if timeout(SUCCESSION_DEADLINE, leads_nothing).await.is_err() {
-            tracing::warn!("some leaderships were not taken up by other nodes");
-        }
+            // Requests are answered here until others lead.
+            let leads_nothing = async {
+                let leads = || self.reporter.kept_groups().iter().any(|group| group.leader.is_none() || group.leads);
+                while self.has_successors() && (leads() || self.meta.leader() == Some(self.me)) {
+                    sleep(PAUSE).await;
+                }
+            };
+
+            if timeout(SUCCESSION_DEADLINE, leads_nothing).await.is_err() {
+                tracing::warn!("some leaderships were not taken up by other nodes");
+            }
+        })
     }
 
     /// True if another node could lead what this one does.
@@ -96,10 +99,12 @@ impl Node {
     }
 
     /// Ends every leadership that is left without a loss, and stops. Requests from here on are refused.
-    pub async fn stop(&self) {
-        let _paused = self.hand_over(SupervisorMsg::HandOver).await;
-        self.supervisor.stop(None);
-        self.stop_groups().await;
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _paused = self.hand_over(SupervisorMsg::HandOver).await;
+            self.supervisor.stop(None);
+            self.stop_groups().await;
+        })
     }
 
     /// Waits for the handovers that `order` begins, and for alerts on their way. No other alert is sent while the guard is kept.
