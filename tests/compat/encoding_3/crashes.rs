@@ -52,7 +52,7 @@ fn single_node_survives_a_crash_after_every_write() {
 
 #[test]
 fn cluster_survives_crashes_throughout_the_migration() {
-    check_outages("replaced", 11);
+    check_outages("replaced", 17);
 }
 
 #[test]
