@@ -24,7 +24,8 @@ use tollgate_gateway::Gateway;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
+
+use crate::erased::documented;
 
 /// Results are large, and texts. Errors are put into other forms further out.
 pub(crate) fn compression() -> CompressionLayer<impl Predicate> {
@@ -33,35 +34,37 @@ pub(crate) fn compression() -> CompressionLayer<impl Predicate> {
 }
 
 /// The batch APIs of OpenAI and Anthropic.
+#[inline]
 pub(crate) fn provider_protocols() -> Router<Arc<Gateway>> {
     let router = openai::router().merge(anthropic::router());
     router.layer(compression())
 }
 
 /// The calls of the batch service.
+#[inline]
 pub(crate) fn routes(router: OpenApiRouter<Arc<Gateway>>) -> OpenApiRouter<Arc<Gateway>> {
     router
-        .routes(routes!(queues::create, queues::list))
-        .routes(routes!(queues::get, queues::change, queues::delete))
-        .routes(routes!(queues::pause))
-        .routes(routes!(queues::resume))
-        .routes(routes!(queues::drain))
-        .routes(routes!(queues::clear))
-        .routes(routes!(upload::submit))
-        .routes(routes!(batches::list))
-        .routes(routes!(batches::get, batches::delete))
-        .routes(routes!(batches::cancel))
-        .routes(routes!(batches::retry_failed))
-        .routes(routes!(batches::results))
-        .routes(routes!(batches::events))
-        .routes(routes!(batches::messages))
-        .routes(routes!(dead_letters::list))
-        .routes(routes!(dead_letters::redrive))
-        .routes(routes!(workers::list, workers::scale))
-        .routes(routes!(workers::get, workers::dismiss))
-        .routes(routes!(workers::logs))
-        .routes(routes!(messages::submit))
-        .routes(routes!(messages::get, messages::cancel))
-        .routes(routes!(webhooks::secret))
+        .routes(documented!(queues: create, list))
+        .routes(documented!(queues: get, change, delete))
+        .routes(documented!(queues: pause))
+        .routes(documented!(queues: resume))
+        .routes(documented!(queues: drain))
+        .routes(documented!(queues: clear))
+        .routes(documented!(upload: submit))
+        .routes(documented!(batches: list))
+        .routes(documented!(batches: get, delete))
+        .routes(documented!(batches: cancel))
+        .routes(documented!(batches: retry_failed))
+        .routes(documented!(batches: results))
+        .routes(documented!(batches: events))
+        .routes(documented!(batches: messages))
+        .routes(documented!(dead_letters: list))
+        .routes(documented!(dead_letters: redrive))
+        .routes(documented!(workers: list, scale))
+        .routes(documented!(workers: get, dismiss))
+        .routes(documented!(workers: logs))
+        .routes(documented!(messages: submit))
+        .routes(documented!(messages: get, cancel))
+        .routes(documented!(webhooks: secret))
         .layer(compression())
 }

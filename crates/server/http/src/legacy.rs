@@ -18,6 +18,8 @@ use serde_json::{Value, json};
 use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
 
+use crate::erased::erased;
+
 /// Root of the paths, which clients may leave out.
 const ROOT: &str = "/api/v1";
 
@@ -25,27 +27,28 @@ const ROOT: &str = "/api/v1";
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
 /// The calls.
+#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     let calls = Router::new()
-        .route("/message/batch", post(messages::submit_batch))
-        .route("/message/create", post(messages::submit))
-        .route("/message/read/{message}", get(messages::read))
-        .route("/message/delete/{message}", delete(messages::delete))
-        .route("/batch/{batch}/messages", get(messages::of_batch))
-        .route("/batch/{batch}/results", get(messages::results))
-        .route("/queues", get(queues::list))
-        .route("/queues/", get(queues::list))
-        .route("/queue/create", post(queues::create))
-        .route("/queue/{queue}", get(queues::get))
-        .route("/queue/delete/{queue}", delete(queues::delete))
-        .route("/queue/clear/{queue}", post(queues::clear))
-        .route("/providers", get(providers::list))
-        .route("/provider/create", post(providers::create))
-        .route("/provider/update/{provider}", patch(providers::update))
-        .route("/provider/delete/{provider}", delete(providers::delete))
-        .route("/worker/create/{queue}", post(queues::add_workers))
-        .route("/worker/logs/{worker}", get(queues::worker_log))
-        .route("/worker/delete/{worker}", delete(queues::dismiss_worker))
+        .route("/message/batch", post(erased!(messages::submit_batch)))
+        .route("/message/create", post(erased!(messages::submit)))
+        .route("/message/read/{message}", get(erased!(messages::read)))
+        .route("/message/delete/{message}", delete(erased!(messages::delete)))
+        .route("/batch/{batch}/messages", get(erased!(messages::of_batch)))
+        .route("/batch/{batch}/results", get(erased!(messages::results)))
+        .route("/queues", get(erased!(queues::list)))
+        .route("/queues/", get(erased!(queues::list)))
+        .route("/queue/create", post(erased!(queues::create)))
+        .route("/queue/{queue}", get(erased!(queues::get)))
+        .route("/queue/delete/{queue}", delete(erased!(queues::delete)))
+        .route("/queue/clear/{queue}", post(erased!(queues::clear)))
+        .route("/providers", get(erased!(providers::list)))
+        .route("/provider/create", post(erased!(providers::create)))
+        .route("/provider/update/{provider}", patch(erased!(providers::update)))
+        .route("/provider/delete/{provider}", delete(erased!(providers::delete)))
+        .route("/worker/create/{queue}", post(erased!(queues::add_workers)))
+        .route("/worker/logs/{worker}", get(erased!(queues::worker_log)))
+        .route("/worker/delete/{worker}", delete(erased!(queues::dismiss_worker)))
         .layer(from_fn(translate_errors));
     Router::new().nest(ROOT, calls.clone()).merge(calls)
 }

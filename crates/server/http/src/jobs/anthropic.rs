@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::confirmation::Confirmation;
+use crate::erased::erased;
 use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, bad_request};
 use axum::body::Body;
@@ -37,12 +38,13 @@ const MAX_LISTED: usize = 1_000;
 const USUAL_LIMIT: usize = 20;
 
 /// The calls.
+#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     Router::new()
-        .route("/anthropic/v1/messages/batches", post(create).get(list))
-        .route("/anthropic/v1/messages/batches/{batch}", get(find).delete(delete))
-        .route("/anthropic/v1/messages/batches/{batch}/cancel", post(cancel))
-        .route("/anthropic/v1/messages/batches/{batch}/results", get(results))
+        .route("/anthropic/v1/messages/batches", post(erased!(create)).get(erased!(list)))
+        .route("/anthropic/v1/messages/batches/{batch}", get(erased!(find)).delete(erased!(delete)))
+        .route("/anthropic/v1/messages/batches/{batch}/cancel", post(erased!(cancel)))
+        .route("/anthropic/v1/messages/batches/{batch}/results", get(erased!(results)))
 }
 
 /// A request of a batch.

@@ -10,15 +10,18 @@ use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use tollgate_gateway::Gateway;
 
+use crate::erased::erased;
+
 /// The calls.
+#[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     // Files are as large as the batch service takes them.
-    let files = post(files::create).layer(DefaultBodyLimit::disable()).get(files::list);
+    let files = post(erased!(files::create)).layer(DefaultBodyLimit::disable()).get(erased!(files::list));
     Router::new()
         .route("/openai/v1/files", files)
-        .route("/openai/v1/files/{file}", get(files::get).delete(files::delete))
-        .route("/openai/v1/files/{file}/content", get(files::content))
-        .route("/openai/v1/batches", post(batches::create).get(batches::list))
-        .route("/openai/v1/batches/{batch}", get(batches::get))
-        .route("/openai/v1/batches/{batch}/cancel", post(batches::cancel))
+        .route("/openai/v1/files/{file}", get(erased!(files::get)).delete(erased!(files::delete)))
+        .route("/openai/v1/files/{file}/content", get(erased!(files::content)))
+        .route("/openai/v1/batches", post(erased!(batches::create)).get(erased!(batches::list)))
+        .route("/openai/v1/batches/{batch}", get(erased!(batches::get)))
+        .route("/openai/v1/batches/{batch}/cancel", post(erased!(batches::cancel)))
 }
