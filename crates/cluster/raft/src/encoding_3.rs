@@ -19,7 +19,7 @@ use tollgate_storage::{GroupId, Storage};
 use crate::codec::{self, DecodeError};
 use crate::types::{Entry, NodeId, SnapshotMeta};
 
-const VERSION: u8 = 3;
+pub(crate) const VERSION: u8 = 3;
 
 /// The length of an entry's version byte and log ID (term, node and index).
 const ENTRY_HEADER_BYTES: usize = 1 + 3 * size_of::<u64>();

@@ -62,7 +62,11 @@ impl<M: Machine> Position<M> {
 
     /// Applies a command in encoding 3.
     fn replay(&mut self, command: &[u8], old_state: NewOldState) -> Result<(), DecodeError> {
-        debug_assert!(!matches!(self.migration, Migration::Unsaved), "an old command follows a current one");
+        // An old command can only continue an old state or begin an empty one. Otherwise its replay would replace the state.
+        if !matches!(self.migration, Migration::Replaying { .. }) && encode(&self.machine) != encode(&M::default()) {
+            return Err(DecodeError::Version { found: encoding_3::VERSION });
+        }
+
         let mut old = match mem::take(&mut self.migration) {
             Migration::Replaying { old, .. } => old,
             Migration::None | Migration::Unsaved => old_state(),
@@ -81,7 +85,7 @@ impl<M: Machine> Position<M> {
         Ok(())
     }
 
-    /// Converts the old state for good, if there is one.
+    /// Converts the old state, if there is one, and ends the replay.
     fn finish_replay(&mut self) -> Result<(), DecodeError> {
         if matches!(self.migration, Migration::Replaying { .. }) {
             self.refresh()?;
@@ -349,6 +353,18 @@ mod tests {
     fn open(snapshot: Option<&[u8]>) -> Replicated<Sum> {
         let arrivals = Arc::new(Arrivals::new(Arc::new(|| ())));
         Replicated::open(snapshot, arrivals, Some(|| Box::new(Digits(0)))).expect("the snapshot decodes")
+    }
+
+    #[test]
+    fn an_old_command_after_a_current_one_is_rejected_and_keeps_the_state() {
+        let state = open(None);
+        let apply = |index, command: Vec<u8>| {
+            state.apply(LogId::new(leadership(1, 1), index), &EntryPayload::Normal(Payload(command.into())), false)
+        };
+        apply(0, encode(&5_u64)).expect("the command decodes");
+        let error = apply(1, encoding_3::encode(&1_u32)).expect_err("the state is already current");
+        assert!(error.to_string().starts_with("encoded in format 3"), "{error}");
+        assert_eq!(state.read(|state| state.0), 5);
     }
 
     #[test]
