@@ -243,7 +243,7 @@ impl Node {
     }
 
     fn into_home(mut self) -> Home {
-        std::mem::replace(&mut self.home, Home::new())
+        std::mem::take(&mut self.home)
     }
 }
 

@@ -1,16 +1,24 @@
 //! Checks that read the sources and run none of them.
 
+use std::process::Stdio;
+
 use anyhow::Result;
 
 use crate::command::{cargo, run};
 use crate::steps::Steps;
 use crate::{prepare, python_package};
 
+/// A workspace of its own, which only `cargo xtask fuzz` builds.
+const FUZZERS: &str = "tests/fuzz/Cargo.toml";
+
 /// Runs all checks, the quickest first.
 pub fn lint(steps: &mut Steps) -> Result<()> {
     steps.must("format", || run(cargo(["fmt", "--all", "--check"])))?;
     steps.must("licences and sources", deny)?;
-    steps.must("Python recorder", || prepare::machine().and_then(|()| python_package::lint_recorder()))?;
+    steps.must("lock file of the fuzzers", || {
+        run(cargo(["metadata", "--format-version=1", "--locked", "--manifest-path", FUZZERS]).stdout(Stdio::null()))
+    })?;
+    steps.must("Python recorders", || prepare::machine().and_then(|()| python_package::lint_recorders()))?;
     steps.must("clippy", || {
         run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
     })?;

@@ -87,10 +87,13 @@ const CARGO_DEB: CargoTool = CargoTool { name: "cargo-deb", version: "3.8.0" };
 const OPENAPI_GENERATOR: (&str, &str) = ("openapi-generator-cli==7.26.0", "openapi-generator-cli");
 const TYPESCRIPT: &str = "typescript@5.9.3";
 
-/// Installs the tools that check `deploy/`. Outside CI, a test whose tool is missing says that it is skipped.
+/// Installs the tools that check `deploy/`. Outside CI, a failure is no error: the tests that need the tool are skipped.
 pub(crate) fn deploy_tools() -> Result<()> {
     let installed = [install_missing(&DEPLOY_PACKAGES), install_wheels(&DEPLOY_WHEELS), conda_tools()];
     for error in installed.into_iter().filter_map(Result::err) {
+        if std::env::var("CI").is_ok_and(|value| !["", "0", "false"].contains(&value.as_str())) {
+            return Err(error);
+        }
         println!("{error}; the tests of deploy/ that need it cannot run");
     }
     python_package(&workspace().join("crates/python")).map(drop)

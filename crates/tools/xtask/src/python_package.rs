@@ -12,8 +12,8 @@ use crate::skipped::SkipLog;
 /// Variable by which the tests know the program of the node that they start.
 pub(crate) const NODE: &str = "TOLLGATE_BIN";
 
-/// The program that records the fixtures of a release.
-const RECORDER: &str = "tests/compat/recorder";
+/// The programs that record the fixtures of a release.
+const RECORDERS: [&str; 2] = ["tests/compat/recorder", "tests/compat/encoding_3/record.py"];
 
 /// Checks, each a module of Python with its arguments: the quickest first.
 const CHECKS: [&[&str]; 4] = [&["ruff", "format", "--check", "-q"], &["ruff", "check", "-q"], &["mypy"], &["pytest"]];
@@ -29,14 +29,18 @@ pub(crate) fn test(node: &Path, skips: &SkipLog) -> Result<()> {
     Ok(())
 }
 
-/// Lints the recorder of fixtures by the package's rules.
-pub(crate) fn lint_recorder() -> Result<()> {
+/// Lints the recorders of fixtures by the package's rules.
+pub(crate) fn lint_recorders() -> Result<()> {
     let package = workspace().join("crates/python");
     let python = prepare::python_package(&package)?;
     for check in [&["ruff", "format", "--check", "-q"][..], &["ruff", "check", "-q"], &["mypy"]] {
         let option = if check[0] == "ruff" { "--config" } else { "--config-file" };
         let mut command = Command::new(&python);
-        command.arg("-m").args(check).args([option, "pyproject.toml"]).arg(workspace().join(RECORDER));
+        command
+            .arg("-m")
+            .args(check)
+            .args([option, "pyproject.toml"])
+            .args(RECORDERS.map(|path| workspace().join(path)));
         run(command.current_dir(&package))?;
     }
     Ok(())
