@@ -26,8 +26,9 @@ use run::Run;
 
 use crate::command::{cargo, run};
 
-/// Arguments by which cargo builds the simulation.
-const BUILD: [&str; 5] = ["--locked", "--profile", "simulation", "-p", "tollgate-simulations"];
+/// The targets of the simulation. With the whole workspace and a test selected, dependencies have the same features as
+/// in the other tests, so only the crates with planted bugs and their dependents compile again.
+const BUILD: [&str; 6] = ["--locked", "--workspace", "--bin", "simulate", "--test", "determinism"];
 
 /// Default number of seeds in which a planted bug must be found.
 const WITHIN: u64 = 2_000;
