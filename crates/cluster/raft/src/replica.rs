@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::alias::InstantOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal};
@@ -108,34 +109,36 @@ pub(crate) struct ReplicaParts {
 
 impl Replica {
     /// Starts the replica; founds the group if it is new.
-    pub(crate) async fn start(parts: ReplicaParts) -> Result<Self, GroupStartError> {
-        let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
-        let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
-        check_complete(id, &*storage, &*state.shared())?;
-        let failed = |reason: String| GroupStartError::Raft { group: id, reason };
+    pub(crate) fn start(parts: ReplicaParts) -> BoxFuture<'static, Result<Self, GroupStartError>> {
+        Box::pin(async move {
+            let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
+            let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
+            check_complete(id, &*storage, &*state.shared())?;
+            let failed = |reason: String| GroupStartError::Raft { group: id, reason };
 
-        // Before openraft reads the log, which it would find whole.
-        let config = Arc::new(config().validate().map_err(|error| failed(error.to_string()))?);
-        let raft = openraft::Raft::new(node, config, network, log.clone(), machine)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
+            // Before openraft reads the log, which it would find whole.
+            let config = Arc::new(config().validate().map_err(|error| failed(error.to_string()))?);
+            let raft = openraft::Raft::new(node, config, network, log.clone(), machine)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
 
-        let replica = Self {
-            id,
-            raft,
-            log,
-            snapshot_log_bytes,
-            state: state.shared(),
-            kept: state,
-            receiving: Receiving::default(),
-            check_quorum,
-            started: openraft::Instant::now(),
-            heard: Mutex::default(),
-            changing: tokio::sync::Mutex::default(),
-        };
+            let replica = Self {
+                id,
+                raft,
+                log,
+                snapshot_log_bytes,
+                state: state.shared(),
+                kept: state,
+                receiving: Receiving::default(),
+                check_quorum,
+                started: openraft::Instant::now(),
+                heard: Mutex::default(),
+                changing: tokio::sync::Mutex::default(),
+            };
 
-        replica.bootstrap(node, founding).await.map_err(failed)?;
-        Ok(replica)
+            replica.bootstrap(node, founding).await.map_err(failed)?;
+            Ok(replica)
+        })
     }
 
     /// Founds a new group; in one that exists, a voter that is alone need not wait for an election timeout.
