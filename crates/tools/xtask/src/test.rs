@@ -14,7 +14,7 @@ use crate::steps::Steps;
 use crate::upgrade::{self, UpgradeArgs};
 use crate::{prepare, python_package};
 
-/// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about two seconds of one core.
+/// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about a second of one core.
 const FAST_SEEDS: u64 = 4;
 const SEEDS: u64 = 40;
 const ALL_SEEDS: u64 = 500;
@@ -63,18 +63,20 @@ fn fast(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
 }
 
 fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
-    let runner = steps.must("install tools", || {
-        prepare::machine()?;
-        prepare::python_modules()?;
-        prepare::deploy_tools()?;
+    // By itself, because sudo may prompt for a password.
+    steps.must("install system packages", prepare::machine)?;
+    let runner = steps.must("build, and install other tools", || {
+        let build = || run(cargo(["test", "--no-run", "--tests"]).args(WORKSPACE));
+        beside(build, || prepare::python_modules().and_then(|()| prepare::deploy_tools()))?;
         prepare::nextest()
     })?;
-    steps.must("build", || run(cargo(["test", "--no-run", "--tests"]).args(WORKSPACE)))?;
     steps.check("Rust tests", || run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable())));
     steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
-    steps.check("Python package", || python_package::test(&debug_node(), skips));
+    steps.check("Python package, and build the simulation", || {
+        beside(|| Simulation::build().map(drop), || python_package::test(&debug_node(), skips))
+    });
 
-    let simulation = steps.must("build the simulation", Simulation::build)?;
+    let simulation = Simulation::build()?;
     steps.check("simulation tests", Simulation::test);
     steps.check("simulation seeds", || simulation.sweep(1..1 + SEEDS));
     steps.check("planted bugs", || simulation.find_planted_bugs());
@@ -105,6 +107,15 @@ fn python_only(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
         None => steps.must("build", || run(cargo(["build", "--locked", "-p", "tollgate"])).map(|()| debug_node()))?,
     };
     steps.must("Python package", || python_package::test(&node, skips))
+}
+
+/// Runs a build beside work that mostly waits, and waits for both.
+fn beside(build: impl FnOnce() -> Result<()> + Send, waiting: impl FnOnce() -> Result<()>) -> Result<()> {
+    std::thread::scope(|scope| {
+        let building = scope.spawn(build);
+        let waited = waiting();
+        building.join().expect("the build does not panic").and(waited)
+    })
 }
 
 /// A run of a profile of `.config/nextest.toml`.
