@@ -28,19 +28,30 @@ struct Position<M: Machine> {
     #[serde(skip)]
     arrival: Option<Arrival<M::Reading>>,
     #[serde(skip)]
-    migration: Migration,
+    migration: Migration<M>,
 }
 
 /// The progress of a state's migration from [`encoding_3`].
 #[derive(Default)]
-enum Migration {
+enum Migration<M> {
     /// There is nothing to migrate.
     #[default]
     None,
     /// All commands so far were in encoding 3. The machine is a converted copy for readers, which `is_stale` after each command.
-    Replaying { old: Box<dyn OldState>, is_stale: bool },
+    Replaying {
+        old: Box<dyn OldState>,
+        is_stale: bool,
+        /// A pointer, so that the decoder of `M` is not compiled in each crate that reads the state.
+        decode: fn(&[u8]) -> Result<M, DecodeError>,
+    },
     /// The machine is converted, and no snapshot holds it yet.
     Unsaved,
+}
+
+impl<M: Machine> Migration<M> {
+    fn replaying(old: Box<dyn OldState>) -> Self {
+        Self::Replaying { old, is_stale: true, decode: decode_state }
+    }
 }
 
 impl<M: Machine> Default for Position<M> {
@@ -57,7 +68,7 @@ impl<M: Machine> Position<M> {
         let mut old = old_state();
         let read = old.load(snapshot)?;
         let (applied, membership) = decode(&[&[codec::VERSION], &snapshot[read..]].concat())?;
-        Ok(Self { applied, membership, migration: Migration::Replaying { old, is_stale: true }, ..Self::default() })
+        Ok(Self { applied, membership, migration: Migration::replaying(old), ..Self::default() })
     }
 
     /// Applies a command in encoding 3.
@@ -72,14 +83,14 @@ impl<M: Machine> Position<M> {
             Migration::None | Migration::Unsaved => old_state(),
         };
         let applied = old.apply(command);
-        self.migration = Migration::Replaying { old, is_stale: true };
+        self.migration = Migration::replaying(old);
         applied
     }
 
     /// Brings the machine up to date with the old state. This copies the whole state, so it is done on demand.
     fn refresh(&mut self) -> Result<(), DecodeError> {
-        if let Migration::Replaying { old, is_stale: is_stale @ true } = &mut self.migration {
-            self.machine = decode_state(&old.converted())?;
+        if let Migration::Replaying { old, is_stale: is_stale @ true, decode } = &mut self.migration {
+            self.machine = decode(&old.converted())?;
             *is_stale = false;
         }
         Ok(())
