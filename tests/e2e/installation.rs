@@ -1,7 +1,7 @@
 //! Commands for those who install a node: `config check`, `version` and `man`.
 
 use serde_json::Value;
-use tollgate_test_support::binary::run;
+use tollgate_test_support::binary::{run, tollgate};
 use tollgate_test_support::node::Home;
 
 /// None of these commands needs a node.
@@ -47,5 +47,15 @@ fn there_is_a_manual_page_for_each_command_that_the_main_one_refers_to() {
     assert!(pages.contains(&"tollgate-backup"), "{main}");
     for page in pages {
         assert!(home.data().join(format!("{page}.1")).is_file(), "{page}");
+    }
+}
+
+#[test]
+fn the_settings_of_the_allocator_are_compiled_in() {
+    let mut command = tollgate();
+    let output = command.arg("version").env("_RJEM_MALLOC_CONF", "stats_print:true").output().expect("it starts");
+    let report = String::from_utf8_lossy(&output.stderr);
+    for setting in ["opt.dirty_decay_ms: 1000 ", "opt.cache_oblivious: false", "opt.tcache_max: 8192"] {
+        assert!(report.contains(setting), "{setting} is missing from:\n{report}");
     }
 }

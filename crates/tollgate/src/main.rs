@@ -8,14 +8,11 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use tollgate_allocator as _;
 use tollgate_client::command::{self, AnalyticsArguments, Connection};
 use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
-
-/// An answer allocates and frees a few kilobytes on several threads, which costs less here than in the allocator of the C library.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A rate limiter that never admits more than the limit and answers from memory.
 #[derive(Parser)]

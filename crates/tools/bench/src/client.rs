@@ -18,7 +18,7 @@ use crate::http::ask;
 use crate::process::node_server;
 use crate::redis::RedisServer;
 use xtask::command::build_release;
-use xtask::prepare::{self, target, workspace};
+use xtask::prepare::{self, workspace};
 
 /// Options of `cargo xtask bench client`.
 #[derive(Args)]
@@ -107,7 +107,7 @@ const LIMIT: &str = r#"{"match": {"endpoint": "bench"}, "by": ["user"], "rate": 
 
 /// Measures all clients in turns, each with a single thread.
 pub(crate) fn client(args: &ClientArgs) -> Result<()> {
-    build_release(&["tollgate", "tollgate-bench"])?;
+    build_release()?;
     let python = prepare::python_limiters()?;
     let node = node_server(&[])?;
     ask(node.address(), "PUT", "/v1/limits/bench", LIMIT)?;
@@ -120,7 +120,7 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
         let script = workspace().join("crates/tools/bench/src/client.py");
         let (name, url) = match measured {
             Measured::Rust(mode) => {
-                let mut command = Command::new(target().join("release/tollgate-bench"));
+                let mut command = Command::new(std::env::current_exe()?);
                 command.args(["rust-client", &node, &args.seconds.to_string()]);
                 return figures(command.arg(mode));
             }

@@ -52,7 +52,7 @@ const FORMING: Duration = Duration::from_secs(20);
 
 /// Measures one node and three in turns.
 pub(crate) fn cluster(args: &ClusterArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let load =
         Load { connections: args.connections, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
     let mut measured: BTreeMap<(Kind, Place), Vec<Measured>> = BTreeMap::new();

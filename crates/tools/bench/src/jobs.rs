@@ -63,7 +63,7 @@ const LATENCY_ROUNDS: usize = 7;
 
 /// Measures all of it.
 pub(crate) fn jobs(args: &JobsArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let mut command = Command::new(target().join("release/tollgate"));
     command.args(["example-provider", "--address", "127.0.0.1:0"]);
     let provider = Server::start(command, None)?;

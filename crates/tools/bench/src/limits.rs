@@ -14,7 +14,7 @@ const CHANGES: u64 = 500;
 
 /// Measures a node with each number of limits.
 pub(crate) fn limits() -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let rows = [10, 10_000].into_iter().map(measure).collect::<Result<Vec<_>>>()?;
     let columns = ["limits", "p50 ms", "p90 ms", "KiB written"].map(Column::Number);
     println!("{}", tollgate_table::render(columns, rows, Style::Markdown));

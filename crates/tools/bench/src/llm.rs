@@ -42,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Measures the ways in turns. The CPU is that of whoever stands between client and provider, or else of the provider.
 pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let mut command = Command::new(target().join("release/tollgate"));
     command.args(["example-provider", "--address", "127.0.0.1:0"]);
     let provider = Server::start(command, None)?;

@@ -22,11 +22,9 @@ mod upstream;
 
 use anyhow::Result;
 use clap::Parser;
+// As in a node, so that the bare handler pays the same for memory.
+use tollgate_allocator as _;
 use xtask::measuring_test::print_table_of;
-
-/// The allocator of a node, so that the bare handler that it is compared with pays the same for memory.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The test that measures decisions while all receivers of alerts hang.
 const HANGING: &str = "hanging::latencies_are_these_while_all_receivers_hang";

@@ -45,7 +45,7 @@ const LIMITS: [(&str, &str); 4] = [
 
 /// Fills a node with buckets of 14-byte users and measures what its memory grew by.
 pub(crate) fn memory(args: &MemoryArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     if let Some(minutes) = args.soak {
         return soak(minutes, args.svg.as_deref());
     }

@@ -56,7 +56,7 @@ const COUNTED_EVERY: Duration = Duration::from_millis(500);
 
 /// Measures all states in turns, and how fast Redis is told.
 pub(crate) fn redis(args: &RedisArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let load = Load { connections: 32, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
     let mut measured: Vec<Vec<Measured>> = STATES.iter().map(|_| Vec::new()).collect();
     for _round in 0..args.rounds {

@@ -11,7 +11,6 @@ use crate::load::{self, ACQUIRE, ACQUIRE_MANY, Load, Measured, Target, batches_o
 use crate::process::{Server, node_server};
 use crate::report::{median, print_table, write_plot};
 use xtask::command::build_release;
-use xtask::prepare::target;
 
 /// Options of `cargo xtask bench http`.
 #[derive(Args)]
@@ -38,7 +37,7 @@ pub(crate) struct HttpArgs {
 
 /// Measures a node and a bare handler in turns.
 pub(crate) fn http(args: &HttpArgs) -> Result<()> {
-    build_release(&["tollgate", "tollgate-bench"])?;
+    build_release()?;
     let duration = Duration::from_secs(args.seconds);
     let load = Load { connections: args.connections, duration, pace: Duration::ZERO };
     let (mut bare, mut node, mut batches) = (Vec::new(), Vec::new(), Vec::new());
@@ -71,7 +70,7 @@ fn measure(server: &Server, load: &Load, users: u64, batch: usize) -> Result<Mea
 }
 
 fn bare_axum_server() -> Result<Server> {
-    let mut command = Command::new(target().join("release/tollgate-bench"));
+    let mut command = Command::new(std::env::current_exe()?);
     command.arg("bare-axum");
     Server::start(command, None)
 }

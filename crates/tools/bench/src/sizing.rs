@@ -70,7 +70,7 @@ enum Traffic {
 /// Measures CPU time at fixed rates, then memory and disk as buckets are added.
 pub(crate) fn sizing(args: &SizingArgs) -> Result<()> {
     if args.binary.is_none() {
-        build_release(&["tollgate"])?;
+        build_release()?;
     }
     let binary = args.binary.clone().unwrap_or_else(|| target().join("release/tollgate"));
     let start = || Cluster::start_binary(&binary, NODES, &format!("{LIMITS}{MORE_CONFIG}"));

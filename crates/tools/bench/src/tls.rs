@@ -36,7 +36,7 @@ const GOOD_UNTIL: i32 = 2100;
 
 /// Measures the ways in turns: over connections that stay open, and with one for each request.
 pub(crate) fn tls(args: &TlsArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let folder = tempfile::tempdir()?;
     let authority = Authority::new("ca", folder.path());
     let ca = authority.certificate();

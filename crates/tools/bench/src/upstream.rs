@@ -61,7 +61,7 @@ type Done = Vec<(Duration, u64)>;
 
 /// Has three nodes advise sizes by each algorithm.
 pub(crate) fn upstream(args: &UpstreamArgs) -> Result<()> {
-    build_release(&["tollgate"])?;
+    build_release()?;
     let length = Duration::from_secs(args.seconds);
 
     // All at once: they wait for the upstream most of the time.

@@ -16,9 +16,9 @@ pub fn cargo<const N: usize>(args: [&str; N]) -> Command {
     command
 }
 
-/// Builds packages one at a time. Together they would share features, and the node would differ from that of `cargo build --release`.
-pub fn build_release(packages: &[&str]) -> Result<()> {
-    packages.iter().try_for_each(|package| run(cargo(["build", "--release", "--locked", "-p", package])))
+/// Builds `target/release/tollgate`, as `cargo run --release` does.
+pub fn build_release() -> Result<()> {
+    run(cargo(["build", "--release", "--locked", "-p", "tollgate"]))
 }
 
 /// Runs a command to its end.

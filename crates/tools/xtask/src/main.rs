@@ -62,6 +62,9 @@ fn main() -> Result<()> {
         Task::Sim(args) => sim::sim(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Sbom => components::list(),
-        Task::Bench { arguments } => run(cargo(["run", "--locked", "-p", "tollgate-bench", "--"]).args(arguments)),
+        Task::Bench { arguments } => {
+            // Fully optimized: the program holds the load generator, the Rust client and the handler that a node is compared with.
+            run(cargo(["run", "--locked", "--profile", "dist", "-p", "tollgate-bench", "--"]).args(arguments))
+        }
     }
 }
