@@ -377,5 +377,5 @@ pub fn target() -> PathBuf {
 
 /// The workspace's folder.
 pub fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).expect("xtask is in crates/tools").to_owned()
 }

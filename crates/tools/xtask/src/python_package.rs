@@ -33,15 +33,17 @@ pub(crate) fn test(node: &Path, skips: &SkipLog) -> Result<()> {
 pub(crate) fn lint_recorders() -> Result<()> {
     let package = workspace().join("crates/python");
     let python = prepare::python_package(&package)?;
-    for check in [&["ruff", "format", "--check", "-q"][..], &["ruff", "check", "-q"], &["mypy"]] {
-        let option = if check[0] == "ruff" { "--config" } else { "--config-file" };
-        let mut command = Command::new(&python);
-        command
-            .arg("-m")
-            .args(check)
-            .args([option, "pyproject.toml"])
-            .args(RECORDERS.map(|path| workspace().join(path)));
-        run(command.current_dir(&package))?;
+    let checks: [&[&str]; 3] = [
+        &["ruff", "format", "--check", "-q", "--config=pyproject.toml"],
+        &["ruff", "check", "-q", "--config=pyproject.toml"],
+        &["mypy", "--config-file=pyproject.toml"],
+    ];
+
+    // One at a time, because both have a module `record`.
+    for recorder in RECORDERS {
+        for check in checks {
+            run(Command::new(&python).arg("-m").args(check).arg(workspace().join(recorder)).current_dir(&package))?;
+        }
     }
     Ok(())
 }
