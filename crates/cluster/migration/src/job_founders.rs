@@ -1,7 +1,7 @@
 //! The nodes that found the job groups of a migrated cluster.
 //!
 //! Encoding 3 had no job groups, and the cluster's original founders may have left. So the members at the time of the conversion
-//! found them. All nodes must agree on that set for good, and [`Identity`] has no field for it in the current encoding. It is stored
+//! found them. All nodes must always agree on that set, and [`Identity`] has no field for it in the current encoding. It is stored
 //! in `founders` under the ID 0, which no node can have, as `node:instance` pairs.
 
 use std::collections::{BTreeMap, BTreeSet};

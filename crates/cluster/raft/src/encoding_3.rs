@@ -2,7 +2,7 @@
 //!
 //! Commands have changed their meaning since encoding 3, and replicas took their snapshots at different indexes. Replicas that each
 //! converted their own snapshot and log would therefore diverge. Instead, a replica applies old entries to an [`OldState`] by the old
-//! rules, and converts it for good when it applies the first command in the current encoding. That command has the same index on
+//! rules, and converts it permanently when it applies the first command in the current encoding. That command has the same index on
 //! every replica, so all of them convert the same state.
 //!
 //! Nothing is rewritten in place: votes and log IDs stay valid, and Raft resolves uncommitted entries as usual.
