@@ -1,8 +1,8 @@
 //! The batch service.
 //!
-//! [`JobDesk`] takes queues and batches in the words of the HTTP API, and gives results. The workers that [`start_workers`] starts are
-//! `tollgate_job_workers`'; here is what a message means to a provider, and what the receiver of a webhook is told. The state of it all is
-//! `tollgate_jobs`'.
+//! [`JobDesk`] accepts queues and batches in the types of the HTTP API, and returns results. [`start_workers`] starts the workers of
+//! `tollgate_job_workers`. This crate turns their messages into provider calls and builds the webhook payloads. `tollgate_jobs` holds the
+//! state.
 
 #![warn(missing_docs)]
 

@@ -4,7 +4,7 @@
 //! ended. From the reports follow the size (`tollgate_adaptive`), the circuit breaker of the lane, and the mode of the cluster.
 //!
 //! The node that leads the shard of a lane's name decides for the lane: its sizes, its queue and its breaker are there, and other nodes ask it.
-//! State of a lane is lost with that node, but for breakers and modes, which group 0 keeps (`tollgate_metadata::guard`).
+//! If that node fails, the lane's state is lost, except for breakers and modes: the metadata group stores those (`tollgate_metadata::guard`).
 
 #![warn(missing_docs)]
 
@@ -148,7 +148,7 @@ impl Lanes {
     /// The breaker is open: the time until it may not be.
     pub fn permit_call<'a>(&'a self, lane: &'a LaneName) -> BoxFuture<'a, Result<CallKind, Duration>> {
         Box::pin(async move {
-            // One that is closed is written down nowhere: hardly any call needs another node for this.
+            // A closed breaker is not stored, so most calls need no request to another node.
             let Some(written) = self.node.breaker(&lane.to_string()) else { return Ok(CallKind::Usual) };
             let home = home_of(&self.node, lane);
             if home == Some(self.node.number()) {

@@ -39,7 +39,7 @@ enum Bench {
     Tls(tls::TlsArgs),
     /// The same of three nodes, beside one alone in the same run: at the leader, elsewhere, warm, cold and hot.
     Cluster(cluster::ClusterArgs),
-    /// Answers of a node while its Redis works, hangs, is slow or away, and the speed at which Redis is told of decisions.
+    /// Responses of a node while Redis is healthy, hung, slow or down, and the rate at which decisions are mirrored to Redis.
     Redis(redis::RedisArgs),
     /// Goodput of the controllers of batch sizes, beside an oracle, on changing upstreams.
     Batching(batching::BatchingArgs),

@@ -1,4 +1,4 @@
-//! `cargo xtask bench redis`: answers of a node while its Redis works, hangs, is slow or away, and the speed at which Redis is told of decisions.
+//! `cargo xtask bench redis`: responses of a node while Redis is healthy, hung, slow or down, and the rate at which decisions are mirrored to Redis.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a benchmark takes real time")]
 
 use std::process::{Child, Command, Stdio};

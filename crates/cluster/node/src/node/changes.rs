@@ -57,7 +57,7 @@ impl ChangeClient {
                 let term = self.meta.term();
                 let made = match self.meta.leader() {
                     Some(leader) if leader == self.peers.me() => self.change_here(id, change.clone()).await,
-                    // The leader of group 0 may change while it is asked: the change has an id, so asking the next one cannot make it twice.
+                    // The metadata leader may change during the request. The change has an ID, so a retry cannot apply it twice.
                     Some(there) => tokio::select! {
                         made = self.change_there(there, id, change.clone()) => match made {
                             Ok(made) => made,

@@ -65,7 +65,7 @@ impl Node {
         Box::pin(async move {
             let _paused = self.hand_over(SupervisorMsg::Drain).await;
 
-            // Group 0 is handed over when the shards are.
+            // Transfer leadership of the metadata group along with that of the shards.
             if self.meta.leader() == Some(self.me)
                 && let Some(to) = self.meta.successors().into_iter().filter(|node| self.peers.is_alive(*node)).min()
             {
