@@ -113,6 +113,16 @@ fn planted_breaks_are_reported() {
 }
 
 #[test]
+fn a_conditional_derive_counts_only_if_its_feature_is_on_by_default() {
+    let edit = |path: &Path, text: String| {
+        if path.ends_with("api/Cargo.toml") { replaced(&text, "default = [\"openapi\"]", "") } else { text }
+    };
+    let changed = Sources::read(&repository("crates"), &READ, &edit);
+    let breaks = breaks(&read(Fixture::BASELINE.unpack(ARCHIVE).path()), &changed);
+    assert_reported(&breaks, "removed or changed: tollgate_api::TokenList implements ToSchema");
+}
+
+#[test]
 fn additions_and_private_changes_pass() {
     let breaks = planted(&[
         ("api/src/token.rs", "    Jobs,", "Jobs, More,"),

@@ -3,27 +3,27 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::SliceAnswer;
 
 /// The decision on one request. Its figures are those of the most restrictive limit that matched.
 ///
 /// The body of a 200; a 429 says the same and adds a problem document.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "an answer to an acquire")]
 pub struct AcquireAnswer {
     /// True if the request may pass. If not, nothing was taken from any limit.
     pub allowed: bool,
     /// Units that could be taken at once after this; `null` when no limit matched, so that none
     /// applies.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub remaining: Option<u64>,
     /// When to ask again, in milliseconds from now, rounded up: alone, the same request is then
     /// allowed. 0 if allowed; absent if a ban denies (a limit whose rate is 0). A request with
     /// `cost: 0` takes nothing and is answered as one of a single unit would be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// When the most restrictive limit would be unspent again if nothing more were taken, in
     /// milliseconds from now, rounded up. Others may take longer: see `limits`.
@@ -42,20 +42,21 @@ pub struct AcquireAnswer {
     pub ttl_ms: Option<u64>,
     /// Units for further requests, which the client decides by itself. Only if it asked for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub slice: Option<SliceAnswer>,
 }
 
 /// State of one limit after the decision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a limit")]
 pub struct LimitAnswer {
     /// Name of the limit.
-    #[schema(value_type = String)]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub name: Arc<str>,
     /// Unit of the figures below; absent for requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, nullable = false))]
     pub unit: Option<Arc<str>>,
     /// True if this limit had room for the request. In a denied answer, `false` says who denied.
     pub allowed: bool,
@@ -68,7 +69,7 @@ pub struct LimitAnswer {
     /// When this limit would allow the request, in milliseconds from now, rounded up; 0 if it does,
     /// absent for a ban.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// When this limit would be unspent again, in milliseconds from now, rounded up.
     pub reset_after_ms: u64,

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
 
 use crate::acquire_request::{default_prefix, validate_endpoint_label};
 use crate::{
-    DEFAULT_PREFIX, FieldError, Labels, MAX_LABEL_VALUE_BYTES, MAX_WAIT_MS, UnitCosts, integer, unit_costs,
-    validate_endpoint, validate_labels, validate_prefix,
+    DEFAULT_PREFIX, FieldError, Labels, MAX_LABEL_VALUE_BYTES, MAX_WAIT_MS, UnitCosts, integer, validate_endpoint,
+    validate_labels, validate_prefix,
 };
 
 /// Most items of a batch.
@@ -23,62 +22,64 @@ const MAX_RETRIES: u64 = 1_000;
 const MAX_LATENCY_MS: f64 = 86_400_000.0;
 
 /// Asks for units for many items; the body of `POST /v1/acquire_batch`.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireBatchRequest<'a> {
     /// Namespace of the request; equal labels under two prefixes are two buckets.
     #[serde(borrow, default = "default_prefix")]
-    #[schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
     /// Endpoint of the items, such as `embeddings`; also the value of the label `endpoint`.
     #[serde(borrow)]
-    #[schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
     /// Labels of each item, which limits match and count by.
     #[serde(borrow, default)]
-    #[schema(schema_with = crate::sizes::labels_schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
     /// The items, 1 to 10,000; those that are granted come back as they are. Either these or `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Vec<serde_json::Value>>, nullable = false, min_items = 1, max_items = 10_000)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<serde_json::Value>>, nullable = false, min_items = 1, max_items = 10_000))]
     pub items: Option<Vec<Box<RawValue>>>,
     /// Number of items, 1 to 10,000, where they are not sent; those that are granted come back as their places, from 0.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 10_000)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 10_000))]
     pub count: Option<u64>,
     /// Cost of each item in requests: one figure for all, or a list. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub item_costs: Option<ItemCosts>,
     /// Cost of each item in other units, such as `{"tokens": 1200}`.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
-    #[schema(schema_with = unit_costs::schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
     /// A key for each item. Items of one key are granted in their order, and one that does not fit holds up no other key. Default: all items
     /// are granted in their order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub keys: Option<Vec<String>>,
     /// The advised size of a call is a multiple of this, 1 to 10,000.
     #[serde(default = "one", deserialize_with = "integer::whole")]
-    #[schema(default = 1, minimum = 1, maximum = 10_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 1, minimum = 1, maximum = 10_000))]
     pub tile: u64,
     /// Longest time to wait for units, in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0, maximum = 600_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub max_wait_ms: u64,
     /// Number of times that units are asked for again within that time, 0 to 1,000.
     #[serde(default = "default_retries", deserialize_with = "integer::whole")]
-    #[schema(default = 3, maximum = 1_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 3, maximum = 1_000))]
     pub max_retries: u64,
     /// Priority in the queue, 1 (the highest) to 5. In a reduced mode, low priorities are refused; a request without one never is.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 5)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u64>,
 }
 
 /// Costs of the items of a batch, in requests.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(untagged, expecting = "a whole number, or a list of one for each item")]
 pub enum ItemCosts {
     /// The same for all items.
@@ -136,41 +137,43 @@ impl AcquireBatchRequest<'_> {
 }
 
 /// The answer to `POST /v1/acquire_batch`; always a 200.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the answer to an acquire_batch")]
 pub struct AcquireBatchAnswer {
     /// Number of items that may be sent.
     pub granted: u64,
     /// These items, or their places where only a `count` was sent.
-    #[schema(value_type = Vec<serde_json::Value>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<serde_json::Value>))]
     pub allowed_items: Vec<Box<RawValue>>,
     /// Names the granted items, for `POST /v1/report`; absent if none is granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_id: Option<String>,
     /// Advised number of items of one call to the upstream.
     pub batch_size: u64,
     /// Why so many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_size_reason: Option<SizeReason>,
     /// Advised number of calls to the upstream at once, of all callers together.
     #[serde(default)]
     pub concurrency: u64,
     /// Why not all items are granted; absent if they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub reason: Option<HoldReason>,
     /// When to ask for the rest, in milliseconds from now, rounded up: 0 if there is no rest, absent if waiting does not help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// Requests that wait for units of this endpoint.
     pub queue_length: u64,
 }
 
 /// Why items are not granted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HoldReason {
     /// The limits have no units left for them.
@@ -188,7 +191,8 @@ pub enum HoldReason {
 }
 
 /// Why a call should have so many items.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SizeReason {
     /// Nothing is known yet.
@@ -214,7 +218,8 @@ pub enum SizeReason {
 }
 
 /// Tells how one call with items of a batch ended; the body of `POST /v1/report`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ReportRequest {
     /// The `batch_id` of the items.
@@ -224,18 +229,18 @@ pub struct ReportRequest {
     pub succeeded: u64,
     /// Items that failed. A call of which none succeeded and some failed counts as failed.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0)]
+    #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub failed: u64,
     /// Items that the upstream refused for a limit of its own, as with a 429. That is no failure.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0)]
+    #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub throttled: u64,
     /// Latency of the call in milliseconds, with fractions; at most a day.
-    #[schema(minimum = 0, maximum = 86_400_000)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 0, maximum = 86_400_000))]
     pub latency_ms: f64,
     /// Pause that the upstream asked for, in milliseconds.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0)]
+    #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub retry_after_ms: u64,
 }
 
@@ -263,7 +268,8 @@ impl ReportRequest {
 }
 
 /// The answer to `POST /v1/report`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the answer to a report")]
 pub struct ReportAnswer {
     /// Advised number of items of the next call.

@@ -1,7 +1,6 @@
 //! Many acquires in one call, each decided on its own.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{AcquireAnswer, AcquireRequest, FieldError, Problem, QuotaExceeded, object};
 
@@ -9,12 +8,13 @@ use crate::{AcquireAnswer, AcquireRequest, FieldError, Problem, QuotaExceeded, o
 pub const MAX_REQUESTS: usize = 1000;
 
 /// The body of `POST /v1/acquire_many`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireManyRequest<'a> {
     /// At most 1000, answered in this order.
     #[serde(borrow, deserialize_with = "object::list")]
-    #[schema(max_items = 1000)]
+    #[cfg_attr(feature = "openapi", schema(max_items = 1000))]
     pub requests: Vec<AcquireRequest<'a>>,
 }
 
@@ -34,7 +34,8 @@ impl AcquireManyRequest<'_> {
 }
 
 /// The answer to `POST /v1/acquire_many`; always a 200.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the answer to an acquire_many")]
 pub struct AcquireManyAnswer {
     /// One a request, in the order of the requests.
@@ -43,7 +44,8 @@ pub struct AcquireManyAnswer {
 
 /// Outcome of one request of many. All kinds have a `status`, that of the same request sent
 /// alone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(untagged, expecting = "an answer to an acquire, or a problem document")]
 pub enum AcquireResult {
     /// It may not pass now: status 429.
@@ -55,7 +57,8 @@ pub enum AcquireResult {
 }
 
 /// An answer with the HTTP status that it would have had alone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AnswerWithStatus {
     /// Always 200.
     pub status: u16,

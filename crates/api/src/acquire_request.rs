@@ -4,11 +4,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::ToSchema;
 
 use crate::{
-    FieldError, Labels, LimitDocument, UnitCosts, integer, sizes, unit_costs, validate_endpoint, validate_labels,
-    validate_prefix,
+    FieldError, Labels, LimitDocument, UnitCosts, integer, validate_endpoint, validate_labels, validate_prefix,
 };
 
 /// Largest number of requests that a client can ask to decide by itself.
@@ -23,42 +21,43 @@ pub const MAX_WAIT_MS: u64 = 600_000;
 const DEFAULT_COST: u64 = 1;
 
 /// Asks for units of every limit that matches; the body of `POST /v1/acquire`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireRequest<'a> {
     /// Namespace of the request; equal labels under two prefixes are two buckets.
     #[serde(borrow, default = "default_prefix")]
-    #[schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
     /// Endpoint of the request, such as `users/list`; also the value of the label `endpoint`.
     #[serde(borrow)]
-    #[schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
     /// Labels of the request, which limits match and count by.
     #[serde(borrow, default)]
-    #[schema(schema_with = sizes::labels_schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
     /// Cost in requests, the unit of limits that name none; 0 takes nothing and only looks. The same as `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
-    #[schema(default = 1, format = "uint64", maximum = 18446744073709551615u64)]
+    #[cfg_attr(feature = "openapi", schema(default = 1, format = "uint64", maximum = 18446744073709551615u64))]
     pub cost: u64,
     /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
-    #[schema(schema_with = unit_costs::schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
     /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0, maximum = 600_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`, `adaptive` and `shared_strict`. There is
     /// one bucket for each prefix, endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the figures keeps what was spent.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
     /// Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this one is allowed and all its limits
     /// have `slices`, the answer may hold a `slice` of as many or fewer. Only `POST /v1/acquire` grants slices.
     #[serde(default, deserialize_with = "integer::whole", skip_serializing_if = "is_zero")]
-    #[schema(default = 0, maximum = 1_000_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 1_000_000))]
     pub slice: u64,
 }
 
@@ -139,41 +138,42 @@ pub const MIN_TTL_MS: u64 = 1_000;
 pub const MAX_TTL_MS: u64 = 86_400_000;
 
 /// Reserves units of every limit that matches; the body of `POST /v1/reserve`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ReserveRequest<'a> {
     /// Namespace of the request; equal labels under two prefixes are two buckets.
     #[serde(borrow, default = "default_prefix")]
-    #[schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
     /// Endpoint of the request, such as `users/list`; also the value of the label `endpoint`.
     #[serde(borrow)]
-    #[schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
     /// Labels of the request, which limits match and count by.
     #[serde(borrow, default)]
-    #[schema(schema_with = sizes::labels_schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
     /// Cost in requests, the unit of limits that name none; what is really spent is told by settling. The same as `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
-    #[schema(default = 1, format = "uint64", maximum = 18446744073709551615u64)]
+    #[cfg_attr(feature = "openapi", schema(default = 1, format = "uint64", maximum = 18446744073709551615u64))]
     pub cost: u64,
     /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
-    #[schema(schema_with = unit_costs::schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
     /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0, maximum = 600_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`, `adaptive` and `shared_strict`. There is
     /// one bucket for each prefix, endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the figures keeps what was spent.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
     /// Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default: the shortest `ttl` of its limits.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1_000, maximum = 86_400_000, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1_000, maximum = 86_400_000, format = "uint64"))]
     pub ttl_ms: Option<u64>,
 }
 

@@ -3,20 +3,20 @@
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, integer, port_of_address};
 
 /// The body of `POST /v1/cluster/nodes`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AddNodeRequest {
     /// Number of the node, at least 1.
     #[serde(deserialize_with = "integer::whole")]
-    #[schema(minimum = 1, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1, format = "uint64"))]
     pub id: u64,
     /// Where the other nodes reach it, as `host:port`.
-    #[schema(example = "127.0.0.1:9104")]
+    #[cfg_attr(feature = "openapi", schema(example = "127.0.0.1:9104"))]
     pub peer: String,
 }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, LabelPatterns, integer, unique_map};
 
 /// Severity of an alert, in the words of PagerDuty's events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AlertSeverity {
     /// Good to know.
@@ -22,11 +22,12 @@ pub enum AlertSeverity {
 }
 
 /// The answer to `GET /v1/alerts`. Times are in milliseconds since 1970.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of alerts")]
 pub struct AlertsAnswer {
     /// The node that evaluates the rules; `null` while none is known to.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub evaluator: Option<u64>,
     /// Receivers that are configured, by name.
     pub receivers: Vec<String>,
@@ -45,7 +46,8 @@ pub struct AlertsAnswer {
 }
 
 /// An alert that fires.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "an alert that fires")]
 pub struct FiringAlert {
     /// The name of the rule.
@@ -55,7 +57,7 @@ pub struct FiringAlert {
     /// Subject of the alert: a node, a shard, a limit; empty for the whole cluster.
     pub labels: BTreeMap<String, String>,
     /// Severity of the alert; `null` where this node is configured without the rule.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub severity: Option<AlertSeverity>,
     /// The value when it changed last.
     pub value: f64,
@@ -66,12 +68,13 @@ pub struct FiringAlert {
     /// The silences by which nobody is told, by their numbers.
     pub silenced_by: Vec<u64>,
     /// The node that is down, of which this is a consequence that nobody is told of; `null` if there is none.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub inhibited_by: Option<String>,
 }
 
 /// An alert that is over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "an alert that is over")]
 pub struct RecentAlert {
     /// The name of the rule.
@@ -85,7 +88,8 @@ pub struct RecentAlert {
 }
 
 /// A message that waits to be delivered.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a message that waits")]
 pub struct WaitingMessage {
     /// Its number.
@@ -93,7 +97,7 @@ pub struct WaitingMessage {
     /// Receiver of the message.
     pub receiver: String,
     /// The rule that it is of; `null` for a digest.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub rule: Option<String>,
     /// Kind of the message: `firing`, `resolved`, `flapping`, `undelivered` or `digest`.
     pub says: String,
@@ -108,13 +112,14 @@ pub struct WaitingMessage {
 }
 
 /// A message that was given up.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a message that was given up")]
 pub struct UndeliveredMessage {
     /// Receiver of the message.
     pub receiver: String,
     /// The rule that it was of; `null` for a digest.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub rule: Option<String>,
     /// Kind of the message.
     pub says: String,
@@ -127,16 +132,18 @@ pub struct UndeliveredMessage {
 }
 
 /// The body of `POST /v1/alerts/test`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TestAlertRequest {
     /// Receiver of the test message, by its name in the configuration.
-    #[schema(example = "slack")]
+    #[cfg_attr(feature = "openapi", schema(example = "slack"))]
     pub receiver: String,
 }
 
 /// The answer to `POST /v1/alerts/test`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the receipt of a test message")]
 pub struct TestAlertAnswer {
     /// Receiver that got it.
@@ -146,7 +153,8 @@ pub struct TestAlertAnswer {
 }
 
 /// The answer to `GET /v1/alerts/explain`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "what becomes of an alert")]
 pub struct ExplainAnswer {
     /// The name of the rule.
@@ -158,7 +166,8 @@ pub struct ExplainAnswer {
 }
 
 /// When a rule fires by one metric, and who is told.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "what becomes of an alert")]
 pub struct ExplainedMetric {
     /// Metric that it looks at.
@@ -174,14 +183,14 @@ pub struct ExplainedMetric {
     /// Severity of the alert.
     pub severity: AlertSeverity,
     /// The route that says who is told, counted from 0; `null` where the rule does.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub route: Option<u64>,
     /// Receivers by name.
     pub receivers: Vec<String>,
     /// The silences by which nobody is told now, by their numbers.
     pub silenced_by: Vec<u64>,
     /// The node that is down, of which it would be a consequence; `null` if there is none.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub inhibited_by: Option<String>,
 }
 
@@ -195,24 +204,25 @@ const MAX_PATTERN_BYTES: usize = 256;
 const MAX_TEXT_BYTES: usize = 1_024;
 
 /// The body of `POST /v1/silences`: nobody is to be told of some alerts for a while.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SilenceRequest {
     /// The labels that an alert must have, each with a value that fits; `rule` and `severity` are labels of every alert. At least one.
     #[serde(deserialize_with = "unique_map::deserialize")]
-    #[schema(example = json!({"rule": "disk_*", "node": ["1", "2"]}))]
+    #[cfg_attr(feature = "openapi", schema(example = json!({"rule": "disk_*", "node": ["1", "2"]})))]
     pub matchers: BTreeMap<String, LabelPatterns>,
     /// From when, in milliseconds since 1970; from now if absent.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
-    #[schema(format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub from_ms: Option<u64>,
     /// Until when, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
-    #[schema(format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub until_ms: Option<u64>,
     /// For how long, in place of `until_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
-    #[schema(format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub duration_ms: Option<u64>,
     /// Author of the silence.
     pub author: String,
@@ -280,7 +290,8 @@ fn check_text((field, text, most_bytes): (&str, &String, usize)) -> Result<(), F
 }
 
 /// A silence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a silence")]
 pub struct SilenceAnswer {
     /// Its number.
@@ -300,7 +311,8 @@ pub struct SilenceAnswer {
 }
 
 /// The answer to `GET /v1/silences`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "silences")]
 pub struct SilenceList {
     /// The silences that last, or begin later, in the order of their numbers.

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{BatchStats, GuardEvent, LaneStats, LatencyStats, NodeMode};
 
@@ -13,7 +12,8 @@ use crate::{BatchStats, GuardEvent, LaneStats, LatencyStats, NodeMode};
 pub const ANALYTICS_SCHEMA: u32 = 1;
 
 /// The answer to `GET /v1/analytics`: what a node measured, in intervals of five minutes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the measurements of a node")]
 pub struct AnalyticsAnswer {
     /// Version of this form: 1.
@@ -24,12 +24,13 @@ pub struct AnalyticsAnswer {
     pub intervals: Vec<AnalyticsInterval>,
     /// `from_ms` of the request for the intervals after these; absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub next_ms: Option<i64>,
 }
 
 /// Measurements of an interval.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the measurements of an interval")]
 pub struct AnalyticsInterval {
     /// When it began, in Unix milliseconds.
@@ -58,7 +59,8 @@ pub struct AnalyticsInterval {
 }
 
 /// Calls to a model of an AI provider.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "counts of calls")]
 pub struct ModelCalls {
     /// All calls.
@@ -74,7 +76,8 @@ pub struct ModelCalls {
 }
 
 /// Requests by what became of them.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "counts of requests")]
 pub struct RequestStats {
     /// Requests that may pass.

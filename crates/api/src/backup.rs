@@ -1,7 +1,6 @@
 //! Backups of a cluster's definitions.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, LimitDocument, Problem, ProviderDocument, RouteDocument, TokenAnswer, parse_json};
 
@@ -9,7 +8,8 @@ use crate::{FieldError, LimitDocument, Problem, ProviderDocument, RouteDocument,
 pub const BACKUP_FORMAT: u32 = 1;
 
 /// The definitions of a cluster at one instant. It holds no buckets, no Raft state and no signing key, so restoring it cannot roll back what was spent.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a backup, as `tollgate backup` writes it")]
 pub struct Backup {
     /// Version of this format.
@@ -29,19 +29,21 @@ pub struct Backup {
 }
 
 /// A provider in a backup.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object with `provider`")]
 pub struct BackupProvider {
     /// Its settings.
     pub provider: ProviderDocument,
     /// Its key, encrypted by the master key, and bound to its id and host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub sealed_key: Option<String>,
 }
 
 /// Answer to `POST /v1/restore`. Definitions are named by kind and name, such as `limit search`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RestoreAnswer {
     /// Definitions that were added or replaced.
     pub restored: Vec<String>,
@@ -62,6 +64,8 @@ impl Backup {
     ///
     /// # Errors
     /// Another format, or a text that is no backup.
+    // Inline, so that this large and rarely used parser is not compiled with full optimization.
+    #[inline]
     pub fn parse(text: &[u8]) -> Result<Self, Problem> {
         let Versioned { format } = parse_json(text)?;
         if format != BACKUP_FORMAT {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// The answer to `GET /v1/buckets/{limit}`: how a limit stands for one combination of label values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a bucket")]
 pub struct BucketAnswer {
     /// Name of the limit.
@@ -22,7 +22,7 @@ pub struct BucketAnswer {
     /// When one unit could be taken, in milliseconds from now, rounded up; 0 if it can, absent for a
     /// ban.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// When the bucket would be unspent again, in milliseconds from now, rounded up; 0 if it is.
     pub reset_after_ms: u64,

@@ -1,10 +1,10 @@
 //! The cluster as one of its nodes knows it.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// The answer to `GET /v1/cluster`, and to every call that changes which nodes there are.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a cluster")]
 pub struct ClusterAnswer {
     /// Its nodes, in the order of their numbers.
@@ -16,13 +16,14 @@ pub struct ClusterAnswer {
 }
 
 /// One node of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a node")]
 pub struct NodeAnswer {
     /// Its number, at least 1.
     pub id: u64,
     /// Where its HTTP API is, as `host:port`; `null` until it has said so.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub http: Option<String>,
     /// Where the other nodes reach it, as `host:port`.
     pub peer: String,
@@ -35,7 +36,8 @@ pub struct NodeAnswer {
 }
 
 /// Duty of a node in its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeDuty {
     /// It keeps shards and leads some.
@@ -47,13 +49,14 @@ pub enum NodeDuty {
 }
 
 /// One shard of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a shard")]
 pub struct ShardAnswer {
     /// Its number, from 0.
     pub id: u32,
     /// The node that leads it, and so decides what is asked of its buckets; `null` while none is known to.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub leader: Option<u64>,
     /// The nodes that keep it, as its leader says.
     pub replicas: Vec<u64>,

@@ -41,6 +41,7 @@ pub struct FrameError {
 }
 
 /// Appends a request to a frame.
+#[inline]
 pub fn write_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) {
     write_item(frame, request, write_compact_request);
 }
@@ -57,6 +58,7 @@ pub fn write_result(frame: &mut Vec<u8>, result: &Result<AcquireAnswer, Problem>
 ///
 /// # Errors
 /// A malformed frame, or one of another version.
+#[inline]
 pub fn read_requests(frame: &[u8]) -> Result<Vec<AcquireRequest<'_>>, FrameError> {
     read_items(frame, |reader| match reader.byte()? {
         COMPACT => reader.request(),
@@ -69,6 +71,7 @@ pub fn read_requests(frame: &[u8]) -> Result<Vec<AcquireRequest<'_>>, FrameError
 ///
 /// # Errors
 /// A malformed frame, or one of another version.
+#[inline]
 pub fn read_results(frame: &[u8]) -> Result<Vec<Result<AcquireAnswer, Problem>>, FrameError> {
     let mut last_name = Arc::from("");
     read_items(frame, |reader| match reader.byte()? {
@@ -193,6 +196,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    #[inline]
     fn request(&mut self) -> Result<AcquireRequest<'a>, FrameError> {
         let (prefix, endpoint, cost, count) = (self.text()?, self.text()?, self.number()?, self.byte()?);
         let mut labels = Vec::with_capacity(count.into());
@@ -243,15 +247,18 @@ impl<'a> Reader<'a> {
         parse_json(self.bytes(length as usize)?).map_err(|error| self.error(error.to_string()))
     }
 
+    #[inline]
     fn text(&mut self) -> Result<&'a str, FrameError> {
         let length = self.byte()?;
         str::from_utf8(self.bytes(length.into())?).map_err(|_| self.error("a text is not UTF-8"))
     }
 
+    #[inline]
     fn number(&mut self) -> Result<u64, FrameError> {
         self.array().map(u64::from_le_bytes)
     }
 
+    #[inline]
     fn byte(&mut self) -> Result<u8, FrameError> {
         self.array().map(u8::from_le_bytes)
     }
@@ -260,6 +267,7 @@ impl<'a> Reader<'a> {
         Ok(self.bytes(N)?.try_into().expect("as many bytes as were asked for"))
     }
 
+    #[inline]
     fn bytes(&mut self, length: usize) -> Result<&'a [u8], FrameError> {
         self.rest.split_off(..length).ok_or_else(|| self.error("it is truncated"))
     }

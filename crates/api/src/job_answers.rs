@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use utoipa::ToSchema;
 
 use crate::jobs::{BatchOutcome, QueueChange, WorkerCount};
 
 /// A queue.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueAnswer {
     /// Its name and settings, all of them.
     #[serde(flatten)]
@@ -27,21 +27,24 @@ pub struct QueueAnswer {
 }
 
 /// Queues in the order of their names.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueList {
     /// The queues.
     pub queues: Vec<QueueAnswer>,
 }
 
 /// The cluster's own secret for webhooks.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WebhookSecretAnswer {
     /// `whsec_` and base64.
     pub secret: String,
 }
 
 /// A batch, and how far it is.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchAnswer {
     /// Its id.
     pub id: String,
@@ -80,7 +83,7 @@ pub struct BatchAnswer {
     /// When it ended.
     pub ended_at: Option<String>,
     /// As it was submitted.
-    #[schema(value_type = Object)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub metadata: Map<String, Value>,
     /// The first hundred lines of the upload that were left out, because `skip_invalid` was asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -91,7 +94,8 @@ pub struct BatchAnswer {
 }
 
 /// Progress of a batch, with its rate and estimated time left.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchProgress {
     /// The batch as it is now.
     #[serde(flatten)]
@@ -103,7 +107,8 @@ pub struct BatchProgress {
 }
 
 /// A line of an upload that is no message.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct InvalidLine {
     /// Its number, from 1 on.
     pub line: u64,
@@ -112,14 +117,16 @@ pub struct InvalidLine {
 }
 
 /// Batches, the latest first.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchList {
     /// The batches.
     pub batches: Vec<BatchAnswer>,
 }
 
 /// A message, and its result as soon as there is one.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MessageAnswer {
     /// Its id.
     pub message_id: String,
@@ -137,13 +144,13 @@ pub struct MessageAnswer {
     pub result: Option<String>,
     /// Answer of the provider, where the message had a `body`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Object, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub response: Option<Value>,
     /// Why it failed.
     pub error_message: Option<String>,
     /// Class of the failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub error_class: Option<String>,
     /// Provider that was called last.
     pub provider: Option<String>,
@@ -168,28 +175,32 @@ fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
 }
 
 /// Messages with their results.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ResultList {
     /// In the order of the batch.
     pub results: Vec<MessageAnswer>,
 }
 
 /// A page of messages.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MessageList {
     /// The messages.
     pub messages: Vec<MessageAnswer>,
 }
 
 /// Outcome of a redrive.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RedriveAnswer {
     /// Number of messages that will run again.
     pub redriven: u32,
 }
 
 /// A worker of a queue.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerAnswer {
     /// Its id, which it has until it ends.
     pub id: String,
@@ -204,7 +215,8 @@ pub struct WorkerAnswer {
 }
 
 /// A line of a worker's log.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerLogLine {
     /// Time of the line: RFC 3339, in UTC.
     pub at: String,
@@ -213,14 +225,16 @@ pub struct WorkerLogLine {
 }
 
 /// The latest lines of a worker's log.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerLog {
     /// Up to 100, the latest last.
     pub lines: Vec<WorkerLogLine>,
 }
 
 /// Workers of a queue.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerList {
     /// Number of them that there should be.
     pub wanted: WorkerCount,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
-use utoipa::ToSchema;
 
 use crate::{FieldError, Secret, integer};
 
@@ -25,44 +24,45 @@ const MAX_PROVIDERS: usize = 32;
 const MAX_WEIGHTS: usize = 1_000;
 
 /// A message: a text to ask, or a body in a provider's form.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct JobMessage {
     /// Id that the client knows it by; unique in its batch.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub custom_id: String,
     /// Text to ask.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub prompt: Option<String>,
     /// How the model is to answer `prompt`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub system_prompt: Option<String>,
     /// Any value, which comes back with the result.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub supportive_variable: Value,
     /// Model; default: that of the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub model: Option<String>,
     /// Path of a provider's API that takes `body`. Default: `/v1/chat/completions`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub url: Option<String>,
     /// Request in the form of `url`, instead of `prompt`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Object, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub body: Option<Map<String, Value>>,
     /// Messages of one key are run one after the other, in their order.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key: String,
     /// 1, the highest, to 5. Default: that of the batch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 5)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Time before which it is not run: RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub not_before: Option<String>,
 }
 
@@ -165,28 +165,30 @@ fn check_priority(priority: Option<u8>) -> Result<(), FieldError> {
 }
 
 /// The body of `POST /v1/queues/{queue}/messages`: a message, and how long its result is waited for.
-#[derive(Clone, Debug, Deserialize, PartialEq, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MessageRequest {
     /// The message.
     #[serde(flatten)]
     pub message: JobMessage,
     /// Milliseconds for which the answer waits for the result, up to ten minutes.
     #[serde(default, deserialize_with = "integer::whole")]
-    #[schema(default = 0, maximum = 600_000, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000, format = "uint64"))]
     pub wait_ms: u64,
 }
 
 /// Failed messages of a queue that are to run again: all, if nothing is named.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"class\": \"timeout\"}")]
 pub struct RedriveRequest {
     /// Those with this class of failure.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub class: Option<String>,
     /// Those of this batch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch: Option<String>,
     /// These, by their ids, up to 1,000.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -213,7 +215,8 @@ impl RedriveRequest {
 }
 
 /// Treatment of messages that meet a limit.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum JobOnLimit {
     /// They wait, which uses up no attempt.
@@ -224,84 +227,87 @@ pub enum JobOnLimit {
 }
 
 /// Most that a tenant may have open in a queue.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"messages\": 100000}")]
 pub struct QueueQuota {
     /// Messages that have not ended.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub messages: Option<u64>,
     /// Their estimated tokens.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub tokens: Option<u64>,
 }
 
 /// Number of a queue's workers: one of the two.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"per_node\": 2} or {\"total\": 3}")]
 pub struct WorkerCount {
     /// So many on each node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 64)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 64))]
     pub per_node: Option<u32>,
     /// So many in the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 1024)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 1024))]
     pub total: Option<u32>,
 }
 
 /// Settings of a queue. Those that are left out stay as they are, or have their defaults in a new queue.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object with the settings of a queue")]
 pub struct QueueChange {
     /// Name of a new queue: 1 to 64 characters of `A-Z a-z 0-9 _ . -`. It stays as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub name: Option<String>,
     /// Route of its calls. Default: each message's model finds its own.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub route: Option<String>,
     /// Instead of a route: ids of up to 32 providers, of which the first is asked first, and the others where it fails or has no units left.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_items = 32)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, max_items = 32))]
     pub providers: Option<Vec<String>>,
     /// Model of messages that name none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub model: Option<String>,
     /// Priority of batches that name none, from 1, the highest, to 5. Default: 3.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 5)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Most attempts of a message, 1 to 20. Default: 4.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 20)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 20))]
     pub attempts: Option<u32>,
     /// Treatment of messages that meet a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub on_limit: Option<JobOnLimit>,
     /// Shares of tenants, 1 to 1000; 1 for one that is not named.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub weights: Option<BTreeMap<String, u32>>,
     /// Most that a tenant may have open.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub quota: Option<QueueQuota>,
     /// Hours for which results are kept after the end of their batch, up to 8760. Default: 168.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 8760)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 8760))]
     pub keep_results_hours: Option<u32>,
     /// Number of workers. Default: one on each node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub workers: Option<WorkerCount>,
     /// Any object.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Object, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub metadata: Option<Map<String, Value>>,
 }
 
@@ -354,7 +360,8 @@ impl QueueChange {
 }
 
 /// Receiver of the news that a batch has ended.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"url\": \"https://example.com/hook\"}")]
 pub struct BatchWebhook {
     /// Where the news is posted.
@@ -362,7 +369,7 @@ pub struct BatchWebhook {
     /// Secret that signs it, as Standard Webhooks 1.0 has it: `whsec_` and base64. While one replaces another, both, with a space between.
     /// Default: the cluster's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, nullable = false))]
     pub secret: Option<Secret>,
     /// Ends that it wants to hear of. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -370,7 +377,8 @@ pub struct BatchWebhook {
 }
 
 /// Event of a batch that a webhook subscribes to: the cause of its end, or the outcome of its messages.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BatchEvent {
     /// All messages were run.
@@ -388,7 +396,8 @@ pub enum BatchEvent {
 }
 
 /// Aggregate outcome of a batch's messages.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BatchOutcome {
     /// All succeeded.
@@ -400,29 +409,30 @@ pub enum BatchOutcome {
 }
 
 /// The body of `POST /v1/queues/{queue}/batches`.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object with `messages`")]
 pub struct BatchRequest {
     /// The messages, up to 50,000: texts to ask, or objects.
     pub messages: Vec<JobMessage>,
     /// Priority of messages that name none, from 1, the highest, to 5. Default: that of the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 5)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Seconds after which messages that wait expire, up to 30 days. Default: never.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 2_592_000, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 2_592_000, format = "uint64"))]
     pub expires_in: Option<u64>,
     /// Time before which no message is run: RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub not_before: Option<String>,
     /// Receiver of the news that the batch has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub webhook: Option<BatchWebhook>,
     /// Any object.
-    #[schema(value_type = Object)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub metadata: Map<String, Value>,
 }
 

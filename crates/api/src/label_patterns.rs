@@ -4,9 +4,6 @@ use std::fmt;
 
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, OneOfBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
 /// One pattern or several, of which one must match; in each, `*` stands for any text. Never empty.
 ///
@@ -77,16 +74,3 @@ impl<'de> Visitor<'de> for PatternsVisitor {
         Ok(LabelPatterns(patterns))
     }
 }
-
-impl PartialSchema for LabelPatterns {
-    fn schema() -> RefOr<Schema> {
-        let text = ObjectBuilder::new().schema_type(Type::String).build();
-        OneOfBuilder::new()
-            .description(Some("One pattern or several, of which one must match; `*` stands for any text."))
-            .item(text.clone())
-            .item(ArrayBuilder::new().items(text).min_items(Some(1)))
-            .into()
-    }
-}
-
-impl ToSchema for LabelPatterns {}

@@ -9,6 +9,8 @@
 //! names its field. Reading is in two steps. [`parse_json`] gives a value of the right shape; its
 //! `validate` then checks sizes and characters, without allocating as long as nothing is wrong.
 //! The meaning of a combination of settings, and whether it is legal, is decided by the server.
+//!
+//! With the default feature `openapi`, the types implement `utoipa::ToSchema`.
 #![warn(missing_docs)]
 
 mod acquire_answer;
@@ -45,6 +47,8 @@ mod problem;
 mod provider;
 mod quota_exceeded;
 mod redis_import;
+#[cfg(feature = "openapi")]
+mod schemas;
 mod secret;
 mod settle;
 mod sizes;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, LabelPatterns, Period, SlicesDocument, integer, sizes, unique_map, validate_prefix};
 
@@ -17,7 +16,8 @@ const MAX_NAMED_LABELS: usize = sizes::MAX_LABELS + 1;
 ///
 /// It says only what was written. Which fields go together, and what an absent one means, depends
 /// on the algorithm and is decided by the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a limit: an object with `name`, a rate, and what it matches")]
 pub struct LimitDocument {
     /// Name of the limit, in answers, headers and metrics. Empty where a PUT left it to the path.
@@ -25,7 +25,7 @@ pub struct LimitDocument {
     pub name: String,
     /// Matches only requests of this prefix; absent: of every prefix.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Option<String>,
     /// Matches only requests that have all these labels, each with a value that fits; empty: every
     /// request.
@@ -39,43 +39,43 @@ pub struct LimitDocument {
     /// Unit that it counts, `requests` unless another is named. It takes a request's cost in this unit, and is not met by a request without
     /// one.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, pattern = "^[A-Za-z0-9_.-]{1,64}$", example = "tokens")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, pattern = "^[A-Za-z0-9_.-]{1,64}$", example = "tokens"))]
     pub unit: Option<String>,
     /// Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64` counts by the first 64 bits of the label `ip`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 17)]
+    #[cfg_attr(feature = "openapi", schema(max_items = 17))]
     pub by: Vec<String>,
     /// Algorithm of the limit.
     #[serde(default)]
     pub algorithm: Algorithm,
     /// Units a minute; short for `rate` with `per: 1m`. 0 is a ban.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub requests_per_minute: Option<u64>,
     /// Units for every `per`; for `concurrency`, permits that may be out at once. 0 is a ban: every request that the limit matches
     /// is denied, and none is told to ask again.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub rate: Option<u64>,
     /// The time that `rate` is for. `1mo` needs `calendar`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub per: Option<Period>,
     /// Most units that can be taken at once.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub burst_limit: Option<u64>,
     /// Calendar that a window follows in its days, weeks and months; absent: windows are counted from the epoch.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub calendar: Option<Calendar>,
     /// Lifetime of a reservation; for `concurrency`, that of a permit.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub ttl: Option<Period>,
     /// The most units that a settlement may charge beyond what was reserved; absent: ten times the burst, or the quota of the window.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_debt: Option<u64>,
     /// Guarantee across the death of a node.
     #[serde(default)]
@@ -95,16 +95,17 @@ pub struct LimitDocument {
     pub shared_strict: bool,
     /// Lets clients that ask often decide by themselves, out of units that were granted ahead. Absent: every request is decided by a node.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub slices: Option<SlicesDocument>,
     /// Origin of the limit as it is now, in `GET /v1/limits`. Ignored in requests.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<LimitSource>,
 }
 
 /// Origin of a limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LimitSource {
     /// The configuration of a node.
@@ -116,7 +117,8 @@ pub enum LimitSource {
 }
 
 /// Algorithm of a limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
     /// Units come back steadily and add up to the burst (GCRA, the generic cell rate algorithm of
@@ -136,13 +138,15 @@ pub enum Algorithm {
 /// Calendar of a window: `utc`, or a name of the IANA Time Zone Database.
 ///
 /// Where clocks are set forward or back, a day has 23 or 25 hours.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(transparent, expecting = "`utc` or the name of a time zone, such as `Europe/Berlin`")]
-#[schema(example = "Europe/Berlin")]
+#[cfg_attr(feature = "openapi", schema(example = "Europe/Berlin"))]
 pub struct Calendar(pub String);
 
 /// Guarantee of a limit across the loss of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
     /// No crash, partition or restart lets more through than the limit says.
@@ -154,7 +158,8 @@ pub enum Consistency {
 
 /// Policy while no quorum of a limit's group has been heard for `cluster.quorum_timeout` (2 s). A request that is late before that is
 /// refused with 503 and `Retry-After`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OnUnavailable {
     /// The node, with its share of the limit, at most what it last knew to be left; the answer is marked `degraded`, and the bucket is charged
@@ -168,7 +173,8 @@ pub enum OnUnavailable {
 }
 
 /// The answer to `GET /v1/limits`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a list of limits")]
 pub struct LimitList {
     /// Every limit in force, in the order in which they are tried.

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use utoipa::ToSchema;
 
 use crate::{FieldError, integer};
 
@@ -13,7 +12,8 @@ const MAX_TEXT_BYTES: usize = 256;
 const MAX_TAGS: usize = 16;
 
 /// Kind of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LlmCallKind {
     /// A conversation: `messages`.
@@ -27,16 +27,17 @@ pub enum LlmCallKind {
 }
 
 /// Wishes for answers that are kept.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"ttl\": 600}")]
 pub struct LlmCacheWishes {
     /// Seconds for which the answer is kept. Default: an hour, if the temperature is 0.3 at most.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 86_400, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 86_400, format = "uint64"))]
     pub ttl: Option<u64>,
     /// Greatest age of an answer that is taken, in seconds.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub s_maxage: Option<u64>,
     /// No answer of before is taken.
     pub no_cache: bool,
@@ -47,39 +48,40 @@ pub struct LlmCacheWishes {
 }
 
 /// The body of `POST /v1/llm/call`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct LlmCallRequest {
     /// A route, `route/model`, or a model that one route alone serves.
     pub route: String,
     /// The request to the provider, in OpenAI's form; `model` may be left out.
-    #[schema(value_type = Object, example = json!({"messages": [{"role": "user", "content": "Hello"}]}))]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object, example = json!({"messages": [{"role": "user", "content": "Hello"}]})))]
     pub request: Map<String, Value>,
     /// Kind of the call. Default: by the fields of `request`, `input` being for vectors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub kind: Option<LlmCallKind>,
     /// Context of the call, such as the function that makes it. Answers are kept apart for each.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub context: String,
     /// Tags by which its answers can be invalidated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 16)]
+    #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub context_tags: Vec<String>,
     /// 1, the highest, to 5. While providers fail, the lowest are refused. Default: never refused for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 5)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
     /// Longest time for the call with all its attempts and waits, in milliseconds. Default: that of its route.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 3_600_000, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 3_600_000, format = "uint64"))]
     pub deadline_ms: Option<u64>,
     /// Wishes for answers that are kept.
     #[serde(default)]
     pub cache: LlmCacheWishes,
     /// A call with a key is made once a day: asked again with the same key, it has the same answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_length = 256)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, max_length = 256))]
     pub idempotency_key: Option<String>,
 }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{GuardEvent, NodeMode};
 
 /// Answer to `GET /v1/llm/stats`: the calls at this node since it was started.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmStatsAnswer {
     /// Number of the node.
     pub node: u64,
@@ -23,7 +23,8 @@ pub struct LlmStatsAnswer {
 }
 
 /// Calls of a model.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmModelStats {
     /// Id of the provider; empty for calls that reached none.
     pub provider: String,
@@ -54,7 +55,8 @@ pub struct LlmModelStats {
 }
 
 /// Answer to `POST /v1/llm/cleanup`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmCleanupAnswer {
     /// Files of records that were removed, each of an hour.
     pub removed: usize,

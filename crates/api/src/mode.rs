@@ -1,7 +1,6 @@
 //! The mode of a cluster, and whether its sizes of calls adapt.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, NodeMode, integer};
 
@@ -12,14 +11,15 @@ const MAX_CHOICE_MS: u64 = 604_800_000;
 const DEFAULT_CHOICE_MS: u64 = 3_600_000;
 
 /// Chooses a mode, which the rules then leave alone; the body of `PUT /v1/mode`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ModeRequest {
     /// The mode.
     pub mode: NodeMode,
     /// For how long, in milliseconds, at most a week; then the rules decide at once. 0 ends a choice.
     #[serde(default = "default_choice_ms", deserialize_with = "integer::whole")]
-    #[schema(default = 3_600_000, maximum = 604_800_000)]
+    #[cfg_attr(feature = "openapi", schema(default = 3_600_000, maximum = 604_800_000))]
     pub ttl_ms: u64,
     /// Author of the choice, for the history.
     #[serde(default)]
@@ -40,7 +40,8 @@ impl ModeRequest {
 }
 
 /// Freezes the sizes of calls, or has them adapt again; the body of `PUT /v1/sizing`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SizingRequest {
     /// True if each endpoint keeps the size that it has; one for which another node begins to decide has the first size.
@@ -68,18 +69,19 @@ fn check_author(by: &str) -> Result<(), FieldError> {
 }
 
 /// The answer to `GET /v1/mode`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the mode of a cluster")]
 pub struct ModeAnswer {
     /// The mode.
     pub mode: NodeMode,
     /// When it began, in Unix milliseconds; absent if it was never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub since_ms: Option<i64>,
     /// When the choice of it ends, in Unix milliseconds; absent where the rules decide.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub chosen_until_ms: Option<i64>,
     /// True if the sizes of calls are frozen.
     pub sizes_frozen: bool,
@@ -88,7 +90,8 @@ pub struct ModeAnswer {
 }
 
 /// Subject of a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum GuardSubject {
     /// The mode: `normal`, `reduced` or `emergency`.
@@ -100,7 +103,8 @@ pub enum GuardSubject {
 }
 
 /// A change of the mode, of a circuit breaker, or of sizing.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a change of the mode, of a circuit breaker, or of sizing")]
 pub struct GuardEvent {
     /// When it was made, in Unix milliseconds.
@@ -109,7 +113,7 @@ pub struct GuardEvent {
     pub subject: GuardSubject,
     /// Prefix and endpoint of the circuit breaker, such as `app:pay`; absent for others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub breaker: Option<String>,
     /// State before.
     pub from: String,
@@ -121,7 +125,7 @@ pub struct GuardEvent {
     pub failed_calls: u64,
     /// Author of a choice; absent for a change by the rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub by: Option<String>,
 }
 

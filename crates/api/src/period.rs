@@ -5,9 +5,6 @@ use std::str::FromStr;
 
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use utoipa::openapi::schema::{ObjectBuilder, OneOfBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
 use crate::integer;
 
@@ -172,19 +169,6 @@ impl Visitor<'_> for PeriodVisitor {
         }
     }
 }
-
-impl PartialSchema for Period {
-    fn schema() -> RefOr<Schema> {
-        let text = ObjectBuilder::new().schema_type(Type::String).pattern(Some("^[0-9]+(ms|s|m|h|d|w|mo)$"));
-        let seconds = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0));
-        OneOfBuilder::new()
-            .item(text.examples(["1s", "500ms", "1d"]))
-            .item(seconds.description(Some("A whole number of seconds.")))
-            .into()
-    }
-}
-
-impl ToSchema for Period {}
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,6 @@ use std::fmt;
 use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{BodyError, FieldError};
 
@@ -14,29 +13,30 @@ const ABOUT_BLANK: &str = "about:blank";
 
 /// Why a call was not carried out; the body of every answer from 400 up, in
 /// `application/problem+json`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a problem document")]
 pub struct Problem {
     /// A URI that names the kind of problem; `about:blank` when the status says it all.
     #[serde(rename = "type", default = "about_blank")]
-    #[schema(required, value_type = String, format = "uri-reference")]
+    #[cfg_attr(feature = "openapi", schema(required, value_type = String, format = "uri-reference"))]
     pub kind: Cow<'static, str>,
     /// The kind of problem in a few words, the same for every problem of the kind.
-    #[schema(value_type = String)]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub title: Cow<'static, str>,
     /// The HTTP status of the answer, 400 to 599.
-    #[schema(minimum = 400, maximum = 599)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 400, maximum = 599))]
     pub status: u16,
     /// Description of this occurrence.
     #[serde(default)]
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub detail: String,
     /// The field of the request at fault, such as `labels.user`; absent when it is not one field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
     /// When to ask again, in milliseconds from now, rounded up; absent where that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u32>, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, nullable = false))]
     pub retry_after_ms: Option<NonZeroU32>,
 }
 

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::AcquireAnswer;
 
@@ -13,18 +12,19 @@ const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#qu
 /// The body of a 429: the answer, and the same as problem details (RFC 9457).
 ///
 /// A client that reads it as the answer to an acquire finds all its fields.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a denied answer")]
 pub struct QuotaExceeded {
     /// Always `https://iana.org/assignments/http-problem-types#quota-exceeded`.
     #[serde(rename = "type")]
-    #[schema(value_type = String, format = "uri-reference")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, format = "uri-reference"))]
     pub kind: Cow<'static, str>,
     /// The kind of problem in words.
-    #[schema(value_type = String)]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub title: Cow<'static, str>,
     /// Always 429.
-    #[schema(minimum = 429, maximum = 429)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 429, maximum = 429))]
     pub status: u16,
     /// Which limits denied, and when to ask again.
     pub detail: String,

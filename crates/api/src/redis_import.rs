@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::DEFAULT_PREFIX;
 
 /// Asks for what older limiters have counted in Redis to be charged; the body of `POST /v1/redis/import`.
-#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object")]
 pub struct RedisImportRequest {
     /// True to look only, and charge nothing.
@@ -17,7 +17,7 @@ pub struct RedisImportRequest {
     pub fix_tz: bool,
     /// Patterns of the keys of counters and tokens, such as `rate_limit:{user}:{window}`: the names in braces are those of labels. The number behind
     /// `{window}` is that of the window that was counted in; without it, a key holds the units that are left.
-    #[schema(max_items = 16)]
+    #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub keys: Vec<String>,
     /// Labels that the requests had beside those in their keys.
     pub labels: BTreeMap<String, String>,
@@ -38,7 +38,8 @@ impl Default for RedisImportRequest {
 }
 
 /// The answer to `POST /v1/redis/import`.
-#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "keys of older limiters")]
 pub struct RedisImportAnswer {
     /// Keys that were read, in the order of their names: the first 1,000.
@@ -52,7 +53,8 @@ pub struct RedisImportAnswer {
 }
 
 /// A key of an older limiter.
-#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a key of an older limiter")]
 pub struct RedisKey {
     /// Its name.
@@ -67,6 +69,6 @@ pub struct RedisKey {
     pub limits: Vec<String>,
     /// The reason why it is charged to no limit, or not in full; absent if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub problem: Option<String>,
 }

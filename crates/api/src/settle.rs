@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::{FieldError, UnitCosts, integer, unit_costs};
 
@@ -11,20 +10,21 @@ use crate::{FieldError, UnitCosts, integer, unit_costs};
 pub const MAX_RESERVATION_BYTES: usize = 256 << 10;
 
 /// The body of `POST /v1/settle`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SettleRequest {
     /// The `reservation` of the answer to a reserve.
-    #[schema(pattern = "^[!-~]+$", max_length = 262144)]
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[!-~]+$", max_length = 262144))]
     pub reservation: String,
     /// Requests really spent; what was reserved beyond it is given back, what is missing is charged. The same as `actuals.requests`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = "uint64")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub actual: Option<u64>,
     /// Units really spent, by unit, such as `{"tokens": 950}`. Of a unit that is named neither here nor by `actual`, all that was reserved is
     /// spent.
     #[serde(default, deserialize_with = "unit_costs::owned", skip_serializing_if = "UnitCosts::is_empty")]
-    #[schema(schema_with = unit_costs::schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub actuals: UnitCosts<'static>,
 }
 
@@ -59,7 +59,8 @@ impl SettleRequest {
 }
 
 /// The answer to `POST /v1/settle`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the answer to a settle")]
 pub struct SettleAnswer {
     /// The reservation that is now settled.
@@ -80,7 +81,8 @@ pub struct SettleAnswer {
 }
 
 /// Outcome of a settlement for the units of one kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the outcome for one unit")]
 pub struct SettledUnits {
     /// Units that were reserved.

@@ -3,9 +3,6 @@
 //! Every request passes these checks, so they are plain byte loops that allocate only to describe
 //! an error. The schemas of the OpenAPI document state the same rules as patterns.
 
-use utoipa::openapi::schema::{AdditionalProperties, Object, ObjectBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-
 use crate::FieldError;
 
 /// Most labels that a request may carry.
@@ -16,9 +13,6 @@ pub const MAX_LABEL_VALUE_BYTES: usize = 256;
 const MAX_PREFIX_BYTES: usize = 32;
 const MAX_ENDPOINT_BYTES: usize = 128;
 const MAX_LABEL_NAME_BYTES: usize = 64;
-
-const LABEL_NAME_PATTERN: &str = "^[A-Za-z0-9_.-]{1,64}$";
-const LABEL_VALUE_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
 
 /// Checks a prefix, the namespace of a request: `[A-Za-z0-9][A-Za-z0-9_-]{0,31}`.
 ///
@@ -97,26 +91,6 @@ fn is_made_of(text: &str, max_bytes: usize, punctuation: &[u8]) -> bool {
 
 fn check(holds: bool, field: &str, problem: &str) -> Result<(), FieldError> {
     if holds { Ok(()) } else { Err(FieldError::new(field, problem)) }
-}
-
-/// The schema of a request's labels; derived, it could not state the rules for names and values.
-pub(crate) fn labels_schema() -> Object {
-    let value = string_schema(LABEL_VALUE_PATTERN).max_length(Some(MAX_LABEL_VALUE_BYTES)).build();
-    ObjectBuilder::new()
-        .description(Some("Names and values of the request's labels; values are at most 256 bytes of UTF-8."))
-        .max_properties(Some(MAX_LABELS))
-        .property_names(Some(Schema::from(string_schema(LABEL_NAME_PATTERN).build())))
-        .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(value)))))
-        .build()
-}
-
-/// The schema of a unit's name.
-pub(crate) fn unit_schema() -> Object {
-    string_schema(LABEL_NAME_PATTERN).build()
-}
-
-fn string_schema(pattern: &str) -> ObjectBuilder {
-    ObjectBuilder::new().schema_type(Type::String).pattern(Some(pattern))
 }
 
 #[cfg(test)]

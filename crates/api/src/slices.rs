@@ -1,15 +1,13 @@
 //! Slices: units that a client is granted ahead, to decide requests by itself for a moment.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use utoipa::openapi::schema::{ObjectBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
 use crate::{Period, PeriodUnit};
 
 /// Slices of a limit for the Tollgate clients. All units of a slice are counted before it is granted, so that no limit is exceeded whatever happens to
 /// the client; what a client that dies has not used is lost until it refills.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default, expecting = "slices: an object with `max_share` and `ttl`")]
 pub struct SlicesDocument {
     /// Largest share of what a bucket has left that one slice takes.
@@ -59,16 +57,9 @@ impl<'de> Deserialize<'de> for Share {
     }
 }
 
-impl PartialSchema for Share {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new().schema_type(Type::Number).minimum(Some(0.001)).maximum(Some(1.0)).examples([0.1]).into()
-    }
-}
-
-impl ToSchema for Share {}
-
 /// A slice that was granted: the client decides up to `requests` requests like the one that was answered by itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a slice")]
 pub struct SliceAnswer {
     /// Number of requests.

@@ -1,16 +1,16 @@
 //! Recent measurements of a node.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::SizeReason;
 
 /// The answer to `GET /v1/stats`: rolling statistics of the node that is asked, or of one endpoint on it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of a node")]
 pub struct StatsAnswer {
     /// The endpoint that was asked for; `null` for all requests of the node.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub endpoint: Option<String>,
     /// The number of the node.
     pub node: u64,
@@ -25,7 +25,7 @@ pub struct StatsAnswer {
     /// Batches for the endpoint, and the calls with them, since the node that decides for it began to; absent for all requests, and where
     /// there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub lane: Option<LaneStats>,
     /// The limits that denied most on the node within the last minute, the one that denied most first; at most 100.
     pub limits: Vec<LimitDenials>,
@@ -34,7 +34,8 @@ pub struct StatsAnswer {
 }
 
 /// Rolling windows, each up to now.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the windows of statistics")]
 pub struct StatsWindows {
     /// The last minute, to the second.
@@ -49,7 +50,8 @@ pub struct StatsWindows {
 }
 
 /// Statistics of a window.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of a window")]
 pub struct WindowStats {
     /// Part of the window that the node knows of, in seconds: less than all of it when the node has just started.
@@ -71,28 +73,30 @@ pub struct WindowStats {
     /// Latencies of decisions.
     pub latency_ms: LatencyStats,
     /// Batches by how much of them was done; `null` for an endpoint, because they are counted of the node.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub batches: Option<BatchStats>,
 }
 
 /// Latencies of decisions, in milliseconds; each `null` when there were none. From classes, and so exact only at their bounds; what took
 /// longer than a second counts as a second.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "quantiles of latencies")]
 pub struct LatencyStats {
     /// Half of all took at most so long.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub p50: Option<f64>,
     /// 95 of 100 took at most so long.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub p95: Option<f64>,
     /// 99 of 100 took at most so long.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub p99: Option<f64>,
 }
 
 /// Batches by how much of them was done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of batches")]
 pub struct BatchStats {
     /// All of it.
@@ -104,14 +108,15 @@ pub struct BatchStats {
 }
 
 /// Batches for an endpoint, and the calls with them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of batches for an endpoint")]
 pub struct LaneStats {
     /// Advised number of items of one call.
     pub batch_size: u64,
     /// Why so many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_size_reason: Option<SizeReason>,
     /// Advised number of calls at once, of all callers together.
     pub concurrency: u64,
@@ -126,7 +131,8 @@ pub struct LaneStats {
 }
 
 /// Length of the fullest queue.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a queue")]
 pub struct QueueStats {
     /// Requests that wait.
@@ -138,7 +144,8 @@ pub struct QueueStats {
 }
 
 /// A circuit breaker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a circuit breaker")]
 pub struct BreakerStats {
     /// State of the circuit breaker.
@@ -148,7 +155,8 @@ pub struct BreakerStats {
 }
 
 /// State of a circuit breaker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BreakerState {
     /// Calls go through.
@@ -160,7 +168,8 @@ pub enum BreakerState {
 }
 
 /// Mode of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeMode {
     /// As configured.
@@ -172,7 +181,8 @@ pub enum NodeMode {
 }
 
 /// Number of denials of a limit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the denials of a limit")]
 pub struct LimitDenials {
     /// Name of the limit.
@@ -182,7 +192,8 @@ pub struct LimitDenials {
 }
 
 /// Number of denials of a key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the denials of a key")]
 pub struct KeyDenials {
     /// Name of the limit that denied it.

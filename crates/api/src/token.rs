@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::sizes::{validate_labels, validate_prefix};
 use crate::{FieldError, integer};
@@ -15,7 +14,8 @@ const MAX_NAME_BYTES: usize = 128;
 const MAX_PREFIXES: usize = 64;
 
 /// A part of the API that a token opens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum TokenScope {
     /// Asking for units, settling them, and reporting calls.
@@ -31,25 +31,26 @@ pub enum TokenScope {
 }
 
 /// The body of `POST /v1/tokens`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TokenRequest {
     /// Names its purpose or its owner, for people: 1 to 128 bytes.
-    #[schema(example = "ci", min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "openapi", schema(example = "ci", min_length = 1, max_length = 128))]
     pub name: String,
     /// Parts of the API that it opens, one at least.
-    #[schema(min_items = 1)]
+    #[cfg_attr(feature = "openapi", schema(min_items = 1))]
     pub scopes: BTreeSet<TokenScope>,
     /// Prefixes of the requests that it may make; none for all.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[schema(max_items = 64)]
+    #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub prefixes: BTreeSet<String>,
     /// Labels that its requests have, whatever they say themselves.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Lifetime in milliseconds, 1 at least; without it, the token is good until it is revoked.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1))]
     pub ttl_ms: Option<u64>,
 }
 
@@ -85,7 +86,8 @@ impl TokenRequest {
 }
 
 /// A token, without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenAnswer {
     /// The part of the token that is no secret; `DELETE /v1/tokens/{id}` takes it.
     pub id: String,
@@ -105,12 +107,13 @@ pub struct TokenAnswer {
     pub last_used_ms: Option<i64>,
     /// The token itself, once: where it has just been made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub token: Option<String>,
 }
 
 /// Answer to `GET /v1/tokens`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenList {
     /// All tokens, in the order of their ids; expired ones, too.
     pub tokens: Vec<TokenAnswer>,

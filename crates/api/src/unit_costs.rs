@@ -6,8 +6,6 @@ use std::fmt;
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use utoipa::openapi::schema::{AdditionalProperties, Object, ObjectBuilder, SchemaFormat, Type};
-use utoipa::openapi::{RefOr, Schema};
 
 use crate::integer::Whole;
 use crate::{FieldError, sizes};
@@ -16,7 +14,7 @@ use crate::{FieldError, sizes};
 const REQUESTS: &str = "requests";
 
 /// Most units that a request may have costs in.
-const MAX_UNITS: usize = 16;
+pub(crate) const MAX_UNITS: usize = 16;
 
 /// Costs by unit, such as `{"tokens": 1200, "requests": 1}`. On the wire, an object.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -129,19 +127,4 @@ impl<'de> Visitor<'de> for UnitCostsVisitor {
             None => Ok(costs),
         }
     }
-}
-
-/// The schema of costs; derived, it could not state the rule for names.
-pub(crate) fn schema() -> Object {
-    let figure = ObjectBuilder::new()
-        .schema_type(Type::Integer)
-        .format(Some(SchemaFormat::Custom("uint64".to_owned())))
-        .minimum(Some(0))
-        .build();
-    ObjectBuilder::new()
-        .description(Some("Figures by unit, such as `{\"tokens\": 1200, \"requests\": 1}`."))
-        .max_properties(Some(MAX_UNITS + 1))
-        .property_names(Some(Schema::from(sizes::unit_schema())))
-        .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(figure)))))
-        .build()
 }

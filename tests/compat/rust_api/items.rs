@@ -7,7 +7,7 @@ use syn::{
 };
 
 use super::names::Names;
-use super::sources::{arguments, definition, is_public};
+use super::sources::{definition, is_public};
 use crate::surface::Surface;
 
 pub(super) fn surface(names: &Names<'_>) -> Surface {
@@ -83,7 +83,9 @@ impl Scope<'_> {
             _ => {}
         }
 
-        for derived in arguments(attributes, "derive").iter().flat_map(|list| list.split_terminator(',')) {
+        for derived in
+            self.names.sources.derives(self.module, attributes).iter().flat_map(|list| list.split_terminator(','))
+        {
             let derived = derived.rsplit(':').next().unwrap_or_default();
             self.surface.offer(format!("{path} implements {derived}"));
             if derived == "Error" {

@@ -137,6 +137,16 @@ impl Sources {
         others.map(|condition| format!(" if {condition}")).collect()
     }
 
+    /// The lists of traits that `attributes` derive in a build with the default features.
+    pub(super) fn derives(&self, module: &[String], attributes: &[Attribute]) -> Vec<String> {
+        let by_default = |conditional: String| {
+            let (feature, list) = conditional.strip_prefix("feature=\"")?.split_once("\",derive(")?;
+            self.features[&module[0]].get(feature)?.then(|| list.trim_end_matches(')').to_owned())
+        };
+        let conditional = arguments(attributes, "cfg_attr").into_iter().filter_map(by_default);
+        arguments(attributes, "derive").into_iter().chain(conditional).collect()
+    }
+
     /// The definition of a path that is written in `module`. Outside these crates, imports are not followed.
     pub(super) fn resolve(&self, module: &[String], written: &[String]) -> ItemPath {
         self.resolve_within(module, written, MAX_IMPORTS)

@@ -30,14 +30,33 @@ macro_rules! erased {
     };
 }
 
-/// [`utoipa_axum::routes`] with erased handlers. The handlers are of one module and one path.
+/// Defines a table of routes that are part of the OpenAPI document. The attributes apply to its function `add_to`.
+///
+/// Each handler needs a `utoipa::path` attribute with the same method and path. Only tests compile those attributes.
 macro_rules! documented {
-    ($module:ident: $($handler:ident),+) => {{
-        // Imports the OpenAPI description of each handler, which utoipa finds by the handler's name.
-        use $module::*;
-        $(let $handler = $crate::erased::erased!($module::$handler);)+
-        utoipa_axum::routes!($($handler),+)
-    }};
+    ($(#[$attribute:meta])* $table:ident { $($method:ident $path:literal => $module:ident::$handler:ident,)+ }) => {
+        pub(crate) struct $table;
+
+        impl $table {
+            $(#[$attribute])*
+            fn add_to(router: Router<Arc<Gateway>>) -> Router<Arc<Gateway>> {
+                router$(.route($path, axum::routing::$method($crate::erased::erased!($module::$handler))))+
+            }
+
+            /// The method and path of each route, and the description of its handler.
+            #[cfg(test)]
+            pub(crate) fn descriptions() -> Vec<(&'static str, &'static str, utoipa::openapi::OpenApi)> {
+                vec![$({
+                    // utoipa finds the description by the handler's name, and would turn a module into a tag.
+                    use $module::*;
+                    #[derive(utoipa::OpenApi)]
+                    #[openapi(paths($handler))]
+                    struct Description;
+                    (stringify!($method), $path, <Description as utoipa::OpenApi>::openapi())
+                }),+]
+            }
+        }
+    };
 }
 
 pub(crate) use {documented, erased};

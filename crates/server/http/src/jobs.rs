@@ -23,7 +23,6 @@ use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate};
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::erased::documented;
 
@@ -40,31 +39,44 @@ pub(crate) fn provider_protocols() -> Router<Arc<Gateway>> {
     router.layer(compression())
 }
 
-/// The calls of the batch service.
+/// The native API of the batch service.
 #[inline]
-pub(crate) fn routes(router: OpenApiRouter<Arc<Gateway>>) -> OpenApiRouter<Arc<Gateway>> {
-    router
-        .routes(documented!(queues: create, list))
-        .routes(documented!(queues: get, change, delete))
-        .routes(documented!(queues: pause))
-        .routes(documented!(queues: resume))
-        .routes(documented!(queues: drain))
-        .routes(documented!(queues: clear))
-        .routes(documented!(upload: submit))
-        .routes(documented!(batches: list))
-        .routes(documented!(batches: get, delete))
-        .routes(documented!(batches: cancel))
-        .routes(documented!(batches: retry_failed))
-        .routes(documented!(batches: results))
-        .routes(documented!(batches: events))
-        .routes(documented!(batches: messages))
-        .routes(documented!(dead_letters: list))
-        .routes(documented!(dead_letters: redrive))
-        .routes(documented!(workers: list, scale))
-        .routes(documented!(workers: get, dismiss))
-        .routes(documented!(workers: logs))
-        .routes(documented!(messages: submit))
-        .routes(documented!(messages: get, cancel))
-        .routes(documented!(webhooks: secret))
-        .layer(compression())
+pub(crate) fn router() -> Router<Arc<Gateway>> {
+    Jobs::add_to(Router::new()).layer(compression())
+}
+
+documented! {
+    /// The routes of queues, batches, messages and workers.
+    #[inline]
+    Jobs {
+        post "/v1/queues" => queues::create,
+        get "/v1/queues" => queues::list,
+        get "/v1/queues/{queue}" => queues::get,
+        patch "/v1/queues/{queue}" => queues::change,
+        delete "/v1/queues/{queue}" => queues::delete,
+        post "/v1/queues/{queue}/pause" => queues::pause,
+        post "/v1/queues/{queue}/resume" => queues::resume,
+        post "/v1/queues/{queue}/drain" => queues::drain,
+        post "/v1/queues/{queue}/clear" => queues::clear,
+        post "/v1/queues/{queue}/batches" => upload::submit,
+        get "/v1/batches" => batches::list,
+        get "/v1/batches/{batch}" => batches::get,
+        delete "/v1/batches/{batch}" => batches::delete,
+        post "/v1/batches/{batch}/cancel" => batches::cancel,
+        post "/v1/batches/{batch}/retry_failed" => batches::retry_failed,
+        get "/v1/batches/{batch}/results" => batches::results,
+        get "/v1/batches/{batch}/events" => batches::events,
+        get "/v1/batches/{batch}/messages" => batches::messages,
+        get "/v1/queues/{queue}/dead" => dead_letters::list,
+        post "/v1/queues/{queue}/dead/redrive" => dead_letters::redrive,
+        get "/v1/queues/{queue}/workers" => workers::list,
+        put "/v1/queues/{queue}/workers" => workers::scale,
+        get "/v1/workers/{worker}" => workers::get,
+        delete "/v1/workers/{worker}" => workers::dismiss,
+        get "/v1/workers/{worker}/logs" => workers::logs,
+        post "/v1/queues/{queue}/messages" => messages::submit,
+        get "/v1/messages/{message}" => messages::get,
+        delete "/v1/messages/{message}" => messages::cancel,
+        get "/v1/webhooks/secret" => webhooks::secret,
+    }
 }

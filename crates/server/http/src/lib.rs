@@ -10,6 +10,8 @@ mod jobs;
 mod legacy;
 mod limits;
 mod llm;
+#[cfg(test)]
+mod openapi;
 mod pages;
 mod place;
 mod proxies;

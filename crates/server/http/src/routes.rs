@@ -1,18 +1,18 @@
-//! The table of routes, and the OpenAPI document that is derived from it.
+//! The tables of routes.
 //!
 //! A handler is compiled in the crate that compiles the function that routes it, and an `#[inline]` function is compiled
-//! in its caller's crate. So the routes of [`decisions`] get this crate's full optimization. All others are routed by
-//! `#[inline]` functions and compile in `tollgate-daemon`, whose lower level shortens the first build.
+//! in its caller's crate. So the routes of [`Decisions`] get this crate's optimization. All others are routed by
+//! `#[inline]` functions and compile in `tollgate-daemon`, whose lower level shortens the first build. The largest
+//! helpers of their handlers are `#[inline]` for the same reason.
 
 use std::sync::Arc;
 
 use axum::Router;
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tollgate_api::Problem;
 use tollgate_gateway::Gateway;
-use utoipa::OpenApi;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
 use crate::erased::documented;
@@ -21,77 +21,83 @@ use crate::llm::{calls, providers, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{jobs, legacy};
 
-#[derive(OpenApi)]
-#[openapi(
-    info(
-        title = "Tollgate",
-        description = "A rate limiter that never admits more than the limit and answers from memory. \
-                   Durations are whole milliseconds, rounded up. Errors are application/problem+json (RFC 9457). \
-                   Calls to AI providers below /openai/v1 and /anthropic/v1 have the providers' own forms, errors among them.",
-        license(name = "Apache-2.0", identifier = "Apache-2.0")
-    ),
-    components(schemas(Problem))
-)]
-struct Document;
+/// The OpenAPI document. The module `openapi` generates it from the tables, and tests that it is current.
+pub(crate) const DOCUMENT: &str = include_str!("../openapi.json");
 
-/// The routes that decide requests.
-fn decisions(router: OpenApiRouter<Arc<Gateway>>) -> OpenApiRouter<Arc<Gateway>> {
-    router
-        .routes(documented!(acquire: acquire))
-        .routes(documented!(acquire: acquire_many))
-        .routes(documented!(pipeline: pipeline))
-        .routes(documented!(batches: acquire))
-        .routes(documented!(batches: report))
-        .routes(documented!(settle: reserve))
-        .routes(documented!(settle: settle))
-        .routes(documented!(calls: call_neutrally))
+documented! {
+    /// The routes that decide requests.
+    Decisions {
+        post "/v1/acquire" => acquire::acquire,
+        post "/v1/acquire_many" => acquire::acquire_many,
+        post "/v1/pipeline" => pipeline::pipeline,
+        post "/v1/acquire_batch" => batches::acquire,
+        post "/v1/report" => batches::report,
+        post "/v1/reserve" => settle::reserve,
+        post "/v1/settle" => settle::settle,
+        post "/v1/llm/call" => calls::call_neutrally,
+    }
+}
+
+documented! {
+    /// The routes that configure and observe a cluster.
+    #[inline]
+    Management {
+        get "/v1/limits" => definitions::list,
+        get "/v1/limits/{name}" => definitions::get,
+        put "/v1/limits/{name}" => definitions::put,
+        delete "/v1/limits/{name}" => definitions::delete,
+        get "/v1/buckets/{limit}" => buckets::get,
+        delete "/v1/buckets/{limit}" => buckets::reset,
+        get "/v1/cluster" => cluster::get,
+        post "/v1/cluster/nodes" => cluster::add,
+        delete "/v1/cluster/nodes/{id}" => cluster::remove,
+        post "/v1/cluster/nodes/{id}/drain" => cluster::drain,
+        delete "/v1/cluster/nodes/{id}/drain" => cluster::undrain,
+        post "/v1/cluster/tokens" => cluster::make_token,
+        post "/v1/drain" => cluster::drain_process,
+        get "/v1/backup" => backup::get,
+        post "/v1/restore" => restore::post,
+        post "/v1/tokens" => tokens::create,
+        get "/v1/tokens" => tokens::list,
+        delete "/v1/tokens/{id}" => tokens::revoke,
+        post "/v1/providers" => providers::add,
+        get "/v1/providers" => providers::list,
+        get "/v1/providers/{id}" => providers::get,
+        patch "/v1/providers/{id}" => providers::change,
+        delete "/v1/providers/{id}" => providers::delete,
+        get "/v1/routes" => providers::list_routes,
+        get "/v1/routes/{name}" => providers::get_route,
+        put "/v1/routes/{name}" => providers::put_route,
+        delete "/v1/routes/{name}" => providers::delete_route,
+        post "/v1/secrets/rotate" => providers::rotate_secrets,
+        delete "/v1/llm/cache" => providers::invalidate_answers,
+        get "/v1/llm/stats" => llm_stats::get,
+        post "/v1/llm/cleanup" => llm_stats::clean_up,
+        get "/v1/audit" => audit::get,
+        get "/v1/stats" => stats::get,
+        get "/v1/analytics" => analytics::get,
+        get "/v1/mode" => mode::get,
+        put "/v1/mode" => mode::put,
+        put "/v1/sizing" => mode::put_sizing,
+        post "/v1/redis/import" => redis::import,
+        get "/v1/alerts" => alerts::list,
+        post "/v1/alerts/test" => alerts::test,
+        get "/v1/alerts/explain" => alerts::explain,
+        post "/v1/silences" => silences::add,
+        get "/v1/silences" => silences::list,
+        get "/v1/silences/{id}" => silences::get,
+        delete "/v1/silences/{id}" => silences::delete,
+        get "/health" => observe::health,
+        get "/ready" => observe::ready,
+        get "/metrics" => observe::metrics,
+    }
 }
 
 /// All routes but those of LLM calls in the providers' own formats.
 #[inline]
 pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
-    let (router, document) = decisions(jobs::routes(OpenApiRouter::with_openapi(Document::openapi())))
-        .routes(documented!(definitions: list))
-        .routes(documented!(definitions: get, put, delete))
-        .routes(documented!(buckets: get, reset))
-        .routes(documented!(cluster: get))
-        .routes(documented!(cluster: add))
-        .routes(documented!(cluster: remove))
-        .routes(documented!(cluster: drain, undrain))
-        .routes(documented!(cluster: make_token))
-        .routes(documented!(cluster: drain_process))
-        .routes(documented!(backup: get))
-        .routes(documented!(restore: post))
-        .routes(documented!(tokens: create, list))
-        .routes(documented!(tokens: revoke))
-        .routes(documented!(providers: add, list))
-        .routes(documented!(providers: get, change, delete))
-        .routes(documented!(providers: list_routes))
-        .routes(documented!(providers: get_route, put_route, delete_route))
-        .routes(documented!(providers: rotate_secrets))
-        .routes(documented!(providers: invalidate_answers))
-        .routes(documented!(llm_stats: get))
-        .routes(documented!(llm_stats: clean_up))
-        .routes(documented!(audit: get))
-        .routes(documented!(stats: get))
-        .routes(documented!(analytics: get))
-        .routes(documented!(mode: get, put))
-        .routes(documented!(mode: put_sizing))
-        .routes(documented!(redis: import))
-        .routes(documented!(alerts: list))
-        .routes(documented!(alerts: test))
-        .routes(documented!(alerts: explain))
-        .routes(documented!(silences: add, list))
-        .routes(documented!(silences: get, delete))
-        .routes(documented!(observe: health))
-        .routes(documented!(observe: ready))
-        .routes(documented!(observe: metrics))
-        .split_for_parts();
-
-    // The document has the calls that were routed, and so cannot miss one.
-    let document = Arc::new(observe::openapi_document(document));
-    router
-        .route("/openapi.json", axum::routing::get(move || observe::openapi(Arc::clone(&document))))
+    Management::add_to(Decisions::add_to(jobs::router()))
+        .route("/openapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], DOCUMENT)))
         .merge(jobs::provider_protocols())
         .merge(legacy::router().layer(jobs::compression()))
         .method_not_allowed_fallback(method_not_allowed)

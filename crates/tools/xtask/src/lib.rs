@@ -9,6 +9,7 @@ pub mod components;
 pub mod fuzz;
 pub mod lint;
 pub mod measuring_test;
+pub mod openapi;
 pub mod prepare;
 mod python_package;
 pub mod sim;

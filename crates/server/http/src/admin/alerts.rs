@@ -26,10 +26,10 @@ const MOST_PAST: usize = 100;
 const RULE: &str = "rule";
 
 /// The alerts that fire and those that did lately, and what could not be told, or not yet.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/alerts",
     responses((status = 200, description = "How the alerts of the cluster stand, as far as this node knows", body = AlertsAnswer))
-)]
+))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<AlertsAnswer> {
     let options = gateway.node().alert_options();
     let evaluator = gateway.node().leader();
@@ -37,6 +37,7 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Aler
     axum::Json(gateway.node().read_alerts(|ledger| answer(ledger, &options, evaluator, now_ms)))
 }
 
+#[inline]
 fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_ms: i64) -> AlertsAnswer {
     let hidden = ledger.suppressions_at(now_ms);
     let firing = |(subject, standing)| firing(subject, standing, options, &hidden);
@@ -118,7 +119,7 @@ fn alert_severity(severity: Severity) -> AlertSeverity {
 }
 
 /// Has a receiver get a real message, marked as a test, at once and from the node that is asked.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/alerts/test", request_body = TestAlertRequest,
     responses(
         (status = 200, description = "It arrived", body = TestAlertAnswer),
@@ -128,7 +129,7 @@ fn alert_severity(severity: Severity) -> AlertSeverity {
         (status = 429, description = "The receiver is being tested already"),
         (status = 502, description = "The receiver did not take it"),
     )
-)]
+))]
 pub(crate) async fn test(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<TestAlertRequest>,
@@ -153,7 +154,7 @@ pub(crate) async fn test(
 
 /// When an alert of a rule fires and who is told: which thresholds, timers, route and silences. `rule` names the rule, and all other
 /// parameters are labels that the alert has.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/alerts/explain",
     params(("rule" = String, Query, description = "The rule's name")),
     responses(
@@ -161,7 +162,7 @@ pub(crate) async fn test(
         (status = 400, description = "The query is invalid"),
         (status = 404, description = "There is no such rule"),
     )
-)]
+))]
 pub(crate) async fn explain(
     State(gateway): State<Arc<Gateway>>,
     Parameters(parameters): Parameters,

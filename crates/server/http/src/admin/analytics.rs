@@ -11,7 +11,7 @@ use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 
 /// Measurements of this node over days, in intervals of five minutes.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/analytics",
     params(
         ("from_ms" = Option<i64>, Query, description = "Begin of the time, in Unix milliseconds; all that is kept if it is left out"),
@@ -22,7 +22,7 @@ use crate::respond::{ProblemResponse, bad_field, problem};
         (status = 400, description = "The query is invalid"),
         (status = 500, description = "The files cannot be read"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     parameters: Parameters,

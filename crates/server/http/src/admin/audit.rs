@@ -19,6 +19,7 @@ const MAX_ENTRIES: usize = 1_000;
 const DEFAULT_ENTRIES: usize = 100;
 
 /// An entry as it is shown, and as it stands in a file.
+#[inline]
 pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
     let (action, subject, before, after) = event(&entry.event);
     AuditEntryAnswer {
@@ -92,7 +93,7 @@ fn limit(limit: Option<&Limit>) -> Option<Value> {
 }
 
 /// The audit trail, the latest entry first. The cluster keeps 10,000 entries.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/audit",
     params(
         ("before" = Option<u64>, Query, description = "Only entries with a smaller number: for the next page"),
@@ -102,7 +103,7 @@ fn limit(limit: Option<&Limit>) -> Option<Value> {
         (status = 200, description = "The changes", body = AuditList),
         (status = 400, description = "The query is invalid"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     parameters: Parameters,

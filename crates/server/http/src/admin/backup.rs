@@ -14,14 +14,14 @@ use crate::admin::tokens;
 use crate::respond::{ProblemResponse, problem};
 
 /// A consistent backup of the limits, providers, routes and tokens, with every change that was answered before. It holds no buckets and no jobs.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/backup",
     responses(
         (status = 200, description = "The backup", body = Backup),
         (status = 422, description = "This node cannot read the key of a provider"),
         (status = 503, description = "This node is cut off, so its copy may be stale"),
     )
-)]
+))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Json<Backup>, ProblemResponse> {
     let Definitions { at_ms, limits, tokens, catalog } = definitions(&gateway)?;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use tollgate_api::{AddNodeRequest, ClusterAnswer, JoinTokenAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer};
+use tollgate_api::{AddNodeRequest, ClusterAnswer, NodeAnswer, NodeDuty, Problem, ShardAnswer};
 use tollgate_node::{ChangeError, ClusterStatus, Duty, NodeId, NodeStatus, ShardStatus};
 
 use crate::body::Json;
@@ -57,10 +57,10 @@ fn refused(id: NodeId, error: &ChangeError) -> ProblemResponse {
 }
 
 /// The nodes and the shards of the cluster, as far as this node knows.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/cluster",
     responses((status = 200, description = "The cluster", body = ClusterAnswer))
-)]
+))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
     now(&gateway)
 }
@@ -68,7 +68,7 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<Clust
 /// Expects a node at an address. It takes part when it has been started and has introduced itself.
 ///
 /// A node that is started with `--join` introduces itself and need not be expected.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/nodes", request_body = AddNodeRequest,
     responses(
         (status = 200, description = "It was known", body = ClusterAnswer),
@@ -78,7 +78,7 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<Clust
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn add(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<AddNodeRequest>,
@@ -91,7 +91,7 @@ pub(crate) async fn add(
 }
 
 /// Has a node leave. Its shards move to other nodes, and when they have, it is forgotten and its process ends.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/cluster/nodes/{id}", params(("id" = u64, Path, description = "The node's number", minimum = 1)),
     responses(
         (status = 202, description = "It leaves", body = ClusterAnswer),
@@ -100,7 +100,7 @@ pub(crate) async fn add(
         (status = 409, description = "No other node serves"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<Response, ProblemResponse> {
     let id = node_id(&name)?;
     gateway.node().remove_node(id).await.map_err(|error| refused(id, &error))?;
@@ -109,7 +109,7 @@ pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> R
 
 /// Has a node lead nothing, so that it can be stopped or looked at without anybody noticing. It goes on keeping shards and
 /// answering.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/nodes/{id}/drain",
     params(("id" = u64, Path, description = "The node's number", minimum = 1)),
     responses(
@@ -118,7 +118,7 @@ pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> R
         (status = 404, description = "There is no such node"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn drain(
     State(gateway): State<Arc<Gateway>>,
     name: Name,
@@ -127,7 +127,7 @@ pub(crate) async fn drain(
 }
 
 /// Ends a drain: the node leads its share again. One that leaves goes on leaving.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/cluster/nodes/{id}/drain",
     params(("id" = u64, Path, description = "The node's number", minimum = 1)),
     responses(
@@ -136,7 +136,7 @@ pub(crate) async fn drain(
         (status = 404, description = "There is no such node"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn undrain(
     State(gateway): State<Arc<Gateway>>,
     name: Name,
@@ -145,10 +145,10 @@ pub(crate) async fn undrain(
 }
 
 /// Has the node that is asked hand over its leaderships, and take none until its process ends. Nothing is stored: after a restart it leads again.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/drain",
     responses((status = 200, description = "It has handed over what other nodes can lead", body = ClusterAnswer))
-)]
+))]
 pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
     tracing::info!("draining until the process ends");
     gateway.node().drain().await;
@@ -156,14 +156,14 @@ pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::
 }
 
 /// Makes a token by which one node can join within an hour. A node that was alone until now listens for others from then on.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/tokens",
     responses(
-        (status = 201, description = "The token", body = JoinTokenAnswer),
+        (status = 201, description = "The token", body = tollgate_api::JoinTokenAnswer),
         (status = 409, description = "Nodes join this cluster without a token"),
         (status = 503, description = "The node cannot listen for others"),
     )
-)]
+))]
 pub(crate) async fn make_token(State(gateway): State<Arc<Gateway>>) -> Result<Response, ProblemResponse> {
     let made = gateway.make_join_token().await.map_err(|error| {
         let status = match error {

@@ -1,4 +1,4 @@
-//! Endpoints for operators and machines: health, readiness, metrics, the OpenAPI document.
+//! Endpoints for operators and machines: health, readiness and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,18 +13,17 @@ use tollgate_gateway::Gateway;
 use tollgate_node::{Node, NotReady, ShardStatus};
 use tollgate_storage::StorageHealth;
 use tollgate_telemetry::Figures;
-use utoipa::openapi::{Content, OpenApi, Ref, RefOr};
 
 use crate::respond::ProblemResponse;
 
 /// True if the node can serve, and how each part of it stands.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/health",
     responses(
         (status = 200, description = "It can serve", body = Health),
         (status = 503, description = "It cannot", body = Health),
     )
-)]
+))]
 pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
     let health = node_health(&gateway);
     let status = match health.status {
@@ -42,6 +41,7 @@ pub(crate) async fn health_at_start() -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, [(CONNECTION, "close")], axum::Json(health)).into_response()
 }
 
+#[inline]
 fn node_health(gateway: &Gateway) -> Health {
     let node = gateway.node();
     let needed = [("raft", raft_health(node)), ("store", store_health(node))];
@@ -119,13 +119,13 @@ fn store_health(node: &Node) -> ComponentHealth {
 }
 
 /// True if every shard has a leader, the limits are loaded, and the disk has not failed.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/ready",
     responses(
         (status = 200, description = "It is ready"),
         (status = 503, description = "Not yet"),
     )
-)]
+))]
 pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
     let status = StatusCode::SERVICE_UNAVAILABLE.as_u16();
     let not_ready = |reason: NotReady| Problem::new(status, "Not ready", reason.to_string());
@@ -133,10 +133,10 @@ pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'stati
 }
 
 /// The metrics, as Prometheus reads them. As long with ten million buckets as with ten.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/metrics",
     responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
-)]
+))]
 pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     let figures = Figures {
         buckets: gateway.node().buckets_held(),
@@ -149,47 +149,4 @@ pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     gateway.telemetry().know(&gateway.node().limits());
     let text = gateway.telemetry().render(&figures);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
-}
-
-/// The document as JSON. OpenAPI 3.1 has no other.
-pub(crate) fn openapi_document(mut document: OpenApi) -> String {
-    name_operations(&mut document);
-    add_problems(&mut document);
-    document.to_pretty_json().expect("a document made of our own types is JSON")
-}
-
-/// Names each operation after its method and path, such as `get_limits_by_name`. The default is the handler's name, which is not unique, and
-/// client generators refuse such a document.
-fn name_operations(document: &mut OpenApi) {
-    for (path, item) in &mut document.paths.paths {
-        let name = path.trim_start_matches("/v1").replace('/', "_").replace('{', "by_").replace('}', "");
-        let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
-        for (method, operation) in ["get", "put", "post", "patch", "delete"].into_iter().zip(operations) {
-            if let Some(operation) = operation {
-                operation.operation_id = Some(format!("{method}{name}"));
-            }
-        }
-    }
-}
-
-/// Gives every error the body that it has: a problem document, where the call names no other.
-fn add_problems(document: &mut OpenApi) {
-    for path in document.paths.paths.values_mut() {
-        let operations = [&mut path.get, &mut path.put, &mut path.post, &mut path.patch, &mut path.delete];
-        let responses = operations.into_iter().flatten().flat_map(|operation| &mut operation.responses.responses);
-        for (status, response) in responses {
-            // Errors that declare no body of their own answer with a problem document (RFC 9457).
-            if let RefOr::T(response) = response
-                && status.starts_with(['4', '5'])
-                && response.content.is_empty()
-            {
-                let problem = Content::new(Some(Ref::from_schema_name("Problem")));
-                response.content.insert(Problem::MEDIA_TYPE.to_owned(), RefOr::T(problem));
-            }
-        }
-    }
-}
-
-pub(crate) async fn openapi(document: Arc<String>) -> Response {
-    ([(CONTENT_TYPE, "application/json")], document.as_str().to_owned()).into_response()
 }

@@ -11,7 +11,7 @@ use crate::body::Json;
 use crate::respond::{ProblemResponse, problem};
 
 /// Charges what older limiters have counted in Redis to the buckets of the same requests. Whatever is charged already is not charged again.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/redis/import", request_body = RedisImportRequest,
     responses(
         (status = 200, description = "Keys that were read, and the limits that were charged", body = RedisImportAnswer),
@@ -19,7 +19,7 @@ use crate::respond::{ProblemResponse, problem};
         (status = 409, description = "The node has no Redis, or another import is under way"),
         (status = 503, description = "Redis does not answer as it should"),
     )
-)]
+))]
 pub(crate) async fn import(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<RedisImportRequest>,

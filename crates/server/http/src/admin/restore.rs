@@ -24,7 +24,7 @@ use crate::respond::{ProblemResponse, bad_field, change_problem};
 /// Adds the definitions of a backup that the cluster lacks, and deletes nothing. Tokens are issued again, with new secrets.
 ///
 /// The whole backup is validated before the first change. A restore that was interrupted can be repeated.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/restore", request_body = Backup,
     params(("replace" = Option<bool>, Query, description = "Also replace definitions that differ from the backup")),
     responses(
@@ -35,7 +35,7 @@ use crate::respond::{ProblemResponse, bad_field, change_problem};
         (status = 422, description = "The key of a provider cannot be stored"),
         (status = 503, description = "A change could not be committed"),
     )
-)]
+))]
 pub(crate) async fn post(
     State(gateway): State<Arc<Gateway>>,
     parameters: Parameters,
@@ -68,6 +68,7 @@ fn each<D, T>(field: &str, entries: &[D], read: impl Fn(&D) -> Result<T, FieldEr
     entries.iter().enumerate().map(read).collect()
 }
 
+#[inline]
 fn read_provider(gateway: &Gateway, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
     let (id, provider) = provider_from_document(&entry.provider).map_err(|error| error.within("provider"))?;
     let open = |text: &String| {

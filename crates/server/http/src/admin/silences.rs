@@ -19,7 +19,7 @@ use tollgate_gateway::Gateway;
 const LONGEST_MS: i64 = 366 * 24 * 60 * 60 * 1_000;
 
 /// Has nobody be told of some alerts for a while. They are evaluated all the same, and told when it ends if they still fire.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/silences", request_body = SilenceRequest,
     responses(
         (status = 201, description = "It holds on every node, and survives restarts", body = SilenceAnswer),
@@ -28,7 +28,7 @@ const LONGEST_MS: i64 = 366 * 24 * 60 * 60 * 1_000;
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn add(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<SilenceRequest>,
@@ -70,7 +70,7 @@ fn silence_answer(id: u64, silence: Silence, now_ms: i64) -> SilenceAnswer {
 }
 
 /// The silences that last, or begin later.
-#[utoipa::path(get, path = "/v1/silences", responses((status = 200, description = "The silences", body = SilenceList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/silences", responses((status = 200, description = "The silences", body = SilenceList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<SilenceList> {
     axum::Json(SilenceList { silences: all(&gateway) })
 }
@@ -82,14 +82,14 @@ fn all(gateway: &Gateway) -> Vec<SilenceAnswer> {
 }
 
 /// One silence that lasts, or begins later.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "The silence's number")),
     responses(
         (status = 200, description = "The silence", body = SilenceAnswer),
         (status = 400, description = "The number is none"),
         (status = 404, description = "There is no such silence, or it is over"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     name: Name,
@@ -100,7 +100,7 @@ pub(crate) async fn get(
 }
 
 /// Ends a silence.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "The silence's number")),
     responses(
         (status = 204, description = "It is over"),
@@ -108,7 +108,7 @@ pub(crate) async fn get(
         (status = 404, description = "There is no such silence, or it was over"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<StatusCode, ProblemResponse> {
     let id = number(&name)?;
     let ended = gateway.node().end_silence(id).await;

@@ -48,7 +48,7 @@ pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
 }
 
 /// Makes a token. The answer is the only place where it is ever shown.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/tokens", request_body = TokenRequest,
     responses(
         (status = 201, description = "It is made, and good at every node", body = TokenAnswer),
@@ -57,7 +57,7 @@ pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn create(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<TokenRequest>,
@@ -75,21 +75,21 @@ pub(crate) async fn create(
 }
 
 /// All tokens, without their secrets.
-#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, description = "All tokens", body = TokenList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/tokens", responses((status = 200, description = "All tokens", body = TokenList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<TokenList> {
     let tokens = gateway.node().tokens();
     axum::Json(TokenList { tokens: tokens.iter().map(|(id, token)| answer(id, token)).collect() })
 }
 
 /// Revokes a token: from the answer on, no node lets anybody in who has it.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/tokens/{id}", params(("id" = String, Path, description = "The token's id")),
     responses(
         (status = 204, description = "It is revoked"),
         (status = 404, description = "There is no such token"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn revoke(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
     gateway.node().revoke_token(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)

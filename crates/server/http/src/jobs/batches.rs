@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
-use tollgate_api::{BatchAnswer, BatchList, BatchProgress, MessageList};
+use tollgate_api::{BatchAnswer, BatchList, MessageList};
 use tollgate_job_service::{JobDesk, ResultFormat};
 
 use super::desk::Desk;
@@ -18,7 +18,7 @@ use super::problems::{parsed, refused};
 pub(super) const USUAL_LIMIT: usize = 100;
 
 /// Batches of all queues, the latest first.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches",
     params(
         ("after" = Option<String>, Query, description = "Id of the batch behind which to begin"),
@@ -30,7 +30,7 @@ pub(super) const USUAL_LIMIT: usize = 100;
         (status = 404, description = "There is no batch `after`"),
         (status = 503, description = "A group of queues has no leader"),
     )
-)]
+))]
 pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<axum::Json<BatchList>, ProblemResponse> {
     let [after, limit] = parameters.only(["after", "limit"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
@@ -39,27 +39,27 @@ pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<axu
 }
 
 /// A batch, and how far it is.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The batch", body = BatchAnswer),
         (status = 404, description = "There is no such batch"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
     desk.batch(&batch).await.map(axum::Json).map_err(refused)
 }
 
 /// Progress of a batch as server-sent events: `progress` each second until it is over.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}/events", params(("batch" = String, Path, description = "Its id")),
     responses(
-        (status = 200, description = "The events", body = BatchProgress, content_type = "text/event-stream"),
+        (status = 200, description = "The events", body = tollgate_api::BatchProgress, content_type = "text/event-stream"),
         (status = 404, description = "There is no such batch"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
     let progress = desk.watch(&batch).await.map_err(refused)?;
     let events = progress.map(|progress| Event::default().event("progress").json_data(progress));
@@ -67,7 +67,7 @@ pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Respon
 }
 
 /// Removes a batch that is over, with its results.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "Its id")),
     responses(
         (status = 204, description = "It is gone"),
@@ -75,26 +75,26 @@ pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Respon
         (status = 409, description = "It is not over"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<StatusCode, ProblemResponse> {
     desk.delete_batch(&batch).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
 /// Cancels a batch: messages that wait are not run, and those that workers have may end.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/batches/{batch}/cancel", params(("batch" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The batch as it is now", body = BatchAnswer),
         (status = 404, description = "There is no such batch"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
     desk.cancel(&batch).await.map(axum::Json).map_err(refused)
 }
 
 /// Runs the failed messages of a batch again.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/batches/{batch}/retry_failed", params(("batch" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The batch as it is now", body = BatchAnswer),
@@ -102,7 +102,7 @@ pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<axum::
         (status = 409, description = "It was cancelled, or has expired"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn retry_failed(
     Desk(desk): Desk,
     Name(batch): Name,
@@ -114,7 +114,7 @@ pub(super) async fn retry_failed(
 const STATUSES: [&str; 6] = ["waiting", "running", "succeeded", "failed", "cancelled", "expired"];
 
 /// Messages of a batch in its order, with their results.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}/messages",
     params(
         ("batch" = String, Path, description = "Its id"),
@@ -128,7 +128,7 @@ const STATUSES: [&str; 6] = ["waiting", "running", "succeeded", "failed", "cance
         (status = 404, description = "There is no such batch, or no message `after`"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn messages(
     Desk(desk): Desk,
     Name(batch): Name,
@@ -144,7 +144,7 @@ pub(super) async fn messages(
 }
 
 /// The results of a batch in its order, as far as there are any.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}/results",
     params(
         ("batch" = String, Path, description = "Its id"),
@@ -156,7 +156,7 @@ pub(super) async fn messages(
         (status = 404, description = "There is no such batch"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn results(
     Desk(desk): Desk,
     Name(batch): Name,

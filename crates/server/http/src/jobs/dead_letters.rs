@@ -11,7 +11,7 @@ use super::desk::Desk;
 use super::problems::{parsed, refused};
 
 /// Failed messages of a queue, in the order of their batches.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/queues/{queue}/dead",
     params(
         ("queue" = String, Path, description = "Name of the queue"),
@@ -24,7 +24,7 @@ use super::problems::{parsed, refused};
         (status = 404, description = "There is no such queue, or no message `after`"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn list(
     Desk(desk): Desk,
     Name(queue): Name,
@@ -37,7 +37,7 @@ pub(super) async fn list(
 }
 
 /// Runs failed messages of a queue again: all of them, or those that the body selects.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/dead/redrive", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = RedriveRequest,
     responses(
@@ -48,7 +48,7 @@ pub(super) async fn list(
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn redrive(
     Desk(desk): Desk,
     Name(queue): Name,

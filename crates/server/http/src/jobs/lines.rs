@@ -23,7 +23,7 @@ impl Lines {
     pub(super) async fn push(&mut self, upload: &mut Upload, part: &[u8]) -> Result<(), ProblemResponse> {
         self.hasher.update(part);
         let mut begins = part;
-        while let Some(end) = begins.iter().position(|byte| *byte == b'\n') {
+        while let Some(end) = memchr::memchr(b'\n', begins) {
             let (line, others) = begins.split_at(end + 1);
             self.rest.extend_from_slice(line);
             begins = others;

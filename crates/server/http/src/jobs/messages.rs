@@ -17,7 +17,7 @@ use super::problems::refused;
 use super::upload::idempotency_key;
 
 /// Submits one message, which survives any crash from the answer on, and waits for its result if that is asked for.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = MessageRequest,
     responses(
@@ -31,7 +31,7 @@ use super::upload::idempotency_key;
         (status = 503, description = "It could not be committed"),
         (status = 507, description = "The disk is full"),
     )
-)]
+))]
 pub(super) async fn submit(
     Desk(desk): Desk,
     Name(queue): Name,
@@ -56,27 +56,27 @@ pub(super) async fn submit(
 }
 
 /// A message, and its result as soon as there is one.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The message", body = MessageAnswer),
         (status = 404, description = "There is no such message"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn get(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {
     desk.message(&message).await.map(Json).map_err(refused)
 }
 
 /// Cancels a message, also one that a worker has: its answer will not count.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The message as it is now", body = MessageAnswer),
         (status = 404, description = "There is no such message"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn cancel(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {
     desk.cancel_message(&message).await.map(Json).map_err(refused)
 }

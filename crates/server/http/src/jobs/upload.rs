@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
-use tollgate_api::{BatchAnswer, BatchRequest, BatchWebhook, JobMessage, MAX_JOB_TEXT_BYTES, Problem};
+use tollgate_api::{BatchRequest, BatchWebhook, JobMessage, MAX_JOB_TEXT_BYTES, Problem};
 use tollgate_job_service::{JobDesk, JobRequestError, SkippedLines, Submitted, Upload};
 use tollgate_jobs::BatchId;
 
@@ -41,7 +41,7 @@ const NEXT_PART: Duration = Duration::from_secs(30);
 /// Submits a batch of up to 50,000 messages and 200 MiB, which survives any crash from the answer on.
 ///
 /// With a content type of `application/jsonl` the body has a message a line, and the settings are parameters.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/batches",
     params(
         ("queue" = String, Path, description = "Name of the queue"),
@@ -54,7 +54,7 @@ const NEXT_PART: Duration = Duration::from_secs(30);
     ),
     request_body = BatchRequest,
     responses(
-        (status = 201, description = "The batch", body = BatchAnswer),
+        (status = 201, description = "The batch", body = tollgate_api::BatchAnswer),
         (status = 400, description = "Messages or settings are invalid, and nothing was taken"),
         (status = 404, description = "There is no such queue"),
         (status = 408, description = "The body did not come in time"),
@@ -66,7 +66,7 @@ const NEXT_PART: Duration = Duration::from_secs(30);
         (status = 503, description = "It could not be committed"),
         (status = 507, description = "The disk is full"),
     )
-)]
+))]
 pub(super) async fn submit(
     Desk(desk): Desk,
     Extension(confirmation): Extension<Confirmation>,

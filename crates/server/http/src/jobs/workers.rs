@@ -11,7 +11,7 @@ use super::desk::Desk;
 use super::problems::refused;
 
 /// The workers of a queue on all nodes.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/queues/{queue}/workers", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
         (status = 200, description = "The workers", body = WorkerList),
@@ -19,13 +19,13 @@ use super::problems::refused;
         (status = 404, description = "There is no such queue"),
         (status = 503, description = "Its group has no leader"),
     )
-)]
+))]
 pub(super) async fn list(Desk(desk): Desk, Name(queue): Name) -> Result<Json<WorkerList>, ProblemResponse> {
     desk.workers(&queue).await.map(Json).map_err(refused)
 }
 
 /// Sets the number of a queue's workers, which start or end within seconds. Those that end finish their calls.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put, path = "/v1/queues/{queue}/workers", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = WorkerCount,
     responses(
@@ -35,7 +35,7 @@ pub(super) async fn list(Desk(desk): Desk, Name(queue): Name) -> Result<Json<Wor
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn scale(
     Desk(desk): Desk,
     Name(queue): Name,
@@ -47,40 +47,40 @@ pub(super) async fn scale(
 }
 
 /// A worker.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The worker", body = WorkerAnswer),
         (status = 404, description = "There is no such worker, or it has ended"),
         (status = 503, description = "A group of queues has no leader"),
     )
-)]
+))]
 pub(super) async fn get(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerAnswer>, ProblemResponse> {
     desk.worker(&worker).await.map(Json).map_err(refused)
 }
 
 /// Has a worker end when its calls have, and its queue have one less.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "Its id")),
     responses(
         (status = 204, description = "It ends"),
         (status = 404, description = "There is no such worker, or it has ended"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(super) async fn dismiss(Desk(desk): Desk, Name(worker): Name) -> Result<StatusCode, ProblemResponse> {
     desk.dismiss_worker(&worker).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
 /// Log of a worker, kept until an hour after its end: each failure, and the number of messages answered.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/workers/{worker}/logs", params(("worker" = String, Path, description = "Its id")),
     responses(
         (status = 200, description = "The latest lines", body = WorkerLog),
         (status = 404, description = "There is no such worker"),
         (status = 503, description = "A group of queues has no leader"),
     )
-)]
+))]
 pub(super) async fn logs(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerLog>, ProblemResponse> {
     desk.worker_log(&worker).await.map(Json).map_err(refused)
 }

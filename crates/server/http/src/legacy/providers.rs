@@ -61,6 +61,7 @@ impl OlderProvider {
     }
 
     /// Tollgate's document of the provider. `model` is the name by which messages of its queue ask for the model of each of its providers.
+    #[inline]
     fn document(&self, id: String, queue: &str, model: Option<&str>) -> Result<ProviderDocument, ProblemResponse> {
         let endpoint = self.config.get("endpoint").and_then(Value::as_str);
         let kind = kind_of(&self.provider_type, endpoint.is_some()).ok_or_else(|| {
@@ -258,6 +259,7 @@ pub(super) async fn update(
 }
 
 /// A provider with other values for some fields. Those of `config` that are not given stay, too.
+#[inline]
 fn changed(gateway: &Gateway, id: &str, change: &Map<String, Value>) -> Result<OlderProvider, ProblemResponse> {
     let before = shown(gateway, id).ok_or_else(|| not_found(format!("there is no provider {id:?}")))?;
     let mut after = before.as_object().cloned().unwrap_or_default();

@@ -6,8 +6,8 @@ use axum::extract::{Extension, State};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tollgate_api::{
-    AcquireAnswer, AcquireManyAnswer, AcquireManyRequest, AcquireRequest, AcquireResult, BodyError, FieldError,
-    MAX_REQUESTS, Problem, QuotaExceeded, SliceAnswer, parse_json,
+    AcquireAnswer, AcquireManyRequest, AcquireRequest, AcquireResult, BodyError, FieldError, MAX_REQUESTS, Problem,
+    SliceAnswer, parse_json,
 };
 use tollgate_node::{Slice, Verdict};
 
@@ -41,17 +41,17 @@ pub(crate) fn with_reservation(
 }
 
 /// Asks whether a request may pass, and takes its cost from every limit that matches, or from none.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire", request_body = AcquireRequest<'_>,
     responses(
         (status = 200, description = "It may pass", body = AcquireAnswer),
         (status = 400, description = "The request is invalid"),
         (status = 413, description = "The body is too large"),
         (status = 422, description = "Such a cost never fits"),
-        (status = 429, description = "It may not pass now", body = QuotaExceeded, content_type = "application/problem+json"),
+        (status = 429, description = "It may not pass now", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
         (status = 503, description = "It could not be decided"),
     )
-)]
+))]
 pub(crate) async fn acquire(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
@@ -116,14 +116,14 @@ impl<'a> ParsedRequests<'a> {
 }
 
 /// Decides up to 1000 requests, independent of each other. Answers in their order, with 200 whatever the single answers are.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_many", request_body = AcquireManyRequest<'_>,
     responses(
-        (status = 200, description = "Each request's answer, with its status", body = AcquireManyAnswer),
+        (status = 200, description = "Each request's answer, with its status", body = tollgate_api::AcquireManyAnswer),
         (status = 400, description = "The list is invalid"),
         (status = 413, description = "The body is too large"),
     )
-)]
+))]
 pub(crate) async fn acquire_many(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,

@@ -20,7 +20,7 @@ use crate::respond::{FullResponse, RETRY_AFTER, problem};
 /// Grants units for as many of the items as fit now, in order.
 ///
 /// The granted items are to be sent in calls of `batch_size`, and each call is to be reported.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
     responses(
         (status = 200, description = "The items that may be sent, which can be none", body = AcquireBatchAnswer),
@@ -28,7 +28,7 @@ use crate::respond::{FullResponse, RETRY_AFTER, problem};
         (status = 413, description = "The body is too large"),
         (status = 503, description = "The queue of the endpoint is full, or no node decides for it"),
     )
-)]
+))]
 pub(crate) async fn acquire(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
@@ -104,7 +104,7 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
 }
 
 /// Learns how one call with items of a batch ended. Answered when a circuit breaker or mode that it changed is written down.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/report", request_body = ReportRequest,
     responses(
         (status = 200, description = "It is learned", body = ReportAnswer),
@@ -115,7 +115,7 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
         (status = 413, description = "The body is too large"),
         (status = 503, description = "No node decides for the endpoint"),
     )
-)]
+))]
 pub(crate) async fn report(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,

@@ -45,7 +45,7 @@ fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
 }
 
 /// State of one bucket. Labels that the limit counts by and the query lacks are absent, as in a request that lacks them.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/buckets/{limit}",
     params(
         ("limit" = String, Path, description = "The limit's name"),
@@ -57,7 +57,7 @@ fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
         (status = 404, description = "There is no such limit"),
         (status = 503, description = "It could not be read"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
@@ -84,7 +84,7 @@ pub(crate) async fn get(
 }
 
 /// Makes one bucket whole.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/buckets/{limit}",
     params(
         ("limit" = String, Path, description = "The limit's name"),
@@ -96,7 +96,7 @@ pub(crate) async fn get(
         (status = 404, description = "There is no such limit"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn reset(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,

@@ -16,7 +16,7 @@ use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_gateway::Gateway;
 
 /// All limits, tiers among them, in the order of their names.
-#[utoipa::path(get, path = "/v1/limits", responses((status = 200, description = "All limits", body = LimitList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/limits", responses((status = 200, description = "All limits", body = LimitList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<LimitList> {
     let source = |limit: &Limit| match limit.name.provider() {
         Some(_) => LimitSource::Provider,
@@ -29,13 +29,13 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Limi
 }
 
 /// One limit.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
     responses(
         (status = 200, description = "The limit", body = LimitDocument),
         (status = 404, description = "There is no such limit"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
@@ -61,7 +61,7 @@ fn keep_scope(document: &mut LimitDocument, present: &Limit) {
 /// Creates or replaces a limit. It holds from the next decision on, and survives restarts.
 ///
 /// A body without `prefix`, `match` and `by` keeps those of the limit that there is.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
     request_body = LimitDocument,
     responses(
@@ -72,7 +72,7 @@ fn keep_scope(document: &mut LimitDocument, present: &Limit) {
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn put(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
@@ -107,14 +107,14 @@ pub(crate) async fn put(
 }
 
 /// Removes a limit, with its buckets.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
     responses(
         (status = 204, description = "It is removed"),
         (status = 404, description = "There is no such limit"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn delete(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,

@@ -12,20 +12,20 @@ use crate::body::Json;
 use crate::respond::{ProblemResponse, change_problem};
 
 /// The mode of the cluster, with the latest changes of it and of circuit breakers.
-#[utoipa::path(get, path = "/v1/mode", responses((status = 200, description = "The mode", body = ModeAnswer)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/mode", responses((status = 200, description = "The mode", body = ModeAnswer))))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ModeAnswer> {
     axum::Json(answer(&gateway))
 }
 
 /// Chooses a mode for a while. The rules leave it alone until then, and decide at once when it ends.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put, path = "/v1/mode", request_body = ModeRequest,
     responses(
         (status = 200, description = "It holds on every node", body = ModeAnswer),
         (status = 400, description = "The request is invalid"),
         (status = 503, description = "It could not be written down"),
     )
-)]
+))]
 pub(crate) async fn put(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<ModeRequest>,
@@ -42,14 +42,14 @@ pub(crate) async fn put(
 }
 
 /// Freezes the sizes of calls, so that each endpoint keeps the one that it has, or has them adapt again.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put, path = "/v1/sizing", request_body = SizingRequest,
     responses(
         (status = 200, description = "It holds on every node", body = ModeAnswer),
         (status = 400, description = "The request is invalid"),
         (status = 503, description = "It could not be written down"),
     )
-)]
+))]
 pub(crate) async fn put_sizing(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<SizingRequest>,

@@ -15,6 +15,7 @@ use crate::respond::{FullResponse, problem};
 const RESULT_BYTES: usize = 80;
 
 /// A frame of the binary protocol.
+#[cfg(test)]
 #[derive(utoipa::ToSchema)]
 #[schema(value_type = String, format = Binary)]
 #[expect(dead_code, reason = "it only describes bodies: generators of clients fail on one without a schema")]
@@ -23,14 +24,14 @@ struct Frame(Vec<u8>);
 /// Decides a binary frame of up to 1000 independent requests, and answers with a frame of their results in the same order.
 ///
 /// The module `frames` of the crate `tollgate-api` describes the format.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/pipeline", request_body(content = inline(Frame), content_type = "application/vnd.tollgate.frame"),
     responses(
         (status = 200, description = "The result of each request", body = inline(Frame), content_type = "application/vnd.tollgate.frame"),
         (status = 400, description = "The frame is malformed, and nothing was taken"),
         (status = 413, description = "The body is too large"),
     )
-)]
+))]
 pub(crate) async fn pipeline(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,

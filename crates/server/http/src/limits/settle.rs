@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use tollgate_api::{
-    AcquireAnswer, Problem, QuotaExceeded, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json,
-};
+use tollgate_api::{Problem, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json};
 use tollgate_node::{ReserveOptions, Settled};
 
 use crate::access::refusal;
@@ -17,17 +15,17 @@ use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::{Costs, Unit};
 
 /// Takes a cost that is only estimated, to be settled when the real one is known. Unsettled it counts as spent in full.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/reserve", request_body = ReserveRequest<'_>,
     responses(
-        (status = 200, description = "It is reserved", body = AcquireAnswer),
+        (status = 200, description = "It is reserved", body = tollgate_api::AcquireAnswer),
         (status = 400, description = "The request is invalid"),
         (status = 413, description = "The body is too large"),
         (status = 422, description = "Such a cost never fits"),
-        (status = 429, description = "It may not pass now", body = QuotaExceeded, content_type = "application/problem+json"),
+        (status = 429, description = "It may not pass now", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
         (status = 503, description = "It could not be decided"),
     )
-)]
+))]
 pub(crate) async fn reserve(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
@@ -48,7 +46,7 @@ pub(crate) async fn reserve(
 }
 
 /// Gives back what was reserved and not used, or charges what was used beyond it. Once: a second settlement is a 409.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/settle", request_body = SettleRequest,
     responses(
         (status = 200, description = "It is settled", body = SettleAnswer),
@@ -60,7 +58,7 @@ pub(crate) async fn reserve(
         (status = 422, description = "More was spent than the limit's `max_debt` lets a settlement charge; nothing is settled"),
         (status = 503, description = "Whether it is settled is not known; try again: 200 if it was not, 409 if it was"),
     )
-)]
+))]
 pub(crate) async fn settle(
     State(gateway): State<Arc<Gateway>>,
     Json(request): Json<SettleRequest>,

@@ -19,7 +19,7 @@ use tollgate_upstreams::{LaneName, LaneStatus};
 /// Recent measurements of this node: of all requests that it was asked to decide, or of those to one endpoint.
 ///
 /// Endpoints that limits name exactly have statistics of their own; all others have them together, as the endpoint `other`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/stats",
     params(
         ("endpoint" = Option<String>, Query, description = "The endpoint; of all requests if none is given"),
@@ -30,7 +30,7 @@ use tollgate_upstreams::{LaneName, LaneStatus};
         (status = 400, description = "The query is invalid"),
         (status = 404, description = "The endpoint has no statistics of its own"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     parameters: Parameters,

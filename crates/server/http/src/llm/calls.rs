@@ -177,7 +177,7 @@ fn text(headers: &HeaderMap, name: &str) -> Option<String> {
 
 /// Calls an AI provider. The answer is that of the provider, in OpenAI's form, with the headers `x-tollgate-provider`, `x-tollgate-attempts` and
 /// `x-tollgate-cache`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/llm/call", request_body = LlmCallRequest,
     responses(
         (status = 200, description = "The provider's answer", body = Object),
@@ -190,7 +190,7 @@ fn text(headers: &HeaderMap, name: &str) -> Option<String> {
         (status = 503, description = "The provider is left alone, or it could not be decided"),
         (status = 504, description = "The provider has not answered in time"),
     )
-)]
+))]
 pub(crate) async fn call_neutrally(
     Extension(proxy): Extension<Arc<LlmProxy>>,
     Extension(grant): Extension<Grant>,

@@ -45,7 +45,7 @@ fn shown(gateway: &Gateway, id: &str) -> Result<axum::Json<ProviderAnswer>, Prob
 }
 
 /// All providers of AI models.
-#[utoipa::path(get, path = "/v1/providers", responses((status = 200, description = "All providers", body = ProviderList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/providers", responses((status = 200, description = "All providers", body = ProviderList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<ProviderList> {
     let catalog = gateway.node().catalog();
     let providers = catalog.providers().iter().map(|(id, provider)| answer(&gateway, id, provider));
@@ -53,13 +53,13 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Prov
 }
 
 /// One provider.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
     responses(
         (status = 200, description = "The provider", body = ProviderAnswer),
         (status = 404, description = "There is no such provider"),
     )
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Name(id): Name,
@@ -68,7 +68,7 @@ pub(crate) async fn get(
 }
 
 /// Adds a provider. Its limits hold for the whole cluster from the answer on; its key is stored encrypted and never shown again.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/providers", request_body = ProviderDocument,
     responses(
         (status = 201, description = "It is added", body = ProviderAnswer),
@@ -78,7 +78,7 @@ pub(crate) async fn get(
         (status = 422, description = "There is no master key to encrypt its key with"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn add(
     State(gateway): State<Arc<Gateway>>,
     Json(document): Json<ProviderDocument>,
@@ -88,7 +88,7 @@ pub(crate) async fn add(
 }
 
 /// Changes the given fields of a provider, and removes those that are `null` (JSON Merge Patch, RFC 7396).
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     patch, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
     request_body(content = Object, description = "Fields of a provider", example = json!({"limits": {"tpm": 90000}})),
     responses(
@@ -100,7 +100,7 @@ pub(crate) async fn add(
         (status = 422, description = "There is no master key to encrypt its key with, or its key is for another host"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn change(
     State(gateway): State<Arc<Gateway>>,
     Name(id): Name,
@@ -141,21 +141,21 @@ fn merge(target: &mut Value, patch: Value) {
 }
 
 /// Removes a provider, with its limits and its places in routes. Calls that are under way end as they would.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
     responses(
         (status = 204, description = "It is removed"),
         (status = 404, description = "There is no such provider"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
     gateway.node().delete_provider(id).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// All routes to providers.
-#[utoipa::path(get, path = "/v1/routes", responses((status = 200, description = "All routes", body = RouteList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/v1/routes", responses((status = 200, description = "All routes", body = RouteList))))]
 pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Json<RouteList> {
     let catalog = gateway.node().catalog();
     let routes = catalog.routes().iter().map(|(name, route)| document_from_route(name, route));
@@ -163,13 +163,13 @@ pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Js
 }
 
 /// One route.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
     responses(
         (status = 200, description = "The route", body = RouteDocument),
         (status = 404, description = "There is no such route"),
     )
-)]
+))]
 pub(crate) async fn get_route(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
@@ -180,7 +180,7 @@ pub(crate) async fn get_route(
 }
 
 /// Creates or replaces a route.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
     request_body = RouteDocument,
     responses(
@@ -191,7 +191,7 @@ pub(crate) async fn get_route(
         (status = 413, description = "The body is too large"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn put_route(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
@@ -223,14 +223,14 @@ pub(crate) async fn put_route(
 }
 
 /// Removes a route.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
     responses(
         (status = 204, description = "It is removed"),
         (status = 404, description = "There is no such route"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn delete_route(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
@@ -240,14 +240,14 @@ pub(crate) async fn delete_route(
 }
 
 /// Encrypts all keys of providers by the first master key of this node. When it is done, the second is of no more use.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/secrets/rotate",
     responses(
         (status = 200, description = "All keys are encrypted by the first master key", body = RotationAnswer),
         (status = 422, description = "A key cannot be read with the master keys of this node"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn rotate_secrets(
     State(gateway): State<Arc<Gateway>>,
 ) -> Result<axum::Json<RotationAnswer>, ProblemResponse> {
@@ -256,7 +256,7 @@ pub(crate) async fn rotate_secrets(
 }
 
 /// Has no call get an answer of a provider that was kept before: none at all, or none of a context or with a tag.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete, path = "/v1/llm/cache",
     params(
         ("context" = Option<String>, Query, description = "Only answers to calls of this context"),
@@ -267,7 +267,7 @@ pub(crate) async fn rotate_secrets(
         (status = 400, description = "The query is invalid"),
         (status = 503, description = "It could not be committed"),
     )
-)]
+))]
 pub(crate) async fn invalidate_answers(
     State(gateway): State<Arc<Gateway>>,
     parameters: Parameters,

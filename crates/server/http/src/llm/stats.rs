@@ -31,9 +31,9 @@ fn model((provider, model): &(String, String), stats: &ModelStats) -> LlmModelSt
 }
 
 /// Calls to AI providers at this node since it was started: their errors, their cost, and what was saved.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get, path = "/v1/llm/stats", responses((status = 200, description = "The statistics", body = LlmStatsAnswer))
-)]
+))]
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Extension(proxy): Extension<Arc<LlmProxy>>,
@@ -56,13 +56,13 @@ pub(crate) async fn get(
 }
 
 /// Removes records of calls whose time is over. A node does that by itself every six hours.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post, path = "/v1/llm/cleanup",
     responses(
         (status = 200, description = "They are removed", body = LlmCleanupAnswer),
         (status = 503, description = "The disk refuses"),
     )
-)]
+))]
 pub(crate) async fn clean_up(
     Extension(proxy): Extension<Arc<LlmProxy>>,
 ) -> Result<axum::Json<LlmCleanupAnswer>, ProblemResponse> {

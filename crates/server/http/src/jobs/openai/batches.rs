@@ -119,6 +119,7 @@ fn encode(found: &FoundMessage, is_wanted: fn(Outcome) -> bool) -> Option<Vec<u8
 }
 
 /// The batch as OpenAI's clients know it.
+#[inline]
 fn shown(batch: &Batch, progress: &Progress, origin: &OpenAiBatch) -> Value {
     let has_failed = !origin.errors.is_empty();
     let ended = progress.ended;
