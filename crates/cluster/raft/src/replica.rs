@@ -256,16 +256,22 @@ impl Replica {
     }
 
     /// Proposes `command` under the leadership `leader`, and under no other, and waits until it is applied.
-    pub(crate) async fn propose(&self, leader: LeaderId, command: &Payload) -> Result<Payload, ProposeError> {
-        for _ in 0..ELECTION_RETRIES {
-            match self.propose_once(leader, command.clone()).await {
-                Err(ProposeError::NotLeader) if self.leadership() == Some(leader) => {
-                    tokio::time::sleep(ELECTION_RETRY_PAUSE).await;
+    pub(crate) fn propose<'a>(
+        &'a self,
+        leader: LeaderId,
+        command: &'a Payload,
+    ) -> BoxFuture<'a, Result<Payload, ProposeError>> {
+        Box::pin(async move {
+            for _ in 0..ELECTION_RETRIES {
+                match self.propose_once(leader, command.clone()).await {
+                    Err(ProposeError::NotLeader) if self.leadership() == Some(leader) => {
+                        tokio::time::sleep(ELECTION_RETRY_PAUSE).await;
+                    }
+                    result => return result,
                 }
-                result => return result,
             }
-        }
-        Err(ProposeError::NotLeader)
+            Err(ProposeError::NotLeader)
+        })
     }
 
     async fn propose_once(&self, leader: LeaderId, command: Payload) -> Result<Payload, ProposeError> {

@@ -69,6 +69,7 @@ impl<'a> Request<'a> {
     }
 
     /// Value of a label, `endpoint` among them.
+    #[inline]
     pub fn label(&self, name: &str) -> Option<&'a str> {
         if name == "endpoint" {
             return Some(self.endpoint);

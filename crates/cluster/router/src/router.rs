@@ -174,49 +174,58 @@ impl Router {
     }
 
     /// Decides a request.
-    pub async fn acquire(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
-        if request.patience.is_zero() {
-            return self.decide_request(request).await;
-        }
-        let mut stopping = self.stopping.subscribe();
-        tokio::select! {
-            biased;
-            verdict = self.decide_request(request) => verdict,
-            _ = stopping.wait_for(|stopping| *stopping) => Err(AcquireError::Stopping),
-        }
+    ///
+    /// The future is boxed: it is compiled once, and the futures that await it stay small and cheap to move.
+    pub fn acquire<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
+        Box::pin(async move {
+            if request.patience.is_zero() {
+                return self.decide_request(request).await;
+            }
+            let mut stopping = self.stopping.subscribe();
+            tokio::select! {
+                biased;
+                verdict = Box::pin(self.decide_request(request)) => verdict,
+                _ = stopping.wait_for(|stopping| *stopping) => Err(AcquireError::Stopping),
+            }
+        })
     }
 
     /// Decides requests that are independent of each other, and answers in their order.
     ///
     /// Consecutive requests that match one limit each go out as a batch. What lies between such runs, because it matches several limits or may
     /// wait for its turn, is decided by itself. All reach their buckets in their order.
-    pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
-        let limits = self.limits();
-        let may_batch = self.shards.has_lease() && !self.charges.is_any_owed();
+    pub fn acquire_many<'a>(
+        &'a self,
+        requests: &'a [Request<'_>],
+    ) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
+        Box::pin(async move {
+            let limits = self.limits();
+            let may_batch = self.shards.has_lease() && !self.charges.is_any_owed();
 
-        // A run is empty where a request is decided by itself.
-        let mut runs: Vec<(usize, Vec<Direct>)> = Vec::new();
-        let mut slice = TimeSlice::default();
-        for (index, request) in requests.iter().enumerate() {
-            slice.take_turn().await;
-            let direct = if may_batch { self.batches.direct(&limits, request) } else { None };
-            match (direct, runs.last_mut()) {
-                (Some(direct), Some((_, run))) if !run.is_empty() => run.push(direct),
-                (direct, _) => runs.push((index, direct.into_iter().collect())),
+            // A run is empty where a request is decided by itself.
+            let mut runs: Vec<(usize, Vec<Direct>)> = Vec::new();
+            let mut slice = TimeSlice::default();
+            for (index, request) in requests.iter().enumerate() {
+                slice.take_turn().await;
+                let direct = if may_batch { self.batches.direct(&limits, request) } else { None };
+                match (direct, runs.last_mut()) {
+                    (Some(direct), Some((_, run))) if !run.is_empty() => run.push(direct),
+                    (direct, _) => runs.push((index, direct.into_iter().collect())),
+                }
             }
-        }
 
-        let decide = async |(index, run): (usize, Vec<Direct>)| {
-            if run.is_empty() { vec![self.acquire(&requests[index]).await] } else { self.batches.decide(run).await }
-        };
+            let decide = async |(index, run): (usize, Vec<Direct>)| {
+                if run.is_empty() { vec![self.acquire(&requests[index]).await] } else { self.batches.decide(run).await }
+            };
 
-        // Nearly always there is one run, whose verdicts are not copied.
-        let runs: Vec<_> = runs.into_iter().map(decide).collect();
-        let mut decided = join_in_turns(runs).await.into_iter();
-        let mut verdicts = decided.next().unwrap_or_default();
-        decided.for_each(|more| verdicts.extend(more));
-        debug_assert_eq!(verdicts.len(), requests.len(), "each request has one verdict");
-        verdicts
+            // Nearly always there is one run, whose verdicts are not copied.
+            let runs: Vec<_> = runs.into_iter().map(decide).collect();
+            let mut decided = join_in_turns(runs).await.into_iter();
+            let mut verdicts = decided.next().unwrap_or_default();
+            decided.for_each(|more| verdicts.extend(more));
+            debug_assert_eq!(verdicts.len(), requests.len(), "each request has one verdict");
+            verdicts
+        })
     }
 
     /// Answers all requests that wait for their turn, and those that would have to from here on, that the node is stopping.
@@ -228,7 +237,7 @@ impl Router {
         let mut verdict = self.decide_matched(request).await?;
         debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
         if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
-            verdict.parts.push(self.part_of_nothing(verdict.ttl_ns).await);
+            verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
         }
         Ok(verdict)
     }

@@ -109,7 +109,7 @@ impl Window {
         let is_whole = is_anybody_here && self.begun_ms.is_some_and(|begun_ms| now_ms - begun_ms >= MINUTE_MS);
         if !is_whole {
             // Of a part of a minute a count is at least that much, and a ratio may be anything.
-            RATIOS.iter().for_each(|ratio| drop(rates.insert(*ratio, BTreeMap::from([(Labels::new(), None)]))));
+            RATIOS.iter().for_each(|ratio| drop(rates.insert(*ratio, map_of([(Labels::new(), None)]))));
         }
 
         let partial = if is_whole { BTreeSet::new() } else { rates.keys().copied().collect() };
@@ -150,15 +150,15 @@ impl Window {
         // A cluster without requests has a rate of errors of 0, not none: an alert must be able to end.
         let failed_batches = batches.partial.saturating_add(batches.failed);
         let counted = |counts: BTreeMap<Labels, u64>| counts.into_iter().map(|(of, count)| (of, Some(count as f64)));
-        BTreeMap::from([
+        map_of([
             (Signal::ErrorRate, whole(percent(requests.failed, requests.total()))),
             (Signal::ResponseTime, whole(quantile_ms(&requests.latencies, 0.99).unwrap_or(0.0))),
             (Signal::Degraded, whole(self.nodes.values().map(Heard::degraded_seconds).fold(0.0, f64::max))),
             (Signal::CircuitTrips, whole(trips as f64)),
             (Signal::BatchFailures, whole(percent(failed_batches, failed_batches.saturating_add(batches.successful)))),
-            (Signal::Breaches, counted(limits).collect()),
-            (Signal::KeyDenials, counted(keys).collect()),
-            (Signal::DeadLetters, counted(dead_letters).collect()),
+            (Signal::Breaches, map_of(counted(limits))),
+            (Signal::KeyDenials, map_of(counted(keys))),
+            (Signal::DeadLetters, map_of(counted(dead_letters))),
         ])
     }
 
@@ -166,19 +166,19 @@ impl Window {
     fn states(&self, now_ms: i64) -> BTreeMap<Signal, Values> {
         let present: Vec<&Sample> = self.nodes.values().filter_map(|heard| heard.present(now_ms)).collect();
         let greatest = |of: fn(&Sample) -> f64| match present.is_empty() {
-            true => BTreeMap::from([(Labels::new(), None)]),
+            true => map_of([(Labels::new(), None)]),
             false => whole(present.iter().map(|sample| of(sample)).fold(0.0, f64::max)),
         };
 
         let of_each = |of: &dyn Fn(&Heard) -> Option<f64>| -> Values {
-            self.nodes.iter().map(|(node, heard)| (labels([("node", &node.to_string())]), of(heard))).collect()
+            map_of(self.nodes.iter().map(|(node, heard)| (labels([("node", &node.to_string())]), of(heard))))
         };
 
         let of_present = |of: fn(&Sample) -> Option<f64>| of_each(&|heard| heard.present(now_ms).and_then(of));
         let redis_latency = |sample: &Sample| sample.redis.map_or(0.0, |redis| redis.latency_ms);
 
         // A node that is not heard has no value rather than 0, so its alerts stay as they are until it speaks.
-        let mut states = BTreeMap::from([
+        let mut states = map_of([
             (Signal::QueueFull, greatest(|sample| sample.queue * 100.0)),
             (Signal::RedisLatency, greatest(redis_latency)),
             (Signal::Mode, greatest(|sample| f64::from(sample.mode))),
@@ -193,11 +193,11 @@ impl Window {
         if !present.is_empty() {
             let slow = present.iter().flat_map(|sample| &sample.slow_models);
             let slow = slow.map(|(provider, model)| (labels([("provider", provider), ("model", model)]), Some(1.0)));
-            states.insert(Signal::ProviderSlow, slow.collect());
+            states.insert(Signal::ProviderSlow, map_of(slow));
             states.insert(Signal::Leaderless, leaderless(&present));
             let queues = |of: fn(&JobQueue) -> f64| -> Values {
                 let queues = present.iter().flat_map(|sample| &sample.job_queues);
-                queues.map(|(queue, jobs)| (labels([("queue", queue)]), Some(of(jobs)))).collect()
+                map_of(queues.map(|(queue, jobs)| (labels([("queue", queue)]), Some(of(jobs)))))
             };
             states.insert(Signal::QueueStuck, queues(|jobs| jobs.stuck_ms as f64 / 1e3));
             states.insert(Signal::WorkersAway, queues(|jobs| f64::from(u8::from(jobs.is_without_workers))));
@@ -214,7 +214,7 @@ impl Window {
             self.spikes_due_ms = Some(now_ms + SPIKE_STEP_MS);
 
             // Endpoints that fell silent count 0, so their mean sinks; new ones are taken up to the bound.
-            let mut counts: BTreeMap<String, u64> = self.spikes.keys().map(|endpoint| (endpoint.clone(), 0)).collect();
+            let mut counts: BTreeMap<String, u64> = map_of(self.spikes.keys().map(|endpoint| (endpoint.clone(), 0)));
             let samples = self.nodes.values().flat_map(|heard| &heard.samples);
             for (_, sample) in samples.filter(|(at_ms, _)| *at_ms > from_ms) {
                 for (endpoint, requests) in &sample.endpoints {
@@ -229,7 +229,7 @@ impl Window {
             }
         }
 
-        self.spikes.iter().map(|(endpoint, spike)| (labels([("endpoint", endpoint)]), Some(spike.score()))).collect()
+        map_of(self.spikes.iter().map(|(endpoint, spike)| (labels([("endpoint", endpoint)]), Some(spike.score()))))
     }
 
     fn samples(&self) -> impl Iterator<Item = &Sample> {
@@ -249,16 +249,23 @@ fn leaderless(present: &[&Sample]) -> Values {
         let without_ms = shortest(&shard).unwrap_or(0);
         (labels([("shard", &shard.to_string())]), Some(without_ms as f64 / 1e3))
     };
-    shards.into_iter().map(seconds).collect()
+    map_of(shards.into_iter().map(seconds))
+}
+
+/// Like `collect`, which would compile a sorting algorithm for each of the many iterator types here.
+fn map_of<K: Ord, V>(entries: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, V> {
+    let mut map = BTreeMap::new();
+    map.extend(entries);
+    map
 }
 
 fn labels<const N: usize>(labels: [(&str, &str); N]) -> Labels {
-    labels.into_iter().map(|(label, value)| (label.to_owned(), value.to_owned())).collect()
+    map_of(labels.into_iter().map(|(label, value)| (label.to_owned(), value.to_owned())))
 }
 
 /// Of the whole cluster.
 fn whole(value: f64) -> Values {
-    BTreeMap::from([(Labels::new(), Some(value))])
+    map_of([(Labels::new(), Some(value))])
 }
 
 fn percent(part: u64, all: u64) -> f64 {

@@ -70,7 +70,7 @@ impl Gateway {
     /// Has a request decided: first where its limit is shared, if one is.
     pub(crate) async fn decide(&self, request: &Request<'_>) -> Counted {
         match self.shared_limit(request) {
-            Some(limit) => self.acquire_shared(request, limit).await,
+            Some(limit) => Box::pin(self.acquire_shared(request, limit)).await,
             None => (self.node.acquire(request).await, None),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tollgate_api::{FieldError, InvalidLine, JobMessage};
 use tollgate_jobs::{
     Applied, BatchId, Change, Completion, IdempotencyKey, MAX_MESSAGE_BYTES, MAX_MESSAGES, NewBatch, NewMessage,
@@ -112,42 +113,46 @@ impl Upload {
     ///
     /// # Errors
     /// A group that does not take it.
-    pub async fn push_line(&mut self, line: UploadLine<'_>) -> Result<(), JobRequestError> {
-        if line.text.trim_ascii().is_empty() || self.is_repeated() {
-            return Ok(());
-        }
-        // Some editors begin a file with a byte order mark.
-        let text = line.text.strip_prefix(b"\xef\xbb\xbf").filter(|_| line.number == 1).unwrap_or(line.text);
-        let parsed = str::from_utf8(text.trim_ascii())
-            .map_err(|error| error.to_string())
-            .and_then(|text| serde_json::from_str::<JobMessage>(text).map_err(|error| error.to_string()))
-            // It is told which line of the upload it is.
-            .map_err(|error| error.replace(" at line 1 column ", " at column "));
-        let taken = match parsed {
-            Ok(message) => self.add(message).map_err(|error| error.to_string()),
-            Err(error) => Err(error),
-        };
-        if let Err(error) = taken {
-            self.invalid_count += 1;
-            if self.invalid.len() < INVALID_LINES_TOLD {
-                // It may quote all that it found.
-                let error = error.chars().take(MAX_ERROR_CHARACTERS).collect();
-                self.invalid.push(InvalidLine { line: line.number, error });
+    pub fn push_line<'a>(&'a mut self, line: UploadLine<'a>) -> BoxFuture<'a, Result<(), JobRequestError>> {
+        Box::pin(async move {
+            if line.text.trim_ascii().is_empty() || self.is_repeated() {
+                return Ok(());
             }
-        }
-        self.send_full().await
+            // Some editors begin a file with a byte order mark.
+            let text = line.text.strip_prefix(b"\xef\xbb\xbf").filter(|_| line.number == 1).unwrap_or(line.text);
+            let parsed = str::from_utf8(text.trim_ascii())
+                .map_err(|error| error.to_string())
+                .and_then(|text| serde_json::from_str::<JobMessage>(text).map_err(|error| error.to_string()))
+                // It is told which line of the upload it is.
+                .map_err(|error| error.replace(" at line 1 column ", " at column "));
+            let taken = match parsed {
+                Ok(message) => self.add(message).map_err(|error| error.to_string()),
+                Err(error) => Err(error),
+            };
+            if let Err(error) = taken {
+                self.invalid_count += 1;
+                if self.invalid.len() < INVALID_LINES_TOLD {
+                    // It may quote all that it found.
+                    let error = error.chars().take(MAX_ERROR_CHARACTERS).collect();
+                    self.invalid.push(InvalidLine { line: line.number, error });
+                }
+            }
+            self.send_full().await
+        })
     }
 
     /// Takes a message.
     ///
     /// # Errors
     /// A message that is not allowed, or a group that does not take it.
-    pub async fn push(&mut self, message: JobMessage) -> Result<(), JobRequestError> {
-        if self.is_repeated() {
-            return Ok(());
-        }
-        self.add(message)?;
-        self.send_full().await
+    pub fn push(&mut self, message: JobMessage) -> BoxFuture<'_, Result<(), JobRequestError>> {
+        Box::pin(async move {
+            if self.is_repeated() {
+                return Ok(());
+            }
+            self.add(message)?;
+            self.send_full().await
+        })
     }
 
     fn add(&mut self, mut message: JobMessage) -> Result<(), FieldError> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::alias::InstantOf;
 use tokio::time::Instant;
 
@@ -34,24 +35,26 @@ impl Replica {
     ///
     /// A leader that has heard no quorum for long falls silent, but for a while now and then. If it could be heard all the time, its
     /// followers would wait for it for ever, and nothing would be committed (Ongaro's dissertation, 6.2).
-    pub async fn beat(&self) {
-        // Raft waits for room on the disk, and what it is told now would only wait, too.
-        if self.takes_nothing() {
-            return;
-        }
+    pub fn beat(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Raft waits for room on the disk, and what it is told now would only wait, too.
+            if self.takes_nothing() {
+                return;
+            }
 
-        let leadership = self.leadership();
-        self.raft.runtime_config().tick(leadership.is_none() && !self.is_leader_heard());
-        let acked = leadership.and_then(|_| self.quorum_acked());
-        let is_silent = self.check_quorum.is_due(leadership, acked, Instant::now());
+            let leadership = self.leadership();
+            self.raft.runtime_config().tick(leadership.is_none() && !self.is_leader_heard());
+            let acked = leadership.and_then(|_| self.quorum_acked());
+            let is_silent = self.check_quorum.is_due(leadership, acked, Instant::now());
 
-        // A group that has stopped is reported by `watch_failure`.
-        if leadership.is_some()
-            && !is_silent
-            && let Err(error) = self.raft.trigger().heartbeat().await
-        {
-            tracing::debug!(group = %self.id, %error, "no heartbeat");
-        }
+            // A group that has stopped is reported by `watch_failure`.
+            if leadership.is_some()
+                && !is_silent
+                && let Err(error) = self.raft.trigger().heartbeat().await
+            {
+                tracing::debug!(group = %self.id, %error, "no heartbeat");
+            }
+        })
     }
 
     /// When a quorum last answered this node's heartbeats; `None` when it does not lead, or none has yet.

@@ -39,7 +39,7 @@ impl Node {
         }
 
         let registration = self.changes.change(Change::UseInlineLimit(used));
-        match timeout(REGISTRATION_DEADLINE, registration).await {
+        match Box::pin(timeout(REGISTRATION_DEADLINE, registration)).await {
             Ok(Err(ChangeError::TooManyInlineLimits)) => Err(ChangeError::TooManyInlineLimits),
             Ok(Ok(_) | Err(_)) | Err(_) => Ok(()),
         }
