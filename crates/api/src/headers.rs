@@ -5,8 +5,6 @@
 //! that matched, in the same order. The values are ASCII without line breaks whatever a limit is
 //! called.
 
-use std::fmt::Write;
-
 /// Name of the field that [`rate_limit_policy`] renders.
 pub const RATE_LIMIT_POLICY: &str = "ratelimit-policy";
 /// Name of the field that [`rate_limit`] renders.
@@ -81,7 +79,7 @@ fn whole_seconds(duration_ms: u64) -> u64 {
 
 fn render<T>(items: impl IntoIterator<Item = T>, push: impl Fn(&mut String, T)) -> String {
     let items = items.into_iter();
-    let mut value = String::with_capacity(items.size_hint().0.saturating_mul(ITEM_BYTES));
+    let mut value = String::with_capacity(items.size_hint().0.max(1).saturating_mul(ITEM_BYTES));
     for item in items {
         if !value.is_empty() {
             value.push_str(", ");
@@ -106,7 +104,7 @@ fn push_string(value: &mut String, text: &str) {
 
 fn push_parameter(value: &mut String, key: &str, number: u64) {
     let number = number.min(MAX_STRUCTURED_INTEGER);
-    write!(value, ";{key}={number}").expect("writing to a string cannot fail");
+    value.extend([";", key, "=", itoa::Buffer::new().format(number)]);
 }
 
 #[cfg(test)]

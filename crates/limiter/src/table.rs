@@ -340,10 +340,10 @@ impl<V: Default> Segment<V> {
         let mut due = Vec::new();
 
         // Linear probing: a key lies at its home slot, or behind it without a gap.
-        for step in 0..slots {
-            let (key, value) = &mut self.slots[(from + step) % slots];
+        for place in from..from + slots {
+            let (key, value) = &mut self.slots[if place < slots { place } else { place - slots }];
             if *key == Key::VACANT {
-                if from + step >= to {
+                if place >= to {
                     break;
                 }
             } else if (first..=last).contains(&key.position()) && forget(*key, value) {

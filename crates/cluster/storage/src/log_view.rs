@@ -132,7 +132,8 @@ pub(crate) fn check(bounds: &mut BTreeMap<GroupId, LogBounds>, batch: &LogBatch)
         let after = current.after(operation).map_err(|conflict| StorageError::Conflict { group: *group, conflict })?;
         changed.insert(*group, after);
     }
-    bounds.append(&mut changed);
+    // `append` would rebuild the whole map for each commit.
+    bounds.extend(changed);
     Ok(())
 }
 

@@ -43,6 +43,8 @@ impl AdminSocket {
     }
 
     /// Answers everything that comes, until it is aborted.
+    // Inline for the build time: see the module `routes`.
+    #[inline]
     pub fn serve(self, api: Api) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let router = api.router.layer(Extension(Origin::Operator));

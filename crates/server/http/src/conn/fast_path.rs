@@ -7,6 +7,7 @@
 use std::io;
 use std::mem::MaybeUninit;
 use std::ops::Range;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
@@ -38,6 +39,9 @@ const READ_BYTES: usize = 4 << 10;
 /// The largest buffer that a connection keeps between two requests, in bytes.
 const KEPT_BYTES: usize = 64 << 10;
 
+/// The longest body that is copied behind its head: that of a decision by a few limits.
+const MAX_COPIED_BYTES: usize = 1 << 10;
+
 /// Time for a client to close its connection after the last response.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -55,8 +59,9 @@ impl Call {
     async fn answer(self, gateway: &Gateway, grant: &Grant, body: &[u8]) -> FullResponse {
         match self {
             Self::Acquire => answer_acquire(gateway, grant, body).await,
-            Self::AcquireMany => answer_acquire_many(gateway, grant, body).await,
-            Self::Pipeline => answer_frame(gateway, grant, body).await,
+            // Boxed, so that the future of a single decision stays small.
+            Self::AcquireMany => Box::pin(answer_acquire_many(gateway, grant, body)).await,
+            Self::Pipeline => Box::pin(answer_frame(gateway, grant, body)).await,
         }
     }
 }
@@ -195,11 +200,11 @@ pub(crate) async fn serve<'a>(
 
                 // The request is under way until its response is written: a node that stops waits for that.
                 stream.begin_answer();
-                let answer = attend(stream, answer).await.unwrap_or_else(|| given_up().into());
+                let answer = attend(stream, pin!(answer)).await.unwrap_or_else(|| given_up().into());
                 let is_last = *stopping.borrow();
                 head.clear();
                 write_head(&mut head, &answer, date.now(), is_last);
-                connection.write_all_buf(&mut Buf::chain(&*head, &*answer.body)).await?;
+                send(&mut connection, &mut head, &answer.body).await?;
                 if is_last {
                     // Closing with unread requests resets the connection, which drops what is not sent yet (RFC 9112, 9.6).
                     drop(timeout(LINGER, tokio::io::copy(&mut connection, &mut tokio::io::sink())).await);
@@ -241,6 +246,15 @@ pub(crate) async fn serve<'a>(
             Ok(Err(error)) => return Err(error),
         }
     }
+}
+
+/// Writes a response. A short body is appended to its head, because send(2) costs less than writev(2).
+async fn send(connection: &mut SharedStream, head: &mut Vec<u8>, body: &[u8]) -> io::Result<()> {
+    if body.len() > MAX_COPIED_BYTES {
+        return connection.write_all_buf(&mut Buf::chain(&**head, body)).await;
+    }
+    head.extend_from_slice(body);
+    connection.write_all(head).await
 }
 
 /// Appends a response's head as it goes over the wire.

@@ -1,18 +1,20 @@
 //! Connections by TLS, with HTTP/1.1 or HTTP/2 as the client likes (ALPN, RFC 7301).
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::body::{Body, BodyDataStream, HttpBody};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
-use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::Response;
+use axum::routing::RouterIntoService;
 use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -88,13 +90,12 @@ impl Tls {
         let stream = tokio::io::join(reader, writer);
 
         let api = apis.borrow_and_update().clone();
-        let router = api.router.layer(from_fn_with_state((socket.clone(), admission), attend));
-        let router = router.layer(map_response(with_hsts));
         let builder = auto::Builder::new(TokioExecutor::new());
         let mut builder = if is_http2 { builder.http2_only() } else { builder.http1_only() };
         builder.http1().max_buf_size(BUFFER_BYTES);
         builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
-        let service = TowerToHyperService::new(router.into_service::<Incoming>());
+        let (router, client) = (TowerToHyperService::new(api.router.into_service()), socket.clone());
+        let service = service_fn(move |request| respond(router.clone(), client.clone(), admission, request));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         tokio::pin!(connection);
         tokio::select! {
@@ -118,16 +119,23 @@ async fn never_used(stream: &SharedStream) {
     }
 }
 
-/// Tells a request where it came from, and keeps its connection in use until it is answered, or its stream has ended.
-async fn attend(
-    State((stream, admission)): State<(SharedStream, Admission)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+/// Routes a request, with its origin. The connection is in use until the response is ready.
+async fn respond(
+    router: TowerToHyperService<RouterIntoService<Incoming>>,
+    stream: SharedStream,
+    admission: Admission,
+    mut request: Request<Incoming>,
+) -> Result<Response, Infallible> {
     request.extensions_mut().insert(Origin::Client(stream.client_address()));
     request.extensions_mut().insert(admission);
     let _in_use = stream.in_use();
-    let response = next.run(request).await;
+    let mut response = router.call(request).await?;
+    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HSTS);
+    Ok(in_use_while_streaming(response, stream))
+}
+
+/// Keeps the connection in use until a streamed response has ended.
+fn in_use_while_streaming(response: Response, stream: SharedStream) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
     }
@@ -138,11 +146,6 @@ async fn attend(
         Some((parts.next().await?, (parts, stream)))
     };
     response.map(|body| Body::from_stream(unfold((body.into_data_stream(), stream), next_part).fuse()))
-}
-
-async fn with_hsts(mut response: Response) -> Response {
-    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HSTS);
-    response
 }
 
 fn settings(own: CertifiedKey, clients: Option<RootCertStore>) -> Result<ServerConfig, Error> {
