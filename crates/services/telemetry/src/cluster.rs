@@ -114,7 +114,7 @@ impl ClusterMetrics {
         self.disk_fill.set(disk.fill.unwrap_or(0.0));
     }
 
-    /// Appends what the exporter does not show.
+    /// Appends the metrics that are not in the registry.
     pub(super) fn render(&self, text: &mut String) {
         self.commit_seconds.render(&names::COMMIT_SECONDS, text);
         self.store_write_seconds.render(&names::STORE_WRITE_SECONDS, text);

@@ -1,11 +1,10 @@
 //! Histograms with fixed bounds, and their text.
 //!
-//! The exporter's histograms keep every observation until somebody moves them to their buckets; these are their buckets, so that an
-//! observation costs two additions and nothing has to be moved.
+//! They store only their buckets, so an observation costs two additions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::text::{header, line};
+use super::text::{escaped, header, line};
 use crate::names::Metric;
 
 /// Classes and unit of a histogram.
@@ -94,11 +93,6 @@ fn render_one(name: &str, scale: &Scale, label: Option<LabelText<'_>>, counted: 
 /// A bound without the error of its conversion: nine decimals are a nanosecond.
 fn rounded(bound: f64) -> f64 {
     (bound * 1e9).round() / 1e9
-}
-
-/// A label's value as the text format wants it.
-fn escaped(value: &str) -> String {
-    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }
 
 #[cfg(test)]

@@ -170,7 +170,7 @@ mod tests {
     fn a_queue_is_shown_by_the_node_that_leads_it_and_many_share_a_series() {
         let (registry, metrics) = (MetricRegistry::new(), JobMetrics::default());
         let has = |line: &str| {
-            let text = registry.handle().render();
+            let text = registry.render();
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
         };
         let load = JobLoad { waiting: 2, running: 1, failed: 3, workers: 1, is_ready: true };

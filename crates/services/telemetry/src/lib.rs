@@ -40,7 +40,6 @@ use denials::Denials;
 use jobs::JobMetrics;
 use llm::LlmMetrics;
 use metrics::{Counter, Gauge};
-use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::{Mutex, MutexGuard};
 use parts::Parts;
 use registry::MetricRegistry;
@@ -66,7 +65,6 @@ pub use stream::Samples;
 /// All metrics of a node.
 pub struct Telemetry {
     registry: MetricRegistry,
-    exporter: PrometheusHandle,
     series: ArcSwap<Series>,
     /// Held while series are made, so that none is made twice.
     making: Mutex<()>,
@@ -126,7 +124,6 @@ impl Telemetry {
     pub fn new(legacy_names: bool) -> Self {
         let registry = MetricRegistry::new();
         Self {
-            exporter: registry.handle(),
             series: ArcSwap::from_pointee(Series::new(&registry, legacy_names)),
             making: Mutex::default(),
             outcomes: Outcomes::new(&registry),
@@ -164,6 +161,7 @@ impl Telemetry {
     }
 
     /// Counts a decision that took so long, waiting for its turn included.
+    #[inline]
     pub fn decided(&self, verdict: &Verdict, request: &Request<'_>, took: Duration) {
         let series = self.series.load();
         series.endpoint(request.endpoint).counts.decided(verdict.allowed, verdict.degraded, took);
@@ -251,7 +249,7 @@ impl Telemetry {
         self.outcomes.allowed.absolute(node.requests.allowed);
         self.outcomes.denied.absolute(node.requests.denied);
         self.degraded.absolute(node.requests.degraded);
-        let mut text = self.exporter.render();
+        let mut text = self.registry.render();
         histogram::render(&names::DECISION_SECONDS, &SECONDS, [(None, node.latencies())], &mut text);
         let by_endpoint = endpoints.iter().map(|(name, totals)| (Some(("endpoint", *name)), totals.latencies()));
         histogram::render(&names::ENDPOINT_DECISION_SECONDS, &SECONDS, by_endpoint, &mut text);

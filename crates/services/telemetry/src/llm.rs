@@ -146,11 +146,11 @@ mod tests {
         metrics.count(&registry, &LlmCall { is_slow: Some(true), ..call("m") });
         metrics.count(&registry, &call("other"));
         let slow = r#"tollgate_llm_slow{provider="p",model="m"} 1"#;
-        assert!(registry.handle().render().contains(slow));
+        assert!(registry.render().contains(slow));
         assert_eq!(metrics.slow(), BTreeSet::from([("p".to_owned(), "m".to_owned())]));
         tokio::time::advance(MEMORY + Duration::from_secs(1)).await;
         assert_eq!(metrics.slow(), BTreeSet::new());
-        assert!(!registry.handle().render().contains(slow));
+        assert!(!registry.render().contains(slow));
     }
 
     fn call(model: &str) -> LlmCall<'_> {
@@ -173,7 +173,7 @@ mod tests {
         for model in 0..MAX_MODELS + 5 {
             metrics.count(&registry, &call(&format!("m{model}")));
         }
-        let text = registry.handle().render();
+        let text = registry.render();
         let has = |line: &str| assert!(text.lines().any(|other| other == line), "{line}");
         has(r#"tollgate_llm_calls_total{provider="p",model="m0",outcome="answered"} 1"#);
         has(r#"tollgate_llm_calls_total{provider="p",model="other",outcome="answered"} 5"#);

@@ -218,7 +218,7 @@ impl Parts {
         }
     }
 
-    /// Appends what the exporter does not show.
+    /// Appends the metrics that are not in the registry.
     pub(super) fn render(&self, text: &mut String) {
         self.batch_size.render(&names::BATCH_SIZE, text);
     }

@@ -1,23 +1,35 @@
-//! Makes handles, each described.
+//! The counters and gauges of a node, and their text for Prometheus.
 
-use metrics::{Counter, Gauge, Key, Label, Level, Metadata, Recorder};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use metrics::{Counter, Gauge};
+use parking_lot::Mutex;
 
 use crate::names::Metric;
+use crate::text::{escaped, header, line};
 
-const METADATA: Metadata<'static> = Metadata::new(module_path!(), Level::INFO, None);
+/// Creates metric handles. A series starts at 0 and is never removed, so callers bound their label values.
+pub(super) struct MetricRegistry(Mutex<BTreeMap<&'static str, Family>>);
 
-/// Makes handles. What it made is there from then on, at 0.
-pub(super) struct MetricRegistry(PrometheusRecorder);
+/// The series of one metric.
+struct Family {
+    help: &'static str,
+    kind: Kind,
+    /// Values by their rendered labels. A gauge holds the bits of an `f64`.
+    series: BTreeMap<String, Arc<AtomicU64>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Counter,
+    Gauge,
+}
 
 impl MetricRegistry {
     pub(super) fn new() -> Self {
-        Self(PrometheusBuilder::new().build_recorder())
-    }
-
-    /// Exporter of all metrics.
-    pub(super) fn handle(&self) -> PrometheusHandle {
-        self.0.handle()
+        Self(Mutex::default())
     }
 
     pub(super) fn counter(&self, metric: &Metric) -> Counter {
@@ -26,10 +38,7 @@ impl MetricRegistry {
 
     /// A counter with labels: their names and values.
     pub(super) fn counter_of(&self, metric: &Metric, labels: &[(&'static str, &str)]) -> Counter {
-        self.0.describe_counter(metric.name.into(), None, metric.help.into());
-        let counter = self.0.register_counter(&key(metric, labels), &METADATA);
-        counter.increment(0);
-        counter
+        Counter::from_arc(self.series(metric, Kind::Counter, labels))
     }
 
     pub(super) fn gauge(&self, metric: &Metric) -> Gauge {
@@ -38,14 +47,64 @@ impl MetricRegistry {
 
     /// A gauge with labels: their names and values.
     pub(super) fn gauge_of(&self, metric: &Metric, labels: &[(&'static str, &str)]) -> Gauge {
-        self.0.describe_gauge(metric.name.into(), None, metric.help.into());
-        let gauge = self.0.register_gauge(&key(metric, labels), &METADATA);
+        let gauge = Gauge::from_arc(self.series(metric, Kind::Gauge, labels));
         gauge.set(0.0);
         gauge
     }
+
+    /// Renders all series in the text exposition format.
+    pub(super) fn render(&self) -> String {
+        let mut text = String::new();
+        for (name, Family { help, kind, series }) in &*self.0.lock() {
+            header(&mut text, &Metric { name, help }, if *kind == Kind::Counter { "counter" } else { "gauge" });
+            for (labels, value) in series {
+                let value = value.load(Ordering::Acquire);
+                match kind {
+                    Kind::Counter => line(&mut text, format_args!("{name}{labels} {value}")),
+                    Kind::Gauge => line(&mut text, format_args!("{name}{labels} {}", f64::from_bits(value))),
+                }
+            }
+            text.push('\n');
+        }
+        text
+    }
+
+    fn series(&self, metric: &Metric, kind: Kind, labels: &[(&'static str, &str)]) -> Arc<AtomicU64> {
+        let mut families = self.0.lock();
+        let family = families.entry(metric.name).or_insert(Family { help: metric.help, kind, series: BTreeMap::new() });
+        debug_assert_eq!(family.kind, kind, "{} has two types", metric.name);
+        Arc::clone(family.series.entry(render_labels(labels)).or_default())
+    }
 }
 
-fn key(metric: &Metric, labels: &[(&'static str, &str)]) -> Key {
-    let labels: Vec<_> = labels.iter().map(|(name, value)| Label::new(*name, (*value).to_owned())).collect();
-    Key::from_parts(metric.name, labels)
+fn render_labels(labels: &[(&'static str, &str)]) -> String {
+    let pairs: Vec<_> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
+    if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handles_of_one_series_share_its_value_and_labels_are_escaped() {
+        let registry = MetricRegistry::new();
+        let (calls, load) = (Metric { name: "calls", help: "Calls." }, Metric { name: "load", help: "Load." });
+        for (model, count) in [("a", 1), ("b\\\"\n", 0), ("a", 2)] {
+            registry.counter_of(&calls, &[("model", model), ("kind", "chat")]).increment(count);
+        }
+        registry.gauge(&load).set(-0.5);
+
+        let expected = r#"# HELP calls Calls.
+# TYPE calls counter
+calls{model="a",kind="chat"} 3
+calls{model="b\\\"\n",kind="chat"} 0
+
+# HELP load Load.
+# TYPE load gauge
+load -0.5
+
+"#;
+        assert_eq!(registry.render(), expected);
+    }
 }

@@ -34,6 +34,7 @@ pub(super) struct Totals {
 
 impl RequestCounts {
     /// Counts a decision.
+    #[inline]
     pub(super) fn decided(&self, allowed: bool, degraded: bool, took: Duration) {
         let counts = self.0.mine();
         let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
@@ -96,11 +97,13 @@ impl Totals {
 }
 
 /// The class of a decision that took so long: a bound belongs to the class below it.
+#[inline]
 fn class_of(took_ns: u64) -> usize {
     let took_us = took_ns.div_ceil(1_000);
     LATENCY_BOUNDS_US.partition_point(|bound_us| *bound_us < took_us)
 }
 
+#[inline]
 fn add(count: &AtomicU64, more: u64) {
     count.fetch_add(more, Ordering::Relaxed);
 }

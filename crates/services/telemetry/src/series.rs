@@ -96,11 +96,13 @@ impl Series {
     }
 
     /// Counters of requests of this tier.
+    #[inline]
     pub(super) fn tier(&self, tier: Option<&str>) -> &Tier {
         self.tiers.of(tier)
     }
 
     /// Counters of requests of this endpoint.
+    #[inline]
     pub(super) fn endpoint(&self, endpoint: &str) -> &Endpoint {
         self.endpoints.of(Some(endpoint))
     }
@@ -110,7 +112,7 @@ impl Series {
         self.endpoints.iter()
     }
 
-    /// Has the exporter show what was counted.
+    /// Copies the counts into the registry.
     pub(super) fn publish(&self) {
         self.tiers.iter().for_each(|(_, tier)| tier.publish());
         self.endpoints().for_each(|(_, endpoint)| endpoint.publish());
@@ -121,7 +123,7 @@ impl Series {
 fn named<'a>(limits: &[&'a Limit], label: &'a str) -> BTreeSet<&'a str> {
     let selectors = limits.iter().flat_map(|limit| &limit.selectors);
     let patterns = selectors.filter(|selector| selector.label == label).flat_map(|selector| selector.any_of.iter());
-    // The exporter writes a quote the same with a backslash before it as without: two values would be one series.
+    // Patterns, and values that would need escaping, count as `other`.
     let is_plain = |value: &&str| !value.contains(['*', '"', '\\']) && *value != OTHER;
     patterns.map(|pattern| pattern.as_str()).filter(is_plain).collect()
 }
@@ -173,6 +175,7 @@ impl<T> Values<T> {
     }
 }
 
+#[inline]
 fn hash(value: &str) -> u64 {
     let mut hasher = FxHasher::default();
     hasher.write(value.as_bytes());
@@ -193,6 +196,7 @@ impl Tier {
     }
 
     /// Counts a decision about so many units.
+    #[inline]
     pub(super) fn decided(&self, allowed: bool, cost: u64) {
         let counts = self.counts.mine();
         if allowed {

@@ -28,6 +28,7 @@ impl<T> Striped<T> {
 }
 
 /// Which copy the calling thread uses: threads take them in turn when they first ask.
+#[inline]
 fn stripe() -> usize {
     const UNKNOWN: usize = usize::MAX;
     static NEXT: AtomicUsize = AtomicUsize::new(0);

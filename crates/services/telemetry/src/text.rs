@@ -1,4 +1,4 @@
-//! The text that Prometheus reads, for what the exporter does not know.
+//! Lines of the Prometheus text format.
 
 use std::fmt::{Arguments, Write};
 
@@ -14,4 +14,9 @@ pub(super) fn header(text: &mut String, metric: &Metric, kind: &str) {
 /// Appends a line.
 pub(super) fn line(text: &mut String, line: Arguments<'_>) {
     writeln!(text, "{line}").expect("text takes whatever is written to it");
+}
+
+/// Escapes the value of a label.
+pub(super) fn escaped(value: &str) -> String {
+    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }
