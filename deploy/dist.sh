@@ -8,11 +8,7 @@ cd "$(dirname "$0")/.."
 
 case ${1:-$(uname -m)} in
     amd64 | x86_64) cpu=x86_64 ;;
-    arm64 | aarch64)
-        cpu=aarch64
-        # jemalloc aborts on pages larger than it was built for, and Arm kernels use up to 64 KiB.
-        export JEMALLOC_SYS_WITH_LG_PAGE=16
-        ;;
+    arm64 | aarch64) cpu=aarch64 ;;
     *) echo "usage: dist.sh [amd64|arm64]" >&2; exit 2 ;;
 esac
 target=$cpu-unknown-linux-gnu

@@ -53,9 +53,15 @@ fn there_is_a_manual_page_for_each_command_that_the_main_one_refers_to() {
 #[test]
 fn the_settings_of_the_allocator_are_compiled_in() {
     let mut command = tollgate();
-    let output = command.arg("version").env("_RJEM_MALLOC_CONF", "stats_print:true").output().expect("it starts");
+    let output = command.arg("version").env("MIMALLOC_VERBOSE", "1").output().expect("it starts");
     let report = String::from_utf8_lossy(&output.stderr);
-    for setting in ["opt.dirty_decay_ms: 1000 ", "opt.cache_oblivious: false", "opt.tcache_max: 8192"] {
-        assert!(report.contains(setting), "{setting} is missing from:\n{report}");
-    }
+    assert!(report.contains("'allow_thp': 0"), "{report}");
+}
+
+#[test]
+fn a_node_runs_the_thread_that_releases_free_memory() {
+    let node = Home::new().start();
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten();
+    let names: Vec<_> = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("comm"))).collect();
+    assert!(names.iter().any(|name| name.trim() == "allocator"), "{names:?}");
 }

@@ -8,7 +8,6 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
-use tollgate_allocator as _;
 use tollgate_client::command::{self, AnalyticsArguments, Connection};
 use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
@@ -85,10 +84,15 @@ async fn main() -> ExitCode {
         Some(Task::ExampleProvider(args)) => {
             tollgate_example_provider::run(args).await.map_err(|error| error.to_string())
         }
-        Some(Task::Serve(args)) => tollgate_daemon::serve(&args).await.map_err(|error| error.to_string()),
-        None => tollgate_daemon::serve(&ServeArgs::default()).await.map_err(|error| error.to_string()),
+        Some(Task::Serve(args)) => serve(&args).await,
+        None => serve(&ServeArgs::default()).await,
     };
     exit_code(result)
+}
+
+async fn serve(args: &ServeArgs) -> Result<(), String> {
+    tollgate_allocator::release_in_background().map_err(|error| format!("cannot start a thread: {error}"))?;
+    tollgate_daemon::serve(args).await.map_err(|error| error.to_string())
 }
 
 fn exit_code(result: Result<(), String>) -> ExitCode {

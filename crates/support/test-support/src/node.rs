@@ -203,6 +203,11 @@ impl Node {
         http::text(self.client.get(format!("{}/metrics", self.url))).await.expect("the node serves its metrics")
     }
 
+    /// The ID of its process.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Sends a signal to its process.
     pub fn signal(&self, signal: Signal) {
         tell(&self.child, signal);
