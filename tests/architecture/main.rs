@@ -1,5 +1,6 @@
 //! The boundaries between folders, crates and modules, as `docs/internals/architecture.md` describes them.
 
+mod first_build;
 mod imports;
 mod source;
 mod test_targets;
@@ -28,7 +29,7 @@ const LAYERS: [&str; 12] = [
 /// Libraries that only these crates may use, because their purpose is to hide them from the others.
 const OWNED: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
-    ("ractor", &["node"]),
+    ("ractor", &["bucket-actor", "node"]),
     ("raft-engine", &["storage"]),
     ("redb", &["storage"]),
     ("sled", &["storage"]),

@@ -9,7 +9,6 @@ mod jobs;
 mod meta;
 mod node;
 mod peers;
-mod shard;
 
 pub use alerts::receiver_tests::TestedAlready;
 pub use jobs::client::JobError;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_kv::{Store, StoreError};
 use tollgate_limiter::{Applied, ArrivalWitness, ClockReading, Command, ShardClock, ShardId, ShardTime, State};
 use tollgate_metadata::state::ClusterState;
+use tollgate_raft::codec::{DecodeError, decode};
 use tollgate_raft::{Arrival, Group, Machine, Replica, StoredGroup, StoredMachine};
 use tollgate_storage::GroupId;
 
@@ -39,6 +40,11 @@ impl Machine for ShardState {
     type Command = Command;
     type Applied = Applied;
     type Reading = ClockReading;
+
+    // Repeats the default to compile it here, with full optimization: decisions wait for these commands.
+    fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
+        decode(bytes)
+    }
 
     fn apply(&mut self, command: &Command) -> Applied {
         self.0.apply(command)

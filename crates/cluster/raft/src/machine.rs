@@ -6,6 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_kv::{Store, StoreError};
 
+use crate::codec::{DecodeError, decode};
+
 /// A deterministic state that commands change: the same commands give the same state on every replica, byte for byte.
 pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'static {
     /// A change, as it stands in the log.
@@ -18,6 +20,15 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'stat
     ///
     /// [`Replicated::read_arrival`]: crate::Replicated::read_arrival
     type Reading: Copy + Debug + Send + Sync + 'static;
+
+    /// Decodes a command. The default is compiled in the crate that opens the group.
+    ///
+    /// # Errors
+    /// Bytes that are not a command.
+    #[inline]
+    fn decode_command(bytes: &[u8]) -> Result<Self::Command, DecodeError> {
+        decode(bytes)
+    }
 
     /// Applies the next command of the log.
     fn apply(&mut self, command: &Self::Command) -> Self::Applied;

@@ -244,7 +244,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
             (EntryPayload::Normal(command), Some(old_state)) if encoding_3::is_old(&command.0) => {
                 (None, Some((command, old_state)))
             }
-            (EntryPayload::Normal(command), _) => (Some(decode::<M::Command>(&command.0)?), None),
+            (EntryPayload::Normal(command), _) => (Some(M::decode_command(&command.0)?), None),
             (EntryPayload::Blank | EntryPayload::Membership(_), _) => (None, None),
         };
 

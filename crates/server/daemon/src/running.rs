@@ -13,11 +13,11 @@ use tollgate_config::Config;
 use tollgate_gateway::{Gateway, SecretStore};
 use tollgate_http::Tls;
 use tollgate_node::{Clock, LimitFile};
+use tollgate_system::logging::warn;
 use tollgate_telemetry::Telemetry;
 use tollgate_transport::TcpTransport;
 
 use crate::alerting::Alerting;
-use crate::logging::warn;
 use crate::{ServeError, https, master_keys, provisioning, service_manager, trust};
 
 pub(crate) struct Signals {

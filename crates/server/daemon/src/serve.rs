@@ -28,6 +28,7 @@ use tollgate_notify::BatchNotifier;
 use tollgate_notify::ReceiversError;
 use tollgate_redis::{Certificates, RedisAdapter, ServerError, Servers};
 use tollgate_storage::{DiskOptions, DiskStorage, Notice, OpenError};
+use tollgate_system::{OsEntropy, SystemClock, logging};
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_telemetry::{MetricsActor, Telemetry};
 use tollgate_transport::TcpTransport;
@@ -35,12 +36,11 @@ use tollgate_upstreams::Lanes;
 
 use crate::alerting::{Alerting, CountingNotifier};
 use crate::batching::{self, lane_options};
-use crate::environment::{OsEntropy, SystemClock};
 use crate::greeting::{greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
 use crate::peering::{self, Peering, PeeringError};
 use crate::running::{Asked, Running, Signals};
-use crate::{audit_file, https, logging, master_keys, memory, provisioning, running, service_manager};
+use crate::{audit_file, https, master_keys, memory, provisioning, running, service_manager};
 
 /// Deadline of requests that are under way after a SIGTERM. With the handover, the node is gone within 10 s.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -146,7 +146,7 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let url = format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
     let mut signals = Signals::new()?;
     let telemetry = Arc::new(Telemetry::new(config.metrics.legacy_names));
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::detect());
     let alerting =
         Alerting::new(&config.alerts, alerts_url(address, &url), Arc::clone(&clock), Arc::clone(&telemetry))?;
     let alerting = Arc::new(alerting);

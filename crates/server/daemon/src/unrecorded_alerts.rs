@@ -15,8 +15,7 @@ use tollgate_alerts::{
 };
 use tollgate_node::{Duty, Entropy, Node, NodeId, Notifier};
 use tollgate_storage::StorageHealth;
-
-use crate::environment::OsEntropy;
+use tollgate_system::OsEntropy;
 
 /// Interval at which the disk and the messages are looked at.
 const TICK: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use ractor::ActorRef;
 use tokio::sync::watch;
 use tollgate_alerts::AlertOptions;
+use tollgate_bucket_actor::BucketSettings;
 use tollgate_limiter::{Budget, LeaderOptions, Limits};
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
@@ -33,7 +34,6 @@ use crate::node::leaderships::LeadershipArgs;
 use crate::node::msg::SupervisorMsg;
 use crate::node::options::NodeOptions;
 use crate::node::report::Reporter;
-use crate::shard::actor::BucketSettings;
 
 /// Shared dependencies of a node's actors and its router.
 pub(crate) struct Components {

@@ -255,6 +255,7 @@ impl Node {
     }
 
     /// The token by which what a request of these costs took can be settled.
+    #[inline]
     pub fn reservation(&self, verdict: &Verdict, costs: Costs<'_>) -> String {
         self.sign(&verdict.reservation(self.environment.entropy.bits(), costs))
     }
@@ -313,6 +314,7 @@ impl Node {
     }
 
     /// The limits that hold.
+    #[inline]
     pub fn limits(&self) -> Arc<Limits> {
         self.router.limits()
     }

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use ractor::{ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use tollgate_bucket_actor::{BucketActor, BucketArgs, BucketMsg, BucketSettings};
 use tollgate_limiter::{Limits, Planted, ShardId};
 use tollgate_metadata::handovers::LedShard;
 use tollgate_metadata::view::View;
@@ -23,8 +24,6 @@ use crate::jobs::actor::{JobActor, JobArgs};
 use crate::jobs::leader::JobLeaders;
 use crate::jobs::msg::JobMsg;
 use crate::node::hosting::GroupHost;
-use crate::shard::actor::{BucketActor, BucketArgs, BucketSettings};
-use crate::shard::msg::BucketMsg;
 
 /// After how long a leadership that was handed over and is still held is taken up again: its successor did not take it.
 const RESUME_AFTER: Duration = Duration::from_millis(500);

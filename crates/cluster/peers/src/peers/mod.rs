@@ -1,6 +1,7 @@
 //! The other nodes: what is said to them, and what is known of them.
 
 pub mod client;
+pub mod decoding;
 pub mod dedup_window;
 pub mod heard_invalidations;
 pub mod outbox;

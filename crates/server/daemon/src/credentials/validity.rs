@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use x509_parser::parse_x509_certificate;
+use jiff::Timestamp;
+use yasna::tags::TAG_UTCTIME;
+use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
 
 use crate::credentials::CredentialError;
 use crate::credentials::certificates::certificates;
@@ -18,10 +20,9 @@ const LATE: f64 = 0.1;
 pub(crate) fn check_validity(cert_file: &Path, now: Duration) -> Result<(), CredentialError> {
     let found = certificates(cert_file)?;
     let problem = |problem: String| CredentialError::new(cert_file, problem);
-    let (_, certificate) =
-        parse_x509_certificate(&found[0]).map_err(|error| problem(format!("holds no X.509 certificate: {error}")))?;
-    let (start, end) = (certificate.validity().not_before, certificate.validity().not_after);
-    let (starts, now, ends) = (start.timestamp() as f64, now.as_secs_f64(), end.timestamp() as f64);
+    let (start, end) = validity(&found[0]).map_err(|error| problem(format!("holds no X.509 certificate: {error}")))?;
+    let (starts, now, ends) = (start.as_second() as f64, now.as_secs_f64(), end.as_second() as f64);
+    let [start, end] = [start, end].map(|time| time.strftime("%b %e %T %Y +00:00"));
     if now < starts {
         return Err(problem(format!("is not valid before {start}: is the clock of this machine right?")));
     }
@@ -34,11 +35,63 @@ pub(crate) fn check_validity(cert_file: &Path, now: Duration) -> Result<(), Cred
     Ok(())
 }
 
+/// Reads `notBefore` and `notAfter` of a certificate (RFC 5280, section 4.1).
+fn validity(certificate: &[u8]) -> ASN1Result<(Timestamp, Timestamp)> {
+    let signed_part = |fields: &mut BERReaderSeq<'_, '_>| {
+        let _version =
+            fields.read_optional(|field| field.read_tagged(Tag::context(0), |version| version.read_der()))?;
+        let _serial_number = fields.next().read_der()?;
+        let _signature_algorithm = fields.next().read_der()?;
+        let _issuer = fields.next().read_der()?;
+        fields.next().read_sequence(|times| Ok((time(times.next())?, time(times.next())?)))
+    };
+    yasna::parse_ber(certificate, |certificate| {
+        first_fields(certificate, |parts| first_fields(parts.next(), signed_part))
+    })
+}
+
+/// Reads the first fields of a sequence, and skips the others.
+fn first_fields<T>(
+    sequence: BERReader<'_, '_>,
+    read: impl FnOnce(&mut BERReaderSeq<'_, '_>) -> ASN1Result<T>,
+) -> ASN1Result<T> {
+    sequence.read_sequence(|fields| {
+        let value = read(fields)?;
+        while fields.read_optional(|field| field.read_der())?.is_some() {}
+        Ok(value)
+    })
+}
+
+fn time(field: BERReader<'_, '_>) -> ASN1Result<Timestamp> {
+    let seconds = match field.lookahead_tag()? {
+        TAG_UTCTIME => field.read_utctime()?.datetime().unix_timestamp(),
+        _ => field.read_generalized_time()?.datetime().unix_timestamp(),
+    };
+    // A certificate without an expiry ends on 9999-12-31, a day after the last `Timestamp`.
+    Ok(Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const DAY: u64 = 86_400;
+
+    #[test]
+    fn both_time_formats_are_read_and_a_truncated_certificate_is_rejected() {
+        let key = rcgen::KeyPair::generate().expect("a key is generated");
+        for (year, end) in [(2049, "2049-12-31"), (2050, "2050-12-31"), (9999, "9999-12-30")] {
+            let mut parameters = rcgen::CertificateParams::default();
+            parameters.not_before = rcgen::date_time_ymd(1969, 7, 20);
+            parameters.not_after = rcgen::date_time_ymd(year, 12, 31);
+            let certificate = parameters.self_signed(&key).expect("it is signed");
+            let der = certificate.der();
+
+            let times = <[_; 2]>::from(validity(der).expect("it is a certificate"));
+            assert_eq!(times.map(|time| time.strftime("%F").to_string()), ["1969-07-20", end]);
+            assert!((0..der.len()).all(|length| validity(&der[..length]).is_err()));
+        }
+    }
 
     #[test]
     fn a_certificate_is_to_be_renewed_before_it_ends() {

@@ -10,6 +10,7 @@ use super::Node;
 
 impl Node {
     /// The tokens by which clients are judged.
+    #[inline]
     pub fn tokens(&self) -> Arc<Tokens> {
         self.tokens.load_full()
     }

@@ -6,7 +6,7 @@ use tollgate_raft::{NodeId, ProposeError};
 use tollgate_shard::RecoveredTime;
 
 #[derive(Debug)]
-pub(crate) enum BucketMsg {
+pub enum BucketMsg {
     /// From the inbox: something waits there.
     Drain,
     /// From a proposal of this actor: it is committed and applied, or will not be.

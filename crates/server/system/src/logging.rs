@@ -11,7 +11,7 @@ use crate::log_filter::directives;
 use crate::log_sink::LogSink;
 
 /// The log for as long as the node runs: when it ends, what was logged is written.
-pub(crate) struct OpenLog(LogSink);
+pub struct OpenLog(LogSink);
 
 impl Drop for OpenLog {
     fn drop(&mut self) {
@@ -23,7 +23,7 @@ impl Drop for OpenLog {
 ///
 /// # Errors
 /// A file that cannot be written.
-pub(crate) fn start(config: &Config) -> io::Result<OpenLog> {
+pub fn start(config: &Config) -> io::Result<OpenLog> {
     let Log { filter, format, file, keep } = &config.log;
     let sink: Box<dyn Write + Send> = match file {
         Some(file) => Box::new(daily_file(file, *keep)?),
@@ -54,7 +54,7 @@ fn daily_file(file: &Path, keep: u32) -> io::Result<RollingFileAppender> {
     opened.map_err(|error| io::Error::other(format!("log.file: {}: {error}", file.display())))
 }
 
-/// Tells what was set in vain.
-pub(crate) fn warn(config: &Config) {
-    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+/// Logs the warnings about the configuration, under the daemon's target.
+pub fn warn(config: &Config) {
+    config.warnings.iter().for_each(|warning| tracing::warn!(target: "tollgate_daemon::logging", "{warning}"));
 }

@@ -4,10 +4,10 @@
 use std::time::{Duration, SystemTime};
 
 use tollgate_limiter::ClockReading;
-use tollgate_node::{Clock, Entropy};
+use tollgate_peers::environment::{Clock, Entropy};
 
 /// The machine's clocks.
-pub(crate) struct SystemClock {
+pub struct SystemClock {
     boot: u128,
     /// Offset of this time namespace. It is taken out, because the next process may run in another.
     offset_ns: i64,
@@ -16,7 +16,7 @@ pub(crate) struct SystemClock {
 impl SystemClock {
     /// The machine's clocks, with the identity of its present boot, so that monotonic readings from before a restart of this
     /// process still compare.
-    pub(crate) fn new() -> Self {
+    pub fn detect() -> Self {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let bits = boot.and_then(|id| u128::from_str_radix(&id.trim().replace('-', ""), 16).ok());
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
@@ -57,7 +57,7 @@ fn nanos(time: rustix::time::Timespec) -> i64 {
 }
 
 /// The kernel's random numbers.
-pub(crate) struct OsEntropy;
+pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     fn bits(&self) -> u128 {

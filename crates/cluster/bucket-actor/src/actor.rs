@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
@@ -24,40 +25,43 @@ use tollgate_raft::{LeaderId, NodeId, ProposeError, term_of};
 use tollgate_shard::{Context, Effect, Input, Milestone, Shard, ShardCall, ShardOptions};
 use tracing::Span;
 
-use crate::shard::clock_recovery;
-use crate::shard::msg::BucketMsg;
+use crate::clock_recovery;
+use crate::msg::BucketMsg;
+
+/// Log filters select this actor as a part of the node.
+const LOG_TARGET: &str = "tollgate_node::shard::actor";
 
 /// Interval at which a leader looks after its shard.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Settings that all bucket actors of a node share.
 #[derive(Clone)]
-pub(crate) struct BucketSettings {
-    pub(crate) leader: LeaderOptions,
+pub struct BucketSettings {
+    pub leader: LeaderOptions,
     /// Deadline of a request that waits for its grant.
-    pub(crate) deadline: Duration,
+    pub deadline: Duration,
     /// Nodes that share a limit while the group cannot commit.
-    pub(crate) nodes: Arc<AtomicU64>,
+    pub nodes: Arc<AtomicU64>,
 }
 
-pub(crate) struct BucketArgs {
-    pub(crate) shard: ShardId,
-    pub(crate) group: Arc<ShardGroup>,
+pub struct BucketArgs {
+    pub shard: ShardId,
+    pub group: Arc<ShardGroup>,
     /// The leadership that this actor decides in. It ends with it.
-    pub(crate) leadership: LeaderId,
-    pub(crate) inbox: Arc<Inbox>,
+    pub leadership: LeaderId,
+    pub inbox: Arc<Inbox>,
     /// The limits that the shard is to count by.
-    pub(crate) limits: watch::Receiver<Arc<Limits>>,
-    pub(crate) settings: BucketSettings,
+    pub limits: watch::Receiver<Arc<Limits>>,
+    pub settings: BucketSettings,
     /// The node's right to count by the limits that it has.
-    pub(crate) lease: Arc<Lease>,
-    pub(crate) census: Arc<Census>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) view: Arc<ArcSwap<View>>,
-    pub(crate) environment: Environment,
+    pub lease: Arc<Lease>,
+    pub census: Arc<Census>,
+    pub peers: Arc<Peers>,
+    pub view: Arc<ArcSwap<View>>,
+    pub environment: Environment,
 }
 
-pub(crate) struct BucketState {
+pub struct BucketState {
     args: BucketArgs,
     /// Context of the log lines of this leadership.
     span: Span,
@@ -89,19 +93,19 @@ impl Handover {
     }
 }
 
-pub(crate) struct BucketActor;
+pub struct BucketActor;
 
 impl BucketActor {
-    pub(crate) async fn spawn(
+    /// Starts the actor. The future is boxed so that the actor's loop is compiled here and not in the caller's crate.
+    pub fn spawn(
         args: BucketArgs,
         supervisor: ractor::ActorCell,
-    ) -> Result<ActorRef<BucketMsg>, ractor::SpawnErr> {
-        let (actor, _) = Self::spawn_linked(None, Self, args, supervisor).await?;
-        Ok(actor)
+    ) -> BoxFuture<'static, Result<ActorRef<BucketMsg>, ractor::SpawnErr>> {
+        Box::pin(async { Ok(Self::spawn_linked(None, Self, args, supervisor).await?.0) })
     }
 
     /// Wakes the actor when something waits in its inbox.
-    pub(crate) fn wake(actor: &ActorRef<BucketMsg>) -> Wake {
+    pub fn wake(actor: &ActorRef<BucketMsg>) -> Wake {
         let actor = actor.clone();
         Box::new(move || drop(actor.cast(BucketMsg::Drain)))
     }
@@ -185,8 +189,7 @@ impl BucketState {
         });
 
         let catching_up = catching_up.abort_handle();
-        let span =
-            tracing::info_span!("shard", node = args.peers.me(), shard = args.shard, term = term_of(args.leadership));
+        let span = tracing::info_span!(target: LOG_TARGET, "shard", node = args.peers.me(), shard = args.shard, term = term_of(args.leadership));
         Self {
             args,
             span,
@@ -257,7 +260,7 @@ impl BucketState {
     fn drain(&mut self) {
         if self.shard.is_leading() {
             let calls = self.args.inbox.drain();
-            tracing::debug!(requests = calls.len(), "decides a batch of requests");
+            tracing::debug!(target: LOG_TARGET, requests = calls.len(), "decides a batch of requests");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
             self.step(Input::Requests(calls));
         } else if !self.is_refusing {
@@ -276,7 +279,7 @@ impl BucketState {
     }
 
     fn propose(&mut self, command: Command) {
-        tracing::trace!(%command, "proposes");
+        tracing::trace!(target: LOG_TARGET, %command, "proposes");
         self.args.environment.events.on(Event::Proposed { shard: self.args.shard });
         let (group, leadership, myself) = (Arc::clone(&self.args.group), self.args.leadership, self.myself.clone());
         tokio::spawn(async move {
@@ -290,7 +293,7 @@ impl BucketState {
             Ok(applied) => self.step(Input::Committed(applied)),
             Err(ProposeError::NotLeader) => self.myself.stop(Some("the leadership has ended".to_owned())),
             Err(ProposeError::Stopped(reason)) => {
-                tracing::error!(reason, "the shard can no longer commit on this node");
+                tracing::error!(target: LOG_TARGET, reason, "the shard can no longer commit on this node");
                 self.myself.stop(Some("the group has stopped".to_owned()));
             }
         }
@@ -310,7 +313,7 @@ impl BucketState {
             Milestone::CalendarsCorrected => {
                 // Other nodes notice the gap in the numbers, and forget all denials of the shard.
                 self.args.inbox.invalidate();
-                return tracing::info!("calendar windows are corrected to the wall clock that the nodes agree on");
+                return tracing::info!(target: LOG_TARGET, "calendar windows are corrected to the wall clock that the nodes agree on");
             }
             Milestone::ClockLate => Event::ClockLate { shard },
             Milestone::TookOver(leadership) => Event::TookOver { shard, leadership },
