@@ -55,6 +55,8 @@ fn name_operations(document: &mut OpenApi) {
         for (method, operation) in ["get", "put", "post", "patch", "delete"].into_iter().zip(operations) {
             if let Some(operation) = operation {
                 operation.operation_id = Some(format!("{method}{name}"));
+                // utoipa gives an operation without tags an empty list.
+                operation.tags.take_if(|tags| tags.is_empty());
             }
         }
     }
