@@ -346,11 +346,7 @@ impl LimitState {
         match &mut self.granted {
             Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| *ceiling <= now),
             Granted::Slices(table) => table.sweep(keys, |_, slices| {
-                let counts = |slice: &SliceGrant| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now);
-                // Most buckets have no expired slice, and reading them is cheaper than `retain`.
-                if !slices.iter().all(counts) {
-                    slices.retain(|slice| counts(slice));
-                }
+                slices.retain(|slice| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now));
                 slices.is_empty()
             }),
             Granted::Permits(table) => table.sweep(keys, |_, permits| {
