@@ -123,7 +123,7 @@ impl Upload {
             let parsed = str::from_utf8(text.trim_ascii())
                 .map_err(|error| error.to_string())
                 .and_then(|text| serde_json::from_str::<JobMessage>(text).map_err(|error| error.to_string()))
-                // It is told which line of the upload it is.
+                // Drop the parser's line number: the error is reported with its line in the upload.
                 .map_err(|error| error.replace(" at line 1 column ", " at column "));
             let taken = match parsed {
                 Ok(message) => self.add(message).map_err(|error| error.to_string()),

@@ -37,7 +37,7 @@ impl Replica {
     /// followers would wait for it for ever, and nothing would be committed (Ongaro's dissertation, 6.2).
     pub fn beat(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // Raft waits for room on the disk, and what it is told now would only wait, too.
+            // Raft is blocked on a full disk, so a heartbeat would only queue behind the pending writes.
             if self.takes_nothing() {
                 return;
             }
