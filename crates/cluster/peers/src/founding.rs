@@ -34,7 +34,7 @@ pub fn next_step(
 
     // A cluster that exists is joined, not founded again.
     if answers.values().any(|pong| pong.formed) {
-        return FoundingStep::Open(Founding::Joined);
+        return FoundingStep::Open(Founding::LateFounder);
     }
 
     if answers.len() + 1 >= quorum {
@@ -54,7 +54,7 @@ mod tests {
     fn step(answers: &[(NodeId, bool)], refusing: &[NodeId]) -> String {
         let answers = answers.iter().map(|(node, formed)| (*node, Pong { formed: *formed })).collect();
         match next_step(1, &(1..=5).collect(), &answers, &refusing.iter().copied().collect()) {
-            FoundingStep::Open(Founding::Joined) => "join".to_owned(),
+            FoundingStep::Open(Founding::Joined | Founding::LateFounder) => "join".to_owned(),
             FoundingStep::Open(Founding::Voters { voters, .. }) => format!("found with {} voters", voters.len()),
             FoundingStep::Wait => "wait".to_owned(),
             FoundingStep::GiveUp => "give up".to_owned(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::NodeId;
 use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
@@ -18,6 +19,11 @@ pub trait Calls: Send + Sync + 'static {
     ///
     /// [`HostedGroups::answer`]: crate::HostedGroups::answer
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>>;
+
+    /// When this process learned that the previous holder of a node number is gone; `None` if it knows of no such holder.
+    fn replaced_at(&self, _node: NodeId) -> Option<Instant> {
+        None
+    }
 }
 
 /// Why a call has no answer.

@@ -25,6 +25,8 @@ pub(crate) struct CheckQuorum {
     /// The leadership that is held, and when it was first seen.
     since: Mutex<Option<(LeaderId, Instant)>>,
     is_silent: AtomicBool,
+    /// When a quorum last elected or acknowledged this leader.
+    confirmed: Mutex<Option<Instant>>,
 }
 
 impl CheckQuorum {
@@ -34,12 +36,19 @@ impl CheckQuorum {
         let is_silent = leadership.is_some_and(|leadership| {
             let began = since.filter(|(known, _)| *known == leadership).map_or(now, |(_, began)| began);
             *since = Some((leadership, began));
-            let alone = now.saturating_duration_since(acked.unwrap_or(began).max(began));
+            let confirmed = acked.unwrap_or(began).max(began);
+            *self.confirmed.lock() = Some(confirmed);
+            let alone = now.saturating_duration_since(confirmed);
             let over = alone.saturating_sub(PATIENCE);
             !over.is_zero() && over.as_millis() % (QUIET + PROBE).as_millis() < QUIET.as_millis()
         });
         self.is_silent.store(is_silent, Ordering::Relaxed);
         is_silent
+    }
+
+    /// Returns whether a quorum has elected or acknowledged this leader since `instant`.
+    pub(crate) fn is_confirmed_since(&self, instant: Instant) -> bool {
+        *self.confirmed.lock() >= Some(instant)
     }
 
     /// True if the leader is silent now.

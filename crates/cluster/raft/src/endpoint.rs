@@ -67,7 +67,8 @@ impl HostedGroups {
         self.replicas.lock().remove(&group);
     }
 
-    fn replica(&self, group: u32) -> Option<Arc<Replica>> {
+    /// The replica of a group, if this node hosts one.
+    pub fn replica(&self, group: u32) -> Option<Arc<Replica>> {
         self.replicas.lock().get(&group).cloned()
     }
 }
@@ -79,6 +80,10 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
         return Err(RaftRefusal::DiskFull);
     }
 
+    if let Some(fence) = group.unset_fence() {
+        fence.set(&request).await.map_err(stopped)?;
+    }
+
     // A heartbeat does not wait for a snapshot: it is answered together with those of other groups.
     let (incoming, _) = group.receiving();
     let _no_installation = if request.entries.is_empty() { None } else { Some(incoming.read().await) };
@@ -86,6 +91,7 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
     let answer = appended.map_err(stopped)?;
     if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
         group.leader_heard();
+        group.check_fence().await;
     }
     Ok(answer)
 }
@@ -97,6 +103,17 @@ async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &T
     if let Err(refusal) = check(replica, from, is_plausible(from, replica.term(), &request)) {
         return encode(&Err::<(), _>(refusal));
     }
+    let is_fenced = match &request {
+        RaftRequest::Append(_) => false,
+        RaftRequest::Vote(request) | RaftRequest::PreVote(request) => !replica.may_elect(request.last_log_id),
+        RaftRequest::TransferLeader(request) => !replica.may_elect(request.last_log_id().copied()),
+        // The leader's next heartbeat sets the fence.
+        RaftRequest::Snapshot(_) => replica.unset_fence().is_some(),
+    };
+    if is_fenced {
+        return encode(&Err::<(), _>(RaftRefusal::NotHosted));
+    }
+
     let raft = replica.raft();
     match request {
         RaftRequest::Append(request) => encode(&append(replica, request).await),
@@ -157,6 +174,7 @@ async fn receive(
 
     // Openraft installs nothing where the log has it all, and does not wait until that log is durable. The leader would count on it.
     group.synced().await.map_err(stopped)?;
+    group.check_fence().await;
     Ok(answer)
 }
 
@@ -173,10 +191,13 @@ async fn is_within_uncommitted_log(group: &Replica, entry: LogId) -> Result<bool
 mod tests {
     use std::time::Duration;
 
+    use openraft::Membership;
     use openraft::entry::RaftEntry;
+    use openraft::raft::{VoteRequest, VoteResponse};
     use tollgate_storage::{GroupId, MemoryStorage};
 
     use super::*;
+    use crate::codec::decode;
     use crate::machine::Nothing;
     use crate::test_storage::Unheard;
     use crate::types::{Entry, SnapshotMeta, StoredMembership, Vote, leadership};
@@ -188,6 +209,17 @@ mod tests {
         fn call(&self, _: NodeId, _: RaftCall, _: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
             std::future::pending().boxed()
         }
+    }
+
+    fn host() -> Host {
+        Host::new(HostOptions {
+            node: 2,
+            storage: Arc::new(MemoryStorage::new()),
+            calls: Arc::new(Nobody),
+            hosted: Arc::default(),
+            events: Arc::new(Unheard),
+            snapshot_log_bytes: 1 << 20,
+        })
     }
 
     fn vote() -> Vote {
@@ -209,14 +241,7 @@ mod tests {
     async fn a_snapshot_brings_a_replica_to_its_end_and_leaves_it_the_entries_behind() {
         // The last entry that came before the snapshot, the last of an append that comes with it, and the end of the log.
         for (before, late, kept) in [(1, 1, 3), (3, 3, 3), (5, 5, 5), (1, 5, 5), (3, 5, 5)] {
-            let host = Host::new(HostOptions {
-                node: 2,
-                storage: Arc::new(MemoryStorage::new()),
-                calls: Arc::new(Nobody),
-                hosted: Arc::default(),
-                events: Arc::new(Unheard),
-                snapshot_log_bytes: 1 << 20,
-            });
+            let host = host();
             let group = host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
             append_until(&group, before).await;
 
@@ -229,5 +254,34 @@ mod tests {
                 group.raft().with_raft_state(|state| (state.local_committed().copied(), state.log_ids.last().copied()));
             assert_eq!(ends.await, Ok((Some(log_id(3)), Some(log_id(kept)))), "after entries {before} and {late}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replacement_ignores_the_memberships_of_its_predecessor_even_after_a_restart() {
+        let host = host();
+        let open =
+            async || host.open::<Nothing>(GroupId(1), Founding::Joined, Arc::new(|| ())).await.expect("it opens");
+        let grants_vote = async |group: &Replica, last| {
+            let request = RaftRequest::Vote(VoteRequest::new(Vote::new(9, 3), Some(log_id(last))));
+            let response: Result<VoteResponse<TypeConfig>, RaftRefusal> =
+                decode(&answer(group, 3, request, &Turns::default()).await).expect("it decodes");
+            response.is_ok_and(|response| response.vote_granted)
+        };
+        let mut group = open().await;
+        assert!(!grants_vote(&group, 500).await, "no leader has added it yet");
+
+        // The first of 500 entries says that this node's number is the only voter.
+        let entries = vec![Entry::new_membership(log_id(0), Membership::new_with_defaults(vec![[2].into()], []))];
+        let request = AppendEntries { vote: vote(), prev_log_id: None, entries, leader_commit: Some(log_id(500)) };
+        assert_eq!(append(&group, request).await, Ok(AppendEntriesResponse::Success));
+        for _start in 0..2 {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            assert_eq!((group.leadership(), group.term()), (None, 1));
+            assert!(!grants_vote(&group, 499).await);
+            host.close(&group).await;
+            group = open().await;
+        }
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert!(grants_vote(&group, 500).await);
     }
 }

@@ -20,6 +20,7 @@ pub mod encoding_3;
 mod endpoint;
 mod errors;
 mod events;
+mod fence;
 mod group;
 mod heartbeats;
 mod host;

@@ -83,6 +83,14 @@ fn higher_vote(answer: &AppendEntriesResponse<TypeConfig>) -> Option<&Vote> {
 }
 
 impl Remote {
+    /// Returns whether this leader may be so stale that it means the previous holder of the target's number.
+    ///
+    /// The replacement has an empty log and would accept any leader, so the other members must confirm this one first.
+    fn may_mean_predecessor(&self) -> bool {
+        let Network { calls, check_quorum, .. } = &self.network;
+        calls.replaced_at(self.target).is_some_and(|replaced| !check_quorum.is_confirmed_since(replaced))
+    }
+
     async fn call<A: DeserializeOwned>(&self, request: RaftRequest, deadline: Duration) -> Result<A, CallFailure> {
         let call = RaftCall(Call::Group(self.network.group.0, request));
         let answer = self.network.calls.call(self.target, call, deadline).await?;
@@ -106,7 +114,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         mut request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if self.network.check_quorum.is_silent() {
+        if self.network.check_quorum.is_silent() || self.may_mean_predecessor() {
             return Err(unreachable(&CallFailure::CheckQuorum).into());
         }
 

@@ -25,6 +25,8 @@ tollgate_planted_bugs::planted! {
     UnreadableLogIsEmpty = "unreadable-log-is-empty",
     /// The position in the log is not written down with what the entries change.
     PositionForgotten = "position-forgotten",
+    /// A replacement node acts on the memberships of the previous holder of its number.
+    NodeIdReused = "node-id-reused",
 }
 
 impl Planted {

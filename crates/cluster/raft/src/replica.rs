@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -23,13 +24,14 @@ use tollgate_storage::{GroupId, Storage};
 use crate::check_quorum::CheckQuorum;
 use crate::errors::{GroupStartError, ProposeError};
 use crate::events::{Events, GroupEvent};
+use crate::fence::Fence;
 use crate::log_store::LogStore;
 use crate::network::Network;
 use crate::planted::Planted;
 use crate::receiving::{Receiving, drop_abandoned};
 use crate::replicated::GroupState;
 use crate::state_machine::{State, StateMachine};
-use crate::types::{LeaderId, NodeId, Payload, TypeConfig};
+use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig};
 
 /// A snapshot is taken when the log has grown by this much since the last, or by the size of the state if that is more: so
 /// a restart reads little, and snapshots cost no more writing than the log itself.
@@ -56,6 +58,8 @@ const STOP_DEADLINE: Duration = Duration::from_secs(2);
 pub enum Founding {
     /// It exists elsewhere, or will; its leader adds this node.
     Joined,
+    /// The other founders have founded it, and this node has been a member from the start.
+    LateFounder,
     /// These voters found it, each for itself and all alike. The best placed does it at once, and is likely to lead; the others after
     /// a while, in case that one is not there.
     Voters {
@@ -87,6 +91,9 @@ pub struct Replica {
     heard: Mutex<Option<Instant>>,
     /// Held while the members are being changed.
     changing: tokio::sync::Mutex<()>,
+    fence: Option<Fence>,
+    /// False until the log has reached the fence.
+    may_campaign: AtomicBool,
 }
 
 impl fmt::Debug for Replica {
@@ -117,7 +124,10 @@ impl Replica {
             let failed = |reason: String| GroupStartError::Raft { group: id, reason };
 
             // Before openraft reads the log, which it would find whole.
-            let config = Arc::new(config().validate().map_err(|error| failed(error.to_string()))?);
+            let fence = Fence::open(id, storage, matches!(founding, Founding::Joined)).await;
+            let fence = fence.map_err(|source| GroupStartError::Storage { group: id, source })?;
+            let config = Config { enable_elect: fence.is_none(), ..config() };
+            let config = Arc::new(config.validate().map_err(|error| failed(error.to_string()))?);
             let raft = openraft::Raft::new(node, config, network, log.clone(), machine)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
@@ -134,7 +144,10 @@ impl Replica {
                 started: openraft::Instant::now(),
                 heard: Mutex::default(),
                 changing: tokio::sync::Mutex::default(),
+                may_campaign: AtomicBool::new(fence.is_none()),
+                fence,
             };
+            replica.check_fence().await;
 
             replica.bootstrap(node, founding).await.map_err(failed)?;
             Ok(replica)
@@ -144,7 +157,7 @@ impl Replica {
     /// Founds a new group; in one that exists, a voter that is alone need not wait for an election timeout.
     async fn bootstrap(&self, node: NodeId, founding: Founding) -> Result<(), String> {
         if self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())? {
-            let alone = self.voters() == BTreeSet::from([node]);
+            let alone = self.voters() == BTreeSet::from([node]) && self.may_campaign.load(Ordering::Relaxed);
             let elected = if alone { self.raft.trigger().elect(false).await } else { Ok(()) };
             return elected.map_err(|fatal| fatal.to_string());
         }
@@ -164,6 +177,32 @@ impl Replica {
         });
 
         Ok(())
+    }
+
+    /// Returns whether this replica joined an existing group. False for data that version 0.2.0 created.
+    pub fn has_joined(&self) -> bool {
+        self.fence.is_some()
+    }
+
+    /// The fence, while it still waits for its position.
+    pub(crate) fn unset_fence(&self) -> Option<&Fence> {
+        self.fence.as_ref().filter(|fence| !fence.is_set())
+    }
+
+    /// Returns whether this replica takes part in the election of a candidate whose log ends at `last`.
+    pub(crate) fn may_elect(&self, last: Option<LogId>) -> bool {
+        self.fence.as_ref().is_none_or(|fence| fence.is_reached_by(last))
+    }
+
+    /// Enables campaigning if the log has reached the fence.
+    pub(crate) async fn check_fence(&self) {
+        if !self.may_campaign.load(Ordering::Relaxed)
+            && let Ok(last) = self.raft.with_raft_state(|state| state.log_ids.last().copied()).await
+            && self.may_elect(last)
+        {
+            self.may_campaign.store(true, Ordering::Relaxed);
+            self.raft.runtime_config().elect(true);
+        }
     }
 
     /// Waits until all is durable that was written to the log before.

@@ -13,11 +13,14 @@ pub enum MetadataKey {
     Identity,
     /// Generations of the data of this node and its peers; of group 0 alone.
     Generations,
+    /// The fence of a replica that joined its group without data.
+    Fence,
 }
 
 impl MetadataKey {
     /// Every key there is.
-    pub const ALL: [Self; 5] = [Self::Vote, Self::Committed, Self::Purged, Self::Identity, Self::Generations];
+    pub const ALL: [Self; 6] =
+        [Self::Vote, Self::Committed, Self::Purged, Self::Identity, Self::Generations, Self::Fence];
 
     /// The byte that stands for the key on disk: never reuse or change one.
     pub(crate) fn code(self) -> u8 {
@@ -27,6 +30,7 @@ impl MetadataKey {
             Self::Purged => 3,
             Self::Identity => 4,
             Self::Generations => 5,
+            Self::Fence => 6,
         }
     }
 }

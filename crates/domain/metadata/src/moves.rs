@@ -129,7 +129,8 @@ pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], 
         shards.iter().any(|shard| shard.as_ref().is_none_or(keeps))
     };
 
-    let forgotten = leaving.into_iter().filter(|node| !keeps_any(*node)).map(Step::Forget);
+    let forgotten =
+        leaving.into_iter().filter(|node| !keeps_any(*node) && !meta.voters.contains(node)).map(Step::Forget);
     shard_moves(view, shards, alive).chain(forgotten).collect()
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_metadata::change::{ChangeFailure, checked};
 use tollgate_metadata::state::{Applied, Change, Command, Identity};
+use tollgate_metadata::view::meta_voters;
 use tollgate_peers::founding::{self, FoundingStep};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::peers::client::{PeerError, Peers};
@@ -71,6 +72,12 @@ async fn wait_for_quorum(
 
         // What the answers mean is decided without I/O: see `founding`.
         match founding::next_step(me, &all, &answers, &refusals.keys().copied().collect()) {
+            FoundingStep::Open(Founding::LateFounder) if meta_voters(&all).contains(&me) => {
+                let formed = answers.iter().filter(|(_, pong)| pong.formed).map(|(node, _)| *node);
+                if let Some(founding) = late_or_replaced(formed.collect(), peers).await {
+                    return Ok(founding);
+                }
+            }
             FoundingStep::Open(founding) => return Ok(founding),
             FoundingStep::GiveUp => return Err(StartError::Refused(refusals)),
             FoundingStep::Wait => {}
@@ -84,6 +91,20 @@ async fn wait_for_quorum(
 
         sleep(PAUSE).await;
     }
+}
+
+/// Distinguishes a founder that starts late from the replacement of a removed founder, which no longer has a vote.
+/// Returns `None` if no member responds.
+async fn late_or_replaced(members: Vec<NodeId>, peers: &Peers) -> Option<Founding> {
+    let mut founding = None;
+    for member in members {
+        match peers.call(member, &Request::IsVoter, ANSWER).await {
+            Ok(Some(false)) => return Some(Founding::Joined),
+            Ok(Some(true)) | Err(PeerError::Garbled(_)) => founding = Some(Founding::LateFounder),
+            Ok(None) | Err(PeerError::Call(_)) => {}
+        }
+    }
+    founding
 }
 
 /// Opens group 0: founds it, joins it, or goes on in it.

@@ -144,6 +144,7 @@ impl RpcDispatcher {
             Request::Raft(call) => HostedGroups::default().answer(from, call),
             Request::CheckIn(check_in) => ready(&self.census.answer(from, &check_in)),
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
+            Request::IsVoter => ready(&self.groups.replica(0).map(|meta| meta.voters().contains(&from))),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),
             Request::Change(id, change) => ask_actor(

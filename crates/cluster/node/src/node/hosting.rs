@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
+use tokio::time::Instant;
 use tollgate_limiter::ShardId;
 use tollgate_metadata::placement::Placement;
 use tollgate_metadata::state::Identity;
@@ -108,6 +109,10 @@ impl GroupHost {
 struct CheckedPeers(Arc<Peers>, Arc<Census>);
 
 impl Calls for CheckedPeers {
+    fn replaced_at(&self, node: NodeId) -> Option<Instant> {
+        self.0.replaced_at(node)
+    }
+
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
         let Self(peers, census) = self;
         if census.may_replicate_with(to) {
@@ -139,7 +144,8 @@ pub(crate) async fn open_groups(
     meta: &MetaGroup,
     hosting: &GroupHost,
 ) -> Result<BTreeMap<ShardId, KeptGroup>, StartError> {
-    let may_found = !matches!(options.forming, Bootstrap::Join { .. });
+    // A joiner may restart without `--join`, and may have a founder's number.
+    let may_found = !matches!(options.forming, Bootstrap::Join { .. }) && !meta.has_joined();
     let mut foundings = plan_foundings(identity, &first_members(identity), hosting.me, may_found);
 
     // A migrated cluster names the founders of its job groups with their data, so a node that reuses a number founds nothing.

@@ -12,7 +12,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_raft::{CallFailure, NodeId, RaftCall};
-use tollgate_transport::{CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, PeerAddress, Transport};
+use tollgate_transport::{
+    CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, Instance, PeerAddress, Transport,
+};
 
 use crate::peers::wire::{Notice, PeerPart, Request};
 
@@ -37,6 +39,15 @@ pub struct Peers {
     calls: Calls,
     /// Sequence number of the last message to a part of each other node.
     told: Mutex<BTreeMap<NodeId, u64>>,
+    /// One entry for each node number that this process has known.
+    holders: Mutex<BTreeMap<NodeId, Holder>>,
+}
+
+/// The data directory behind a node number.
+#[derive(Default)]
+struct Holder {
+    instance: Option<Instance>,
+    replaced_at: Option<Instant>,
 }
 
 impl Peers {
@@ -49,7 +60,7 @@ impl Peers {
         handler: impl Handler,
     ) -> Self {
         let calls = Calls::start(Arc::clone(&transport), inbound, incarnation, CallsOptions::default(), handler);
-        Self { me, incarnation, transport, calls, told: Mutex::default() }
+        Self { me, incarnation, transport, calls, told: Mutex::default(), holders: Mutex::default() }
     }
 
     /// This node's number.
@@ -64,6 +75,13 @@ impl Peers {
 
     /// Says where a node is, and which data it has, once that is known.
     pub fn connect(&self, peer: NodeId, address: PeerAddress) {
+        if let Some(instance) = address.instance {
+            let mut holders = self.holders.lock();
+            let holder = holders.entry(peer).or_default();
+            if holder.instance.replace(instance).is_some_and(|known| known != instance) {
+                holder.replaced_at = Some(Instant::now());
+            }
+        }
         if peer != self.me {
             self.transport.connect(tollgate_transport::NodeId(peer), address);
         }
@@ -76,6 +94,7 @@ impl Peers {
 
     /// Takes no more part with a node.
     pub fn forget(&self, peer: NodeId) {
+        self.holders.lock().insert(peer, Holder { instance: None, replaced_at: Some(Instant::now()) });
         self.transport.forget(tollgate_transport::NodeId(peer));
     }
 
@@ -124,6 +143,10 @@ impl Peers {
 }
 
 impl tollgate_raft::Calls for Peers {
+    fn replaced_at(&self, node: NodeId) -> Option<Instant> {
+        self.holders.lock().get(&node)?.replaced_at
+    }
+
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>> {
         let request = encode_request(&Request::Raft(call));
         let answer = self.calls.call(tollgate_transport::NodeId(to), request, deadline);

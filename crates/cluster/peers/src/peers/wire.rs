@@ -37,6 +37,9 @@ pub enum Request {
     InvalidateDenial(BucketId),
     /// From each node to each other, twice a second: the other's [`CheckIn`]. A release without the extensions of the encoding answers `()`.
     CheckIn(CheckIn),
+    /// From a founder without data whose cluster exists: `Option<bool>`, whether the sender votes in the metadata group.
+    /// Version 0.2.0 responds with `()`.
+    IsVoter,
 }
 
 /// Report of a node to one peer: see [`crate::census`].
