@@ -49,3 +49,24 @@ async fn a_node_joins_another_drains_and_leaves_and_no_token_is_lost() {
     }
     load.checked().await;
 }
+
+#[tokio::test]
+async fn the_configuration_of_a_joiner_changes_nothing_until_it_is_edited() {
+    let (places, folder) = (patient_places(2), tempfile::tempdir().expect("a folder"));
+    let mut cluster = Cluster::of(&places[..1]).await;
+    let file = folder.path().join("joiner.yaml");
+    let configure =
+        |limits: Value| std::fs::write(&file, json!({"limits": limits}).to_string()).expect("it is written");
+    let ban = json!({"name": "ban", "rate": 0});
+    configure(json!([ban]));
+    cluster.add(&places[1], &["--node", "2", "--join", &places[0].peer, "--config", file.to_str().expect("UTF-8")]);
+
+    for status_of_added in [404, 200] {
+        cluster.start(2);
+        cluster.ready().await;
+        assert_eq!(cluster.get(1, "/v1/limits/ban").await.status, 404);
+        assert_eq!(cluster.get(1, "/v1/limits/added").await.status, status_of_added);
+        cluster.kill(2);
+        configure(json!([ban, {"name": "added", "rate": 1, "per": "1s"}]));
+    }
+}

@@ -15,12 +15,21 @@ pub enum MetadataKey {
     Generations,
     /// The fence of a replica that joined its group without data.
     Fence,
+    /// The limits in a joiner's configuration that the cluster did not have. Only in the metadata group.
+    IgnoredLimits,
 }
 
 impl MetadataKey {
     /// Every key there is.
-    pub const ALL: [Self; 6] =
-        [Self::Vote, Self::Committed, Self::Purged, Self::Identity, Self::Generations, Self::Fence];
+    pub const ALL: [Self; 7] = [
+        Self::Vote,
+        Self::Committed,
+        Self::Purged,
+        Self::Identity,
+        Self::Generations,
+        Self::Fence,
+        Self::IgnoredLimits,
+    ];
 
     /// The byte that stands for the key on disk: never reuse or change one.
     pub(crate) fn code(self) -> u8 {
@@ -31,6 +40,7 @@ impl MetadataKey {
             Self::Identity => 4,
             Self::Generations => 5,
             Self::Fence => 6,
+            Self::IgnoredLimits => 7,
         }
     }
 }

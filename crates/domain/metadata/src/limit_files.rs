@@ -90,6 +90,10 @@ impl LimitFiles {
         self.applied.get(&node)?.limits.get(name)
     }
 
+    pub(crate) fn has(&self, node: NodeId) -> bool {
+        self.applied.contains_key(&node)
+    }
+
     pub(crate) fn names(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
         self.applied.get(&node).into_iter().flat_map(|file| file.limits.keys())
     }

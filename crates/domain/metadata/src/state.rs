@@ -317,6 +317,11 @@ impl ClusterState {
         &self.audit
     }
 
+    /// Returns whether a node has applied its configuration file before.
+    pub fn has_file_of(&self, node: NodeId) -> bool {
+        self.files.has(node)
+    }
+
     /// Names of the limits that a node's configuration file had when it was applied last.
     pub(crate) fn names_in_file(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
         self.files.names(node)

@@ -39,12 +39,28 @@ pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> Ab
         while !gateway.node().has_lease() {
             tokio::time::sleep(PAUSE).await;
         }
+        // A joiner's first configuration is only recorded. An existing record may be that of its number's previous holder.
+        let joined_as = gateway.node().joined_as();
+        let recorded_as = gateway.node().catalog().configured_by(me).and_then(|record| record.get(INSTANCE).copied());
+        let is_joining = joined_as.is_some() && joined_as != recorded_as;
+        let age = age.filter(|_| !is_joining);
+
         let fingerprint = |text: &[u8]| gateway.node().token_key().fingerprint(text);
-        let Some((steps, mut configured)) = plan(wanted, age, me, &gateway.node().catalog(), fingerprint) else {
+        let Some((mut steps, mut configured)) = plan(wanted, age, me, &gateway.node().catalog(), fingerprint) else {
             return tracing::warn!(
                 "the configuration file is older than one that the cluster has applied, so its providers and routes are ignored: update or touch it, or start with --force"
             );
         };
+        configured.extend(joined_as.map(|instance| (INSTANCE.to_owned(), instance)));
+        if is_joining {
+            for step in steps.drain(..) {
+                tracing::warn!(
+                    name = name_of(&step),
+                    "the configuration of a joining node does not change this entry; change it through the API, or edit it and reload"
+                );
+            }
+        }
+
         for step in steps {
             let name = name_of(&step);
             if let Err(error) = until_taken(&gateway, step).await {
@@ -128,11 +144,14 @@ fn is_outdated(edit: &Configured, age: &RangeInclusive<i64>, before: &Configured
 
 /// The providers and routes among what is noted.
 fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
-    configured.iter().filter(|(name, _)| *name != MODIFIED)
+    configured.iter().filter(|(name, _)| *name != MODIFIED && *name != INSTANCE)
 }
 
 /// Name under which the time of the last edit is noted. Release 0.2.0 takes it for a provider that is gone.
 const MODIFIED: &str = "modification time";
+
+/// Name under which a joiner records the identity of its data.
+const INSTANCE: &str = "instance of the node";
 
 /// Beginnings of the names of what is configured.
 const PROVIDER: &str = "provider ";

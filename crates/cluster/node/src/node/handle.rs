@@ -6,6 +6,7 @@ mod definitions;
 mod ending;
 mod guard;
 mod inline_limits;
+mod joining;
 mod membership;
 mod providers;
 mod slices;

@@ -40,6 +40,8 @@ impl Node {
     /// # Errors
     /// Too many limits, or a group that cannot commit.
     pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
+        self.omit_ignored(&mut file).await?;
+
         // A file dated in the future would make all later edits look old.
         file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
         let author = Author { name: format!("configuration of node {}", self.me), address: None, token: None };
