@@ -26,7 +26,7 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
 use crate::peers::client::{PeerError, Peers};
-use crate::peers::wire::{CheckIn, Fill, Generation, Request};
+use crate::peers::wire::{CheckIn, Fill, Generation, REVISION, Request};
 use generations::Generations;
 use wall_clocks::WallClocks;
 
@@ -57,6 +57,7 @@ pub struct Census {
     saving: tokio::sync::Mutex<()>,
     agreement: ArcSwap<Agreement>,
     may_reserve: AtomicBool,
+    has_older_peer: AtomicBool,
     outdated_by: watch::Sender<Option<NodeId>>,
 }
 
@@ -72,6 +73,8 @@ struct Known {
     awaited: BTreeSet<NodeId>,
     /// The last answer of each peer, with the time of its request; `None` from an older release.
     answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
+    /// Peers with an earlier [`REVISION`]. An upgraded peer reports its revision when it starts.
+    older: BTreeSet<NodeId>,
     wall_clocks: WallClocks,
     fill: Fill,
 }
@@ -105,6 +108,7 @@ impl Census {
             saving: tokio::sync::Mutex::default(),
             agreement: ArcSwap::default(),
             may_reserve: AtomicBool::new(true),
+            has_older_peer: AtomicBool::new(false),
             outdated_by,
         }))
     }
@@ -129,6 +133,22 @@ impl Census {
     /// The agreement as of the last round.
     pub fn agreement(&self) -> Agreement {
         **self.agreement.load()
+    }
+
+    /// Returns whether a member is known not to read the latest messages, as during a rolling upgrade.
+    pub fn has_older_peer(&self) -> bool {
+        self.has_older_peer.load(Ordering::Relaxed)
+    }
+
+    /// Records the [`REVISION`] of a peer.
+    pub fn note_revision(&self, peer: NodeId, revision: u32) {
+        let mut known = self.known.lock();
+        if revision < REVISION {
+            known.older.insert(peer);
+        } else {
+            known.older.remove(&peer);
+        }
+        self.has_older_peer.store(!known.older.is_empty(), Ordering::Relaxed);
     }
 
     /// The fill of this node.
@@ -202,7 +222,7 @@ impl Census {
 
     async fn check_in(self: Arc<Self>, peer: NodeId, peers: Arc<Peers>) {
         let asked = Instant::now();
-        let report = match peers.call(peer, &Request::CheckIn(self.check_in_for(peer)), FRESH).await {
+        let report = match self.exchange(peer, &peers).await {
             Ok(answer) => {
                 self.hear(peer, &answer);
                 Some(Report { wall_lead_ns: answer.wall_ns.saturating_sub(self.clock.mono_ns()), fill: answer.fill })
@@ -213,6 +233,21 @@ impl Census {
         let mut known = self.known.lock();
         known.checked.insert(peer);
         known.answers.insert(peer, (asked, report));
+    }
+
+    /// Sends a check-in in the latest form that the peer reads.
+    async fn exchange(&self, peer: NodeId, peers: &Peers) -> Result<CheckIn, PeerError> {
+        if !self.known.lock().older.contains(&peer) {
+            match peers.call(peer, &Request::CheckInAt(self.check_in_for(peer), REVISION), FRESH).await {
+                Ok((answer, revision)) => {
+                    self.note_revision(peer, revision);
+                    return Ok(answer);
+                }
+                Err(PeerError::Garbled(_)) => self.note_revision(peer, 0),
+                Err(error) => return Err(error),
+            }
+        }
+        peers.call(peer, &Request::CheckIn(self.check_in_for(peer)), FRESH).await
     }
 
     fn check_in_for(&self, peer: NodeId) -> CheckIn {
@@ -252,7 +287,10 @@ impl Census {
 
         // A node that is down may come back as an older release.
         let has_extensions = nodes.contains(&self.me) && leads_ns.len() == nodes.len();
-        let wall_lead_ns = self.known.lock().wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
+        let mut known = self.known.lock();
+        known.older.retain(|node| nodes.contains(node));
+        self.has_older_peer.store(!known.older.is_empty(), Ordering::Relaxed);
+        let wall_lead_ns = known.wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
         self.agreement.store(Arc::new(Agreement { has_extensions, wall_lead_ns }));
     }
 

@@ -22,7 +22,7 @@ use tollgate_peers::peers::outbox::{Outbox, Outboxes, ReturnAddress};
 use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
-    QuorumAge, RemoteAsk, Request, Status,
+    QuorumAge, REVISION, RemoteAsk, Request, Status,
 };
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
@@ -143,6 +143,10 @@ impl RpcDispatcher {
             // As if no group were open yet.
             Request::Raft(call) => HostedGroups::default().answer(from, call),
             Request::CheckIn(check_in) => ready(&self.census.answer(from, &check_in)),
+            Request::CheckInAt(check_in, revision) => {
+                self.census.note_revision(from, revision);
+                ready(&(self.census.answer(from, &check_in), REVISION))
+            }
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
             Request::IsVoter => ready(&self.groups.replica(0).map(|meta| meta.voters().contains(&from))),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),

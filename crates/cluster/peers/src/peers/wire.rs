@@ -12,6 +12,9 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
+/// Counts the sets of messages that were added since version 0.2.0.
+pub const REVISION: u32 = 1;
+
 /// Request of a node to another that is answered. Each says what answers it.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum Request {
@@ -40,6 +43,8 @@ pub enum Request {
     /// From a founder without data whose cluster exists: `Option<bool>`, whether the sender votes in the metadata group.
     /// Version 0.2.0 responds with `()`.
     IsVoter,
+    /// A [`Request::CheckIn`] with the sender's [`REVISION`]: `(CheckIn, u32)`, with the receiver's. Version 0.2.0 responds with `()`.
+    CheckInAt(CheckIn, u32),
 }
 
 /// Report of a node to one peer: see [`crate::census`].
