@@ -218,7 +218,7 @@ impl Providers {
                 endpoint,
                 labels: &labels,
                 costs: costs(),
-                limit: None,
+                inline: &[],
                 patience: Duration::ZERO,
                 reserve,
             };

@@ -172,7 +172,7 @@ async fn ask(node: &Node, requests: u64) -> (bool, Option<Grant<String>>) {
         endpoint: SLICED,
         labels: &[],
         costs: Costs::of_requests(1),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve: None,
     };

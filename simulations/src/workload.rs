@@ -69,7 +69,15 @@ impl Acquire {
         let Ask::Acquire { endpoint, cost, patience, .. } = self.ask else { return None };
         let (patience, reserve) = (Duration::from_millis(patience), self.reserves.then(ReserveOptions::default));
         let costs = Costs::new(Some(cost), tokens);
-        Some(Request { prefix: "app", endpoint, labels, costs, limit, patience, reserve })
+        Some(Request {
+            prefix: "app",
+            endpoint,
+            labels,
+            costs,
+            inline: limit.map_or(&[], std::slice::from_ref),
+            patience,
+            reserve,
+        })
     }
 }
 

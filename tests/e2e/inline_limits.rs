@@ -87,7 +87,7 @@ async fn other_inline_limits_than_the_configuration_allows_are_a_conflict() {
 async fn fields_of_limits_of_the_cluster_are_refused() {
     let node = Node::start();
     let cases = [
-        (json!({"rate": 1, "per": "1s", "name": "a"}), "limit.name"),
+        (json!({"rate": 1, "per": "1s", "name": "a/b"}), "limit.name"),
         (json!({"rate": 1, "per": "1s", "match": {"endpoint": "e"}}), "limit.match"),
         (json!({"rate": 1, "per": "1s", "prefix": "app"}), "limit.prefix"),
         (json!({"rate": 1, "per": "1s", "adaptive": true}), "limit.adaptive"),
@@ -111,5 +111,60 @@ async fn the_last_of_several_requests_in_one_call_is_told_when_the_bucket_is_who
         let [status, reset_after_ms] = ["status", "reset_after_ms"].map(|field| results[2][field].as_u64());
         assert_eq!(status, Some(429), "{results}");
         assert!(reset_after_ms > Some(3_500_000), "{algorithm}: {results}");
+    }
+}
+
+#[tokio::test]
+async fn limits_that_differ_in_more_than_rate_and_burst_have_separate_buckets() {
+    let node = Node::start();
+    let differences = json!({"per": "1s", "name": "other", "shadow": true, "on_unavailable": "deny", "consistency": "eventual", "ttl": "5s",
+        "max_debt": 1, "by": ["user"], "algorithm": "sliding_window"});
+    let daily = json!({"rate": 1, "per": "1d"});
+    assert_eq!(acquire(&node, &daily, 1).await.status, 200);
+    for (field, value) in differences.as_object().expect("an object") {
+        let mut other = json!({"rate": 100, "per": "1d"});
+        other[field] = value.clone();
+        assert_eq!(acquire(&node, &other, 1).await.body["remaining"], 99, "{other}");
+        assert_eq!(acquire(&node, &daily, 1).await.status, 429, "after {other}");
+    }
+}
+
+#[tokio::test]
+async fn several_inline_limits_are_taken_and_settled_together() {
+    let node = Node::start();
+    let limits =
+        json!([{"name": "a", "rate": 5, "per": "1d"}, {"name": "b", "rate": 5, "per": "1d"}, {"rate": 3, "per": "7d"}]);
+    let request = |cost: u64| json!({"endpoint": "e", "cost": cost, "limits": limits});
+    let remaining = async || {
+        let response = node.post("/v1/acquire", request(0)).await;
+        [0, 1, 2].map(|index| response.body["limits"][index]["remaining"].clone())
+    };
+    let reserved = node.post("/v1/reserve", request(2)).await;
+    assert_eq!(reserved.body["limits"][0]["name"], "request/a", "{reserved:?}");
+    assert_eq!(node.post("/v1/acquire", request(2)).await.status, 429);
+    assert_eq!(remaining().await, [3, 3, 1]);
+    node.post("/v1/settle", json!({"reservation": reserved.body["reservation"], "actual": 1})).await;
+    assert_eq!(remaining().await, [4, 4, 2]);
+
+    let ambiguous = json!({"endpoint": "e", "limit": {"rate": 1, "per": "1s"}, "limits": [{"rate": 2, "per": "1s"}]});
+    let rejected = node.post("/v1/acquire", ambiguous).await;
+    assert_eq!((rejected.status, &rejected.body["field"]), (400, &json!("limits[0]")), "{rejected:?}");
+}
+
+#[tokio::test]
+async fn an_inline_reservation_is_refunded_after_a_clean_restart_unless_its_rate_changed() {
+    let node = Node::start();
+    let request =
+        |endpoint: &str, rate: u64| json!({"endpoint": endpoint, "cost": 10, "limit": {"rate": rate, "per": "30d"}});
+    let kept = node.post("/v1/reserve", request("kept", 100)).await;
+    let moved = node.post("/v1/reserve", request("moved", 100)).await;
+    for rate in [200, 100] {
+        assert_eq!(node.post("/v1/acquire", request("moved", rate)).await.status, 200);
+    }
+
+    let node = node.stop().2.start();
+    for (reserved, returned) in [(kept, 9), (moved, 0)] {
+        let settled = node.post("/v1/settle", json!({"reservation": reserved.body["reservation"], "actual": 1})).await;
+        assert_eq!(settled.body["returned"], returned, "{settled:?}");
     }
 }

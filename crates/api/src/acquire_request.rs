@@ -18,6 +18,9 @@ pub const DEFAULT_PREFIX: &str = "app";
 /// have hung up.
 pub const MAX_WAIT_MS: u64 = 600_000;
 
+/// Largest number of entries in `limits`.
+const MAX_INLINE_LIMITS: usize = 16;
+
 const DEFAULT_COST: u64 = 1;
 
 /// Asks for units of every limit that matches; the body of `POST /v1/acquire`.
@@ -49,11 +52,16 @@ pub struct AcquireRequest<'a> {
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`, `adaptive` and `shared_strict`. There is
-    /// one bucket for each prefix, endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the figures keeps what was spent.
+    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and `shared_strict`. It has one
+    /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
+    /// anything else, such as `per` or the optional `name`, have separate buckets.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
+    /// Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(max_items = 16))]
+    pub limits: Vec<LimitDocument>,
     /// Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this one is allowed and all its limits
     /// have `slices`, the answer may hold a `slice` of as many or fewer. Only `POST /v1/acquire` grants slices.
     #[serde(default, deserialize_with = "integer::whole", skip_serializing_if = "is_zero")]
@@ -72,6 +80,7 @@ impl<'a> AcquireRequest<'a> {
             costs: UnitCosts::default(),
             wait_ms: 0,
             limit: None,
+            limits: Vec::new(),
             slice: 0,
         }
     }
@@ -93,7 +102,24 @@ impl<'a> AcquireRequest<'a> {
         if self.slice > MAX_SLICE {
             return Err(FieldError::new("slice", format!("must be at most {MAX_SLICE}")));
         }
-        self.limit.as_ref().map_or(Ok(()), |limit| validate_inline_limit(limit))
+        if self.limits.len() > MAX_INLINE_LIMITS {
+            return Err(FieldError::new("limits", format!("must have at most {MAX_INLINE_LIMITS} entries")));
+        }
+        self.inline_limits().enumerate().try_for_each(|(index, limit)| {
+            validate_inline_limit(limit).map_err(|error| error.within(&self.inline_field(index)))
+        })
+    }
+
+    /// All inline limits: `limit`, then those of `limits`.
+    pub fn inline_limits(&self) -> impl Iterator<Item = &LimitDocument> {
+        self.limit.as_deref().into_iter().chain(&self.limits)
+    }
+
+    /// The field that holds the item of [`AcquireRequest::inline_limits`] at `index`, for error messages.
+    pub fn inline_field(&self, index: usize) -> String {
+        index
+            .checked_sub(self.limit.iter().len())
+            .map_or_else(|| "limit".to_owned(), |index| format!("limits[{index}]"))
     }
 
     /// The same request, which borrows nothing.
@@ -166,11 +192,16 @@ pub struct ReserveRequest<'a> {
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`, `adaptive` and `shared_strict`. There is
-    /// one bucket for each prefix, endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the figures keeps what was spent.
+    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and `shared_strict`. It has one
+    /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
+    /// anything else, such as `per` or the optional `name`, have separate buckets.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
+    /// Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(max_items = 16))]
+    pub limits: Vec<LimitDocument>,
     /// Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default: the shortest `ttl` of its limits.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1_000, maximum = 86_400_000, format = "uint64"))]
@@ -183,11 +214,11 @@ impl<'a> ReserveRequest<'a> {
     /// # Errors
     /// Names the field `ttl_ms`. The other fields are checked by [`AcquireRequest::validate`].
     pub fn into_acquire(self) -> Result<(AcquireRequest<'a>, Option<Duration>), FieldError> {
-        let Self { prefix, endpoint, labels, cost, costs, wait_ms, limit, ttl_ms } = self;
+        let Self { prefix, endpoint, labels, cost, costs, wait_ms, limit, limits, ttl_ms } = self;
         if ttl_ms.is_some_and(|ttl_ms| !(MIN_TTL_MS..=MAX_TTL_MS).contains(&ttl_ms)) {
             return Err(FieldError::new("ttl_ms", format!("must be from {MIN_TTL_MS} to {MAX_TTL_MS} (1s to 24h)")));
         }
-        let acquire = AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms, limit, slice: 0 };
+        let acquire = AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms, limit, limits, slice: 0 };
         Ok((acquire, ttl_ms.map(Duration::from_millis)))
     }
 }
@@ -199,15 +230,14 @@ fn is_zero(number: &u64) -> bool {
 /// Checks an inline limit: its request says itself to whom it applies.
 fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
     let fields = [
-        ("limit.name", limit.name.is_empty()),
-        ("limit.prefix", limit.prefix.is_none()),
-        ("limit.match", limit.matches.is_empty()),
-        ("limit.adaptive", !limit.adaptive),
-        ("limit.shared_strict", !limit.shared_strict),
+        ("prefix", limit.prefix.is_none()),
+        ("match", limit.matches.is_empty()),
+        ("adaptive", !limit.adaptive),
+        ("shared_strict", !limit.shared_strict),
     ];
     match fields.into_iter().find(|(_, is_absent)| !is_absent) {
         Some((field, _)) => Err(FieldError::new(field, "is for limits of the cluster: leave it out")),
-        None => limit.validate().map_err(|error| error.within("limit")),
+        None => limit.validate(),
     }
 }
 

@@ -101,10 +101,11 @@ fn write_json(frame: &mut Vec<u8>, form: u8, item: &impl Serialize) {
 }
 
 fn write_compact_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) -> Option<()> {
-    let AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms: 0, limit: None, slice: 0 } = request else {
+    let AcquireRequest { prefix, endpoint, labels, cost, costs, wait_ms: 0, limit: None, limits, slice: 0 } = request
+    else {
         return None;
     };
-    if !costs.is_empty() {
+    if !costs.is_empty() || !limits.is_empty() {
         return None;
     }
 

@@ -88,7 +88,7 @@ impl LocalSlices {
     /// Decides a request out of the slice of its bucket, if there is one.
     pub(crate) fn decide(&self, request: &AcquireRequest<'_>) -> Next {
         // A peek takes nothing, and a caller that asks for a slice uses it itself.
-        let is_unsliced = request.limit.as_ref().is_some_and(|limit| limit.slices.is_none());
+        let is_unsliced = request.inline_limits().any(|limit| limit.slices.is_none());
         if !self.is_on || is_unsliced || request.is_peek() || request.slice > 0 || self.is_forked() {
             return Next::Ask(None);
         }
@@ -191,7 +191,7 @@ impl Bucket {
             && own.prefix == request.prefix
             && own.cost == request.cost
             && own.costs == request.costs
-            && own.limit == request.limit
+            && own.inline_limits().eq(request.inline_limits())
     }
 }
 

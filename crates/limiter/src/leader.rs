@@ -25,9 +25,9 @@ pub use options::LeaderOptions;
 use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
 use crate::{
-    AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
-    Receipt, Refusal, SettleError, Settled, Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt, Stamp,
-    State,
+    AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, Key, LimitId, LimitSpec, PermitId,
+    Planted, Receipt, Refusal, SettleError, Settled, Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt,
+    Stamp, State,
 };
 use bucket::Bucket;
 use budget::Holding;
@@ -183,9 +183,20 @@ impl Leader {
 
     /// Decides one request at `now`.
     pub fn decide(&mut self, state: &State, now: ShardTime, ask: &AcquireInput) -> Decision {
+        self.decide_inheriting(state, now, ask, None)
+    }
+
+    /// Like [`Leader::decide`]. A new bucket of an inline limit starts with the usage under its `base` key.
+    pub fn decide_inheriting(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        ask: &AcquireInput,
+        base: Option<Key>,
+    ) -> Decision {
         let mut looked_at = None;
         if let Some(algorithm) = ask.inline {
-            match self.prepare_inline(state, now, ask, algorithm) {
+            match self.prepare_inline(state, now, ask, algorithm, base) {
                 Prepared::Ready => {}
                 Prepared::Wait => return Decision::Wait(None),
                 Prepared::Deny(status) => return Decision::Denied(status),
@@ -214,6 +225,7 @@ impl Leader {
         let mut context = DecisionContext {
             now,
             ask,
+            base,
             horizon: ask.bucket.limit.covered(state.horizon()),
             leadership: self.leadership,
             options: &self.options,

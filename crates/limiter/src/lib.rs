@@ -30,6 +30,7 @@ mod clock;
 mod costs;
 mod decision;
 mod gcra;
+mod inline_key;
 mod key;
 mod labels;
 mod leader;

@@ -40,9 +40,17 @@ impl LimitName {
         Ok(Self(name.into()))
     }
 
-    /// The name of all inline limits. No other limit has it, because of the slash.
+    /// The name of unnamed inline limits. No other limit has it, because of the slash.
     pub fn inline() -> Self {
         Self("request/limit".into())
+    }
+
+    /// The name of an inline limit that its request has named: `request/<name>`.
+    ///
+    /// # Errors
+    /// As [`LimitName::new`].
+    pub fn named_inline(name: &str) -> Result<Self, LimitError> {
+        Ok(Self(format!("request/{}", Self::new(name)?).into()))
     }
 
     /// The provider that sets the limit, if one does.

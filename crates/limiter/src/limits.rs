@@ -33,6 +33,11 @@ pub struct Matched {
 }
 
 impl Matched {
+    /// The base key of the bucket, if the limit is inline: see [`Limit::toggle_variant`].
+    pub fn base_key(&self) -> Option<Key> {
+        self.bucket.limit.is_inline().then(|| self.limit.toggle_variant(self.bucket.key))
+    }
+
     /// Algorithm of the limit, if it is inline.
     pub fn inline(&self) -> Option<Algorithm> {
         self.bucket.limit.is_inline().then_some(self.limit.algorithm)

@@ -103,6 +103,8 @@ tollgate_planted_bugs::planted! {
     LeakyBucketBursts = "leaky-bucket-bursts",
     /// Receipts from before a handover give nothing back.
     HandoverVoidsReceipts = "handover-voids-receipts",
+    /// Inline limits with different periods share a bucket.
+    InlineLimitsShare = "inline-limits-share",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -68,7 +68,7 @@ mod tests {
             (per_minute(5), None),
             (per_minute(0), None),
             (LimitDocument::default(), Some("limit.rate")),
-            (named, Some("limit.name")),
+            (named, None),
             (without_burst, Some("limit.burst_limit")),
         ] {
             let field = check_inline_limit(&limit).err().map(|error| error.field);

@@ -62,7 +62,7 @@ impl Remote {
                     endpoint,
                     labels,
                     costs,
-                    limit: None,
+                    inline: &[],
                     patience: Duration::ZERO,
                     reserve: None,
                 })

@@ -405,6 +405,7 @@ fn acquire_requests() -> impl Strategy<Value = AcquireRequest<'static>> {
                 costs: costs.into(),
                 wait_ms,
                 limit: None,
+                limits: Vec::new(),
                 slice: 0,
             }
         },

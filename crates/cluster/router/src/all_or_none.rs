@@ -258,8 +258,8 @@ impl AllOrNone {
         options: AcquireOptions,
         held: Option<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let held_id = held.as_ref().map(|held| held.matched.bucket.limit);
-        let others = matched.iter().filter(|matched| Some(matched.bucket.limit) != held_id);
+        let held_id = held.as_ref().map(|held| held.matched.bucket);
+        let others = matched.iter().filter(|matched| Some(matched.bucket) != held_id);
         let (here, there): (Vec<_>, Vec<_>) = others.partition(|matched| self.shards.is_led_here(matched.bucket.key));
         let acquire_holding = |matched: &&Matched| self.acquire_holding((*matched).clone(), options);
 
@@ -313,11 +313,8 @@ impl AllOrNone {
     ) -> Result<Vec<LimitResult>, AcquireError> {
         let (taken, failed): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
         let mut taken: Vec<_> = taken.into_iter().filter_map(Result::ok).chain(held).collect();
-        taken.sort_by(|left, right| left.matched.limit.name.cmp(&right.matched.limit.name));
-        debug_assert!(
-            taken.is_sorted_by(|left, right| left.matched.limit.name < right.matched.limit.name),
-            "a limit has answered twice"
-        );
+        taken.sort_by(|left, right| left.rank().cmp(&right.rank()));
+        debug_assert!(taken.is_sorted_by(|left, right| left.rank() < right.rank()), "a limit has answered twice");
         if let Some(error) = failed.into_iter().find_map(Result::err) {
             self.refund(&taken).await;
             return Err(error);

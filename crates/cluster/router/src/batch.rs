@@ -77,7 +77,11 @@ impl Batches {
         let may_fit = matched.cost <= limit.algorithm.capacity();
         let shard = self.shards.shard(matched.bucket.key);
         let hold_wait = self.buckets.hold_wait(Duration::ZERO);
-        let options = AcquireOptions { hold_wait, ..AcquireOptions::new(limits.version()) };
+        let options = AcquireOptions {
+            hold_wait,
+            ttl_ns: Some(limit.reservation_ttl_ns),
+            ..AcquireOptions::new(limits.version())
+        };
         (is_plain && is_immediate && may_fit).then_some(Direct { options, matched, shard, is_recalled: false })
     }
 
@@ -139,7 +143,7 @@ impl Batches {
                 None => {
                     let acquire = options.acquire(matched, 0, 0, None);
                     let calls = by_shard.entry(*shard).or_insert_with(|| Vec::with_capacity(calls_per_shard));
-                    calls.push((ShardRequest::Acquire(acquire), slot));
+                    calls.push((acquire, slot));
                 }
             }
         }

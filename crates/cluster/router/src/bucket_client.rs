@@ -35,22 +35,33 @@ pub struct AcquireOptions {
     pub reserve: Option<ReserveOptions>,
     /// Lifetime of the reservation; `None` where nothing is taken.
     pub ttl_ns: Option<i64>,
+    /// A member runs version 0.2.0, which knows no base keys.
+    pub has_older_peer: bool,
 }
 
 impl AcquireOptions {
     /// Options of a request that waits for nothing, by this version of the limits.
     pub fn new(version: u64) -> Self {
         let (patience, hold_wait) = (Duration::ZERO, Duration::ZERO);
-        Self { patience, hold_wait, is_part: false, is_held: false, version, reserve: None, ttl_ns: None }
+        Self {
+            patience,
+            hold_wait,
+            is_part: false,
+            is_held: false,
+            version,
+            reserve: None,
+            ttl_ns: None,
+            has_older_peer: false,
+        }
     }
 
     /// Request to the bucket of one limit, by which it holds what is taken under the name `hold`.
-    pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> Acquire {
+    pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
         let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
         let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
         let Matched { bucket, cost, .. } = *matched;
         let (consistency, hold_wait_ns, inline) = (matched.limit.consistency, nanos(hold_wait), matched.inline());
-        Acquire {
+        let acquire = Acquire {
             bucket,
             cost,
             consistency,
@@ -63,6 +74,10 @@ impl AcquireOptions {
             claim,
             inline,
             usable_ns,
+        };
+        match matched.base_key().filter(|_| !self.has_older_peer) {
+            Some(base) => ShardRequest::AcquireInline(acquire, base),
+            None => ShardRequest::Acquire(acquire),
         }
     }
 
@@ -221,7 +236,7 @@ impl BucketClient {
 
             // Of an attempt without an answer the units may be held still, so the next one has a hold of its own.
             let hold = options.is_held.then(|| self.new_hold());
-            ShardRequest::Acquire(options.acquire(matched, patience_ns, claim.next_attempt(), hold))
+            options.acquire(matched, patience_ns, claim.next_attempt(), hold)
         };
 
         let nobody = |answer: &Answer| matches!(answer.outcome, Outcome::Unavailable);

@@ -101,8 +101,11 @@ impl DegradedMode {
         // A bucket has less by a clock that is late.
         let now = known_time(group, &*self.shards.environment.clock)?;
         let Matched { bucket, limit, .. } = matched;
-        group.state().read(|state| match matched.inline() {
-            Some(_) => Some(limit.algorithm.capacity().saturating_sub(state.spent_inline(bucket.key, now))),
+        group.state().read(|state| match matched.base_key() {
+            Some(base) => {
+                let spent = state.spent_inline(bucket.key, now).max(state.spent_inline(base, now));
+                Some(limit.algorithm.capacity().saturating_sub(spent))
+            }
             None => state.remaining(*bucket, now),
         })
     }

@@ -32,6 +32,11 @@ impl LimitResult {
         Self { matched, answer, hold: answer.held, share: None }
     }
 
+    /// Orders the results of a request by name. Unnamed inline limits follow each other by the length of their windows.
+    pub fn rank(&self) -> (&str, i64, Key) {
+        (self.matched.limit.name.as_str(), self.matched.limit.algorithm.window_ns(), self.matched.bucket.key)
+    }
+
     /// True if the request may not pass because of this limit.
     pub fn denies(&self) -> bool {
         matches!(self.answer.outcome, Outcome::Denied(_)) && !self.matched.limit.shadow
@@ -146,7 +151,7 @@ pub fn rests_on_holds(taken: &[LimitResult]) -> bool {
 /// Answers of all limits when the patience ran out in the queue of one.
 pub fn with_turn(mut taken: Vec<LimitResult>, turn: LimitResult) -> Vec<LimitResult> {
     debug_assert!(turn.denies(), "a turn that was granted is no denial");
-    if let Some(place) = taken.iter_mut().find(|taken| taken.matched.bucket.limit == turn.matched.bucket.limit) {
+    if let Some(place) = taken.iter_mut().find(|taken| taken.matched.bucket == turn.matched.bucket) {
         *place = turn;
     }
     taken

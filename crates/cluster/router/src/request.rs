@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, Limits, Matched};
+use tollgate_limiter::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched};
 use tollgate_peers::span::nanos;
 
 /// A label and its value.
@@ -21,8 +21,8 @@ pub struct Request<'a> {
     pub labels: &'a [Label<'a>],
     /// Costs, one for each unit that limits may count; 0 looks without taking.
     pub costs: Costs<'a>,
-    /// Its inline limit, beside those of the cluster.
-    pub limit: Option<&'a Arc<Limit>>,
+    /// Its inline limits, beside those of the cluster. No two may have the same bucket.
+    pub inline: &'a [Arc<Limit>],
     /// Longest time that the request may queue for its turn.
     pub patience: Duration,
     /// Options of a reservation that is settled later; `None` for units that are spent for good. Permits are to be settled in any case.
@@ -42,15 +42,15 @@ pub struct ReserveOptions {
 pub const DEFAULT_TTL_NS: i64 = 600_000_000_000;
 
 impl<'a> Request<'a> {
-    /// The limits that it matches: those of the cluster, and its inline limit.
+    /// The limits that it matches: those of the cluster, and its inline limits.
     pub fn matching(&self, limits: &'a Limits) -> impl Iterator<Item = Matched> + 'a {
         let request = *self;
-        let inline = request.limit.and_then(|limit| request.inline(limit));
+        let inline = request.inline.iter().filter_map(move |limit| request.match_inline(limit));
         limits.matching(request.prefix, request.costs, move |name| request.label(name)).chain(inline)
     }
 
-    /// The bucket of its inline limit: one for each prefix, endpoint, labels (or those that `by` names), unit and kind of algorithm.
-    fn inline(&self, limit: &Arc<Limit>) -> Option<Matched> {
+    /// The bucket of an inline limit: one for each prefix, endpoint, labels (or those that `by` names) and variant of the limit.
+    fn match_inline(&self, limit: &Arc<Limit>) -> Option<Matched> {
         let cost = self.costs.of(&limit.unit)?;
         // The endpoint counts in any case, whether or not it is a label, too.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
@@ -63,8 +63,8 @@ impl<'a> Request<'a> {
         labels.sort_unstable();
         let labels = labels.iter().flat_map(|(name, value)| [Some(*name), value.as_deref()]);
         let kind = [limit.algorithm.kind(), limit.unit.as_str(), self.endpoint].map(Some);
-        let key = Key::of_bucket(self.prefix, &limit.name, kind.into_iter().chain(labels));
-        let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);
+        let key = Key::of_bucket(self.prefix, &LimitName::inline(), kind.into_iter().chain(labels));
+        let bucket = BucketId::new(LimitId::inline(&limit.algorithm), limit.toggle_variant(key));
         Some(Matched { bucket, limit: Arc::clone(limit), cost })
     }
 

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tollgate_limiter::{BucketStatus, Key, Limits, Matched, Receipt, Unit};
+use tollgate_limiter::{BucketStatus, Key, LimitName, Limits, Matched, Receipt, Unit};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::OpenGroups;
@@ -200,7 +200,7 @@ impl Router {
     ) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
         Box::pin(async move {
             let limits = self.limits();
-            let may_batch = self.shards.has_lease() && !self.charges.is_any_owed();
+            let may_batch = self.shards.has_lease() && !self.charges.is_any_owed() && !self.census.has_older_peer();
 
             // A run is empty where a request is decided by itself.
             let mut runs: Vec<(usize, Vec<Direct>)> = Vec::new();
@@ -250,6 +250,11 @@ impl Router {
         let version = limits.version();
         drop(limits);
 
+        let has_older_peer = self.census.has_older_peer();
+        if has_older_peer {
+            use_base_key(request, &mut matched);
+        }
+
         let reserve = request.reserve;
         if matched.len() > MAX_MATCHED {
             return Err(AcquireError::TooManyMatches(matched.len()));
@@ -279,7 +284,7 @@ impl Router {
             "a request meets one bucket twice"
         );
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let options = AcquireOptions { reserve, ttl_ns, ..AcquireOptions::new(version) };
+        let options = AcquireOptions { reserve, ttl_ns, has_older_peer, ..AcquireOptions::new(version) };
         match matched.pop() {
             None => Ok(self.verdict([], reserve)),
             Some(only) if matched.is_empty() => {
@@ -397,5 +402,15 @@ fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
     match enforced.into_iter().find(|matched| matched.cost > matched.limit.full_capacity()) {
         None => Ok(()),
         Some(Matched { limit, .. }) => Err(AcquireError::never_fits(limit, limit.full_capacity())),
+    }
+}
+
+/// Counts a single unnamed inline limit where version 0.2.0 does, so that all nodes use one bucket during a rolling upgrade.
+fn use_base_key(request: &Request<'_>, matched: &mut [Matched]) {
+    if matches!(request.inline, [only] if only.name == LimitName::inline())
+        && let Some(last) = matched.last_mut()
+        && let Some(base) = last.base_key()
+    {
+        last.bucket.key = base;
     }
 }

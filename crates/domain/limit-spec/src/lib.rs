@@ -50,12 +50,16 @@ pub fn limit_from_document(document: &LimitDocument) -> Result<Limit, FieldError
     named_limit(LimitName::new(document.name.as_str()).map_err(field_error)?, document)
 }
 
-/// The inline limit that `document` asks for, whose name is that of all inline limits.
+/// The inline limit that `document` asks for.
 ///
 /// # Errors
 /// As [`limit_from_document`].
 pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, FieldError> {
-    named_limit(LimitName::inline(), document)
+    let name = match document.name.as_str() {
+        "" => LimitName::inline(),
+        name => LimitName::named_inline(name).map_err(field_error)?,
+    };
+    named_limit(name, document)
 }
 
 fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, FieldError> {

@@ -1,6 +1,5 @@
-//! Inline limits, those that requests carry themselves: how many different ones there are.
-//!
-//! Shards count by an inline limit whether it is registered here or not, so no unit depends on this. It bounds their number.
+//! The registry of inline limits that version 0.2.0 keeps. It is part of the stored state, and nodes of that version
+//! write to it during a rolling upgrade. Later versions bound inline limits for each tenant, in the gateway.
 
 use std::collections::BTreeMap;
 

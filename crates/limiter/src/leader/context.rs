@@ -4,12 +4,14 @@ use super::budget::Holding;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use crate::state::LimitState;
-use crate::{AcquireInput, BucketStatus, Consistency, Decision, Receipt, ShardTime, SpentAt};
+use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt};
 
 /// All that one decision looks at.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) ask: &'a AcquireInput,
+    /// The base key of an inline limit's bucket. Permits under that key count, too.
+    pub(super) base: Option<Key>,
     pub(super) horizon: ShardTime,
     pub(super) leadership: u64,
     pub(super) options: &'a LeaderOptions,

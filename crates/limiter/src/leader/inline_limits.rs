@@ -11,13 +11,17 @@ use std::collections::BTreeMap;
 
 use super::Leader;
 use super::spending::Spending;
-use crate::state::LimitState;
+use crate::state::{LimitState, Reset};
 use crate::{
-    AcquireInput, Algorithm, BucketId, BucketStatus, LimitId, Planted, Receipt, Settlement, ShardTime, State, Table,
+    AcquireInput, Algorithm, BucketId, BucketStatus, Key, LimitId, Planted, Receipt, Settlement, ShardTime, State,
+    Table,
 };
 
-/// Time without requests after which a limit without buckets is removed, in nanoseconds: an hour longer than the longest reservation.
+/// How long an empty limit is kept if the lifetime of its reservations is unknown, in nanoseconds: an hour more than the longest `ttl_ms`.
 const IDLE_NS: i64 = 25 * 3_600_000_000_000;
+
+/// How long an empty limit outlives its last reservation, in nanoseconds: longer than a settlement is retried.
+const GRACE_NS: i64 = 60_000_000_000;
 
 /// The least number of buckets that a tick looks at to forget where they stand, and the part of all that it looks at.
 const SWEPT_KEYS: usize = 1_000;
@@ -26,8 +30,8 @@ const SWEPT_PART: usize = 8;
 /// Memory of a leader about inline limits.
 #[derive(Debug, Default)]
 pub(super) struct InlineLimits {
-    /// Limits with the time of their last request.
-    last_used: BTreeMap<LimitId, ShardTime>,
+    /// When each limit can be removed if it has no buckets. Until then a settlement may charge it a debt.
+    kept_until: BTreeMap<LimitId, ShardTime>,
     /// The place of each bucket that is not whole.
     holders: Table<Holder>,
 }
@@ -56,9 +60,11 @@ impl Leader {
     /// Reads from the state where buckets stand. To be called when the leadership begins.
     pub(super) fn locate_inline(&mut self, state: &State) {
         let Some(now) = state.stamp().map(|stamp| stamp.at) else { return };
+        let since = self.resets.moves_known_since();
         for (limit, granted) in state.limits().filter(|(id, _)| id.is_inline()) {
+            self.inline_limits.kept_until.insert(limit, now.plus(IDLE_NS));
             for key in granted.live_keys(now) {
-                let before = self.inline_limits.holders.insert(key, Holder { limit, since: now });
+                let before = self.inline_limits.holders.insert(key, Holder { limit, since });
                 debug_assert!(before.is_none(), "{key:?} stands in two tables");
             }
         }
@@ -71,17 +77,26 @@ impl Leader {
         now: ShardTime,
         ask: &AcquireInput,
         algorithm: Algorithm,
+        base: Option<Key>,
     ) -> Prepared {
         let bucket = ask.bucket;
         debug_assert!(bucket.limit == LimitId::inline(&algorithm), "{bucket:?} is of other figures");
-        let Some(granted) = self.use_inline(state, now, bucket.limit, algorithm) else { return Prepared::Wait };
+        let Some(granted) = self.use_inline(state, now, (bucket.limit, algorithm), ask.ttl_ns) else {
+            return Prepared::Wait;
+        };
         if algorithm.is_of_permits() {
             return Prepared::Ready;
         }
 
         let Some(holder) = self.inline_limits.holders.get(bucket.key).copied() else {
+            let inherited = base.and_then(|base| self.inherited(state, base, algorithm));
             if (1..=algorithm.capacity()).contains(&ask.cost) {
                 self.inline_limits.holders.insert(bucket.key, Holder { limit: bucket.limit, since: now });
+                if let Some(from) = inherited {
+                    self.copy_usage(state, now, from, bucket);
+                }
+            } else if let Some(from) = inherited {
+                return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
             }
             return Prepared::Ready;
         };
@@ -91,9 +106,7 @@ impl Leader {
 
         let from = BucketId::new(holder.limit, bucket.key);
         if ask.cost == 0 {
-            let mut spending = Spending::new(granted);
-            self.carry(state, now, from, &mut spending);
-            return Prepared::Look(spending);
+            return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
         }
 
         // Moved away from the grant that it waits for, an earlier request would have to ask again, and might never be done.
@@ -114,7 +127,7 @@ impl Leader {
     /// True if the inline limit of a settlement is not committed yet, as after requests that were admitted without a quorum. The next entry has it.
     pub fn awaits_inline(&mut self, state: &State, now: ShardTime, settlement: &Settlement) -> bool {
         let limit = settlement.receipt.bucket.limit;
-        settlement.inline.is_some_and(|algorithm| self.use_inline(state, now, limit, algorithm).is_none())
+        settlement.inline.is_some_and(|algorithm| self.use_inline(state, now, (limit, algorithm), None).is_none())
     }
 
     /// The state of an inline limit that is used now; `None` until the next entry has committed it.
@@ -122,10 +135,12 @@ impl Leader {
         &mut self,
         state: &'a State,
         now: ShardTime,
-        limit: LimitId,
-        algorithm: Algorithm,
+        (limit, algorithm): (LimitId, Algorithm),
+        ttl_ns: Option<i64>,
     ) -> Option<&'a LimitState> {
-        self.inline_limits.last_used.insert(limit, now);
+        let until = now.plus(ttl_ns.map_or(IDLE_NS, |ttl_ns| ttl_ns.saturating_add(GRACE_NS)));
+        let kept = self.inline_limits.kept_until.entry(limit).or_insert(until);
+        *kept = until.max(*kept);
         let granted = state.limit(limit).filter(|_| !self.wanted.is_removing(limit));
         match granted {
             Some(granted) => {
@@ -143,28 +158,45 @@ impl Leader {
     /// denies just now.
     fn move_inline(&mut self, state: &State, now: ShardTime, from: BucketId, to: BucketId) {
         debug_assert!(from.key == to.key && from.limit != to.limit, "{from:?} does not move to {to:?}");
-        if let Some(mut spending) = self.limits.remove(&to.limit) {
-            if !Planted::OtherFiguresForget.is_made() && self.carry(state, now, from, &mut spending) {
-                self.wanted.owe(to);
-                self.active = true;
-            }
-            self.limits.insert(to.limit, spending);
+        if !Planted::OtherFiguresForget.is_made() {
+            self.copy_usage(state, now, from, to);
         }
         if let (Some(granted), Some(spending)) = (state.limit(from.limit), self.limits.get_mut(&from.limit)) {
             self.wanted.withdraw(from);
             self.wanted.reset(from);
             spending.reset(granted, from.key);
+            self.resets.note_move(from, Reset { at: now, until: granted.counts_until(now) });
         }
         self.inline_limits.holders.insert(to.key, Holder { limit: to.limit, since: now.plus(1) });
     }
 
-    /// Adds to `spending` what a bucket has spent elsewhere, in the terms of its algorithm; false if the bucket is whole.
-    fn carry(&self, state: &State, now: ShardTime, from: BucketId, spending: &mut Spending) -> bool {
-        let Some(granted) = state.limit(from.limit) else { return false };
-        match self.limits.get(&from.limit) {
-            Some(spent) => spent.carry(granted, from.key, spending, now),
-            None => Spending::new(granted).carry(granted, from.key, spending, now),
+    /// The bucket under a base key, if it has usage of a limit with the same period.
+    fn inherited(&self, state: &State, base: Key, algorithm: Algorithm) -> Option<BucketId> {
+        let limit = self.inline_limits.holders.get(base)?.limit;
+        (state.algorithm(limit)?.period() == algorithm.period()).then_some(BucketId::new(limit, base))
+    }
+
+    /// Gives a bucket the usage of another one. The next entry commits it.
+    fn copy_usage(&mut self, state: &State, now: ShardTime, from: BucketId, to: BucketId) {
+        let Some(granted) = state.limit(to.limit) else { return };
+        let usage = self.carried(state, now, from, (granted, to.key));
+        if let Some(spending) = self.limits.get_mut(&to.limit)
+            && usage.len() > 0
+            && usage.carry(granted, to.key, (spending, to.key), now)
+        {
+            self.wanted.owe(to);
+            self.active = true;
         }
+    }
+
+    /// The usage of `from`, rescaled for another limit and stored under `key`. It is empty if the bucket is full.
+    fn carried(&self, state: &State, now: ShardTime, from: BucketId, (limit, key): (&LimitState, Key)) -> Spending {
+        let mut usage = Spending::new(limit);
+        if let Some(granted) = state.limit(from.limit) {
+            let unspent = Spending::new(granted);
+            self.limits.get(&from.limit).unwrap_or(&unspent).carry(granted, from.key, (&mut usage, key), now);
+        }
+        usage
     }
 
     /// The bucket that counts by now what was taken from `bucket`.
@@ -188,7 +220,7 @@ impl Leader {
             || self.inline_limits.holders.get(bucket.key).is_none_or(|holder| holder.limit == bucket.limit)
     }
 
-    /// True if the bucket of a receipt was moved since, or the leadership is another.
+    /// True if the bucket of a receipt was moved since.
     pub(super) fn was_moved(&self, receipt: &Receipt) -> bool {
         let bucket = receipt.bucket;
         let is_here = |holder: &Holder| holder.limit == bucket.limit && holder.since <= receipt.taken;
@@ -197,7 +229,7 @@ impl Leader {
 
     /// Removes limits that have no buckets and no requests, and forgets where whole buckets stood.
     pub(super) fn sweep_inline(&mut self, state: &State, now: ShardTime) {
-        let InlineLimits { last_used, holders } = &mut self.inline_limits;
+        let InlineLimits { kept_until, holders } = &mut self.inline_limits;
         let (limits, wanted) = (&self.limits, &self.wanted);
         let keys = SWEPT_KEYS.max(holders.len() / SWEPT_PART);
         holders.sweep(keys, |key, holder| {
@@ -207,20 +239,16 @@ impl Leader {
             !is_granted && !has_spent() && !is_asked()
         });
 
-        // For those of earlier leaderships the time counts from here on.
-        for (id, _) in state.limits().filter(|(id, _)| id.is_inline()) {
-            last_used.entry(id).or_insert(now);
-        }
         let is_empty = |id: &LimitId| {
             let has_none = limits.get(id).is_none_or(|spending| spending.len() == 0);
             has_none && state.limit(*id).is_some_and(|limit| limit.buckets() == 0)
         };
-        let late = last_used.iter().filter(|(_, last)| now.since(**last) >= IDLE_NS).map(|(id, _)| *id);
+        let late = kept_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
         let idle: Vec<_> = late.filter(is_empty).collect();
         if !idle.is_empty() {
             self.wanted.remove_inline(idle);
         }
-        last_used.retain(|id, _| state.limit(*id).is_some());
+        kept_until.retain(|id, until| *until > now || state.limit(*id).is_some());
         self.limits.retain(|id, _| !id.is_inline() || state.limit(*id).is_some());
     }
 }

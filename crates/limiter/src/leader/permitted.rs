@@ -1,7 +1,9 @@
 //! Decisions on permits: concurrency.
 
+use std::borrow::Cow;
+
 use super::context::DecisionContext;
-use crate::permits::{reset_ns, units_out, wait_ns};
+use crate::permits::{Permit, reset_ns, units_out, wait_ns};
 use crate::{BucketStatus, Decision, PermitId, Refusal, SpentAt};
 
 impl DecisionContext<'_> {
@@ -40,6 +42,15 @@ impl DecisionContext<'_> {
         if self.needs_grant() { Decision::Wait(Some(permit)) } else { self.permitted(capacity, ttl_ns, permit) }
     }
 
+    /// The committed permits of the bucket, and those from before an upgrade.
+    fn counted_permits(&self) -> Cow<'_, [Permit]> {
+        let own = self.granted.permits(self.ask.bucket.key);
+        match self.base.map(|base| self.granted.permits(base)) {
+            None | Some([]) => own.into(),
+            Some(inherited) => [own, inherited].concat().into(),
+        }
+    }
+
     fn is_out(&self, permit: PermitId) -> bool {
         self.granted.permits(self.ask.bucket.key).iter().any(|out| out.id == permit && out.expires > self.now)
     }
@@ -50,7 +61,7 @@ impl DecisionContext<'_> {
 
     /// Units that are out, and those that will be when the entry in flight commits.
     fn taken(&self) -> u64 {
-        units_out(self.granted.permits(self.ask.bucket.key), self.now).saturating_add(self.pending_units())
+        units_out(&self.counted_permits(), self.now).saturating_add(self.pending_units())
     }
 
     /// Units that stand in no state yet.
@@ -62,7 +73,7 @@ impl DecisionContext<'_> {
     fn permit_wait_ns(&self, capacity: u64, ttl_ns: i64, units: u64) -> i64 {
         let units = units.saturating_add(self.ask.ahead);
         let pending = self.pending_units();
-        let wait_ns = wait_ns(self.granted.permits(self.ask.bucket.key), capacity, pending, units, self.now);
+        let wait_ns = wait_ns(&self.counted_permits(), capacity, pending, units, self.now);
         if pending > 0 { wait_ns.max(ttl_ns) } else { wait_ns.max(1) }
     }
 
@@ -72,7 +83,7 @@ impl DecisionContext<'_> {
             limit: capacity,
             remaining: capacity.saturating_sub(self.taken()).saturating_sub(self.ask.ahead),
             retry_after_ns,
-            reset_after_ns: reset_ns(self.granted.permits(self.ask.bucket.key), self.now).max(pending_ns),
+            reset_after_ns: reset_ns(&self.counted_permits(), self.now).max(pending_ns),
         }
     }
 }

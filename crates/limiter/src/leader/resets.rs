@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::state::{Handed, Reset};
-use crate::{BucketId, LimitId, Receipt, ShardTime, State};
+use crate::{BucketId, Key, LimitId, Receipt, ShardTime, State};
 
 /// The most buckets whose resets are remembered. Beyond it nothing that was taken before now comes back to any bucket of the shard.
 pub(super) const MAX_RESETS: usize = 65_536;
+
+/// Stands for all moved buckets without a record of their own. No bucket has this key.
+const FURTHER_MOVES: BucketId = BucketId::new(LimitId(u64::MAX), Key::VACANT);
 
 /// The resets of a shard whose receipts may still be shown.
 #[derive(Debug)]
@@ -43,6 +46,21 @@ impl Resets {
         }
         self.by_bucket.insert(bucket, reset);
         debug_assert!(self.by_bucket.len() <= MAX_RESETS, "{} resets", self.by_bucket.len());
+    }
+
+    /// An inline bucket has left its table. Callers can cause any number of moves, so these fill at most half of the records.
+    /// Further moves share one record, which voids only inline receipts, and only after a handover.
+    pub(super) fn note_move(&mut self, bucket: BucketId, mut reset: Reset) {
+        if self.by_bucket.len() < MAX_RESETS / 2 {
+            return self.note(bucket, reset);
+        }
+        reset.until = self.by_bucket.get(&FURTHER_MOVES).map_or(reset.until, |earlier| earlier.until.max(reset.until));
+        self.note(FURTHER_MOVES, reset);
+    }
+
+    /// The time from which every move of an inline bucket has its own record.
+    pub(super) fn moves_known_since(&self) -> ShardTime {
+        self.by_bucket.get(&FURTHER_MOVES).map_or(ShardTime::MIN, |reset| reset.at.plus(1))
     }
 
     /// Under a slower pace what was taken before a reset takes longer to refill, so the resets of limits that have changed are

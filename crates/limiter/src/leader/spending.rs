@@ -157,7 +157,7 @@ impl Spending {
 
     /// Adds what a bucket has spent to `to`, in the terms of its algorithm, as if the limit were changed to that at `now`; false if the bucket is
     /// whole.
-    pub(super) fn carry(&self, granted: &LimitState, key: Key, to: &mut Self, now: ShardTime) -> bool {
+    pub(super) fn carry(&self, granted: &LimitState, key: Key, (to, to_key): (&mut Self, Key), now: ShardTime) -> bool {
         match (self, to) {
             (Self::Paced(old, from, _), Self::Paced(new, to, _)) => {
                 let (Some(old), Some(new)) = (old.pace(), new.pace()) else { return false };
@@ -166,7 +166,7 @@ impl Spending {
                     return false;
                 }
                 let carried = old.rescaled(arrival, now, new, Rounding::Up);
-                to.set(new, key, to.get(new, key).map_or(carried, |present| present.max(carried)));
+                to.set(new, to_key, to.get(new, to_key).map_or(carried, |present| present.max(carried)));
                 true
             }
             (Self::Windowed(old, from), Self::Windowed(new, to)) => {
@@ -176,7 +176,7 @@ impl Spending {
                 if used.is_empty() {
                     return false;
                 }
-                to.insert(key, if old.cuts_like(new) { used } else { used.carried(old, new, now) });
+                to.insert(to_key, if old.cuts_like(new) { used } else { used.carried(old, new, now) });
                 true
             }
             _ => false,

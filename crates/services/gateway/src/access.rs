@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
-use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
+use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Tenant, Token};
 use tollgate_limiter::Limit;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
@@ -93,6 +93,16 @@ impl Grant {
             }
             _ => Author { name: "anonymous".to_owned(), address, token: None },
         }
+    }
+
+    /// The tenant whose share of bounded tables the request uses.
+    pub fn tenant(&self) -> Tenant {
+        self.token.as_deref().map(Token::tenant).unwrap_or_default()
+    }
+
+    /// The labels that the token sets.
+    pub(crate) fn bound_labels(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.token.iter().flat_map(|token| &token.labels)
     }
 
     /// The prefix of a request that cannot name one.

@@ -47,7 +47,7 @@ impl Gateway {
             endpoint: &request.endpoint,
             labels: &request.labels,
             costs: Costs::of_requests(1),
-            limit: None,
+            inline: &[],
             patience: Duration::ZERO,
             reserve: None,
         };

@@ -6,6 +6,8 @@ mod access;
 mod batches;
 mod byte_budget;
 mod import;
+mod inline_limits;
+mod inline_shapes;
 mod joining;
 mod observer;
 mod providers;
@@ -16,16 +18,19 @@ mod slices;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shared::Counted;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
-use tollgate_limit_spec::{DEFAULT_INLINE_LIMITS, inline_limit_from_document};
-use tollgate_limiter::{Costs, Limit, LimitId};
-use tollgate_node::{AcquireError, ChangeError, Node, Request, ReserveOptions, TimeSlice, Verdict};
+use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
+use tollgate_limiter::{Costs, Limit};
+use tollgate_node::{AcquireError, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
 use tracing::Instrument;
+
+use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL};
 pub use batches::{BatchNotDecided, NotReported};
@@ -56,7 +61,7 @@ pub struct Gateway {
     shared: Option<Arc<dyn SharedLimits>>,
     importer: Option<Arc<dyn RedisImport>>,
     join_tokens: Option<Arc<dyn JoinTokens>>,
-    inline_limits: u32,
+    inline_shapes: Mutex<InlineShapes>,
     in_flight: ByteBudget,
 }
 
@@ -85,7 +90,7 @@ impl Gateway {
         analytics: Arc<Analytics>,
     ) -> Self {
         let (observer, shared, importer, join_tokens) = (None, None, None, None);
-        let inline_limits = DEFAULT_INLINE_LIMITS;
+
         Self {
             node,
             access,
@@ -97,7 +102,7 @@ impl Gateway {
             shared,
             importer,
             join_tokens,
-            inline_limits,
+            inline_shapes: Mutex::new(InlineShapes::new(DEFAULT_INLINE_LIMITS)),
             in_flight: ByteBudget::new(usize::MAX),
         }
     }
@@ -105,7 +110,7 @@ impl Gateway {
     /// Sets the largest number of different inline limits.
     #[must_use]
     pub fn with_inline_limits(mut self, most: u32) -> Self {
-        self.inline_limits = most;
+        self.inline_shapes = Mutex::new(InlineShapes::new(most));
         self
     }
 
@@ -174,7 +179,7 @@ impl Gateway {
         let mut slice = TimeSlice::default();
         for (index, request) in requests.iter().enumerate().filter(|(_, request)| request.validate().is_ok()) {
             slice.take_turn().await;
-            let met = to_decide(request, None, None).matching(&limits).count() + usize::from(request.limit.is_some());
+            let met = to_decide(request, &[], None).matching(&limits).count() + request.inline_limits().count();
             bytes += met.saturating_sub(1) * FURTHER_LIMIT_BYTES;
             if held.grow_to(bytes).is_err() {
                 return (&requests[..index], held);
@@ -209,25 +214,30 @@ impl Gateway {
     /// An invalid request, or one that the node cannot decide; nothing is taken then.
     pub async fn acquire(
         &self,
+        grant: &Grant,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Verdict, NotDecided> {
         self.check(request.validate())?;
         let started = Instant::now();
         let span = tracing::debug_span!("acquire", endpoint = &*request.endpoint);
-        let limit = self.inline_limit(request).await?;
-        let request = to_decide(request, limit.as_ref(), reserve);
+        let inline = self.inline_limits(grant, request, reserve)?;
+        let request = to_decide(request, &inline, reserve);
         let decided = self.decide(&request).instrument(span).await;
         self.count(&request, decided, started.elapsed())
     }
 
     /// Decides requests that are independent of each other, and answers in their order. An invalid one spoils none of the others.
-    pub async fn acquire_many(&self, requests: &[AcquireRequest<'_>]) -> Vec<Result<Verdict, NotDecided>> {
+    pub async fn acquire_many(
+        &self,
+        grant: &Grant,
+        requests: &[AcquireRequest<'_>],
+    ) -> Vec<Result<Verdict, NotDecided>> {
         let mut refused = Vec::new();
         let mut limits = Vec::with_capacity(requests.len());
         for (index, request) in requests.iter().enumerate() {
             let limit = match self.check(request.validate()) {
-                Ok(()) => self.inline_limit(request).await,
+                Ok(()) => self.inline_limits(grant, request, None),
                 Err(error) => Err(error.into()),
             };
             match limit {
@@ -235,24 +245,13 @@ impl Gateway {
                 Err(error) => refused.push((index, Err(error))),
             }
         }
-        let valid = limits.iter().map(|(index, limit)| to_decide(&requests[*index], limit.as_ref(), None));
+        let valid = limits.iter().map(|(index, limit)| to_decide(&requests[*index], limit, None));
         let valid: Vec<_> = valid.collect();
 
         // All valid requests go to the router as one batch; the invalid ones keep their places in the answer.
         let (decided, took) = self.decide_many(&valid).await;
         let decided = valid.iter().zip(decided).map(|(request, decided)| self.count(request, decided, took));
         in_order(decided, refused).collect()
-    }
-
-    /// The inline limit of a request, once it is registered.
-    async fn inline_limit(&self, request: &AcquireRequest<'_>) -> Result<Option<Arc<Limit>>, NotDecided> {
-        let Some(document) = &request.limit else { return Ok(None) };
-        let limit = inline_limit_from_document(document).map_err(|error| error.within("limit"));
-        let limit = Arc::new(self.check(limit)?);
-        match self.node.register_inline_limit(LimitId::inline(&limit.algorithm), self.inline_limits).await {
-            Err(ChangeError::TooManyInlineLimits) => Err(NotDecided::TooManyLimits),
-            Ok(()) | Err(_) => Ok(Some(limit)),
-        }
     }
 
     /// Counts a decision, or that there was none.
@@ -307,7 +306,7 @@ pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
 /// The request as the node knows it.
 fn to_decide<'a>(
     request: &'a AcquireRequest<'_>,
-    limit: Option<&'a Arc<Limit>>,
+    inline: &'a [Arc<Limit>],
     reserve: Option<ReserveOptions>,
 ) -> Request<'a> {
     Request {
@@ -315,7 +314,7 @@ fn to_decide<'a>(
         endpoint: &request.endpoint,
         labels: &request.labels,
         costs: costs_of(request),
-        limit,
+        inline,
         patience: Duration::from_millis(request.wait_ms),
         reserve,
     }

@@ -4,20 +4,21 @@ use tollgate_api::AcquireRequest;
 use tollgate_node::{Slice, Verdict};
 
 use super::{Decided, Gateway, to_decide};
+use crate::Grant;
 
 impl Gateway {
     /// Grants the client of an allowed request a slice of further ones, if it asks for one and all limits that it meets have slices.
-    pub async fn slice(&self, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
+    pub async fn slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
         if request.slice == 0 {
             return None;
         }
         // Boxed, so that the future of every other request stays small.
-        Box::pin(self.grant_slice(request, verdict)).await
+        Box::pin(self.grant_slice(grant, request, verdict)).await
     }
 
-    async fn grant_slice(&self, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
-        let limit = self.inline_limit(request).await.ok()?;
-        let (most, request) = (request.slice, to_decide(request, limit.as_ref(), None));
+    async fn grant_slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
+        let inline = self.inline_limits(grant, request, None).ok()?;
+        let (most, request) = (request.slice, to_decide(request, &inline, None));
         let slice = self.node().slice(&request, verdict, most).await?;
 
         // Like every reservation it counts in full, in the metrics and for older limiters that read the mirror.

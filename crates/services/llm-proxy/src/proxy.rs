@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_adaptive::Mode;
 use tollgate_api::AcquireRequest;
-use tollgate_gateway::{Gateway, costs_of};
+use tollgate_gateway::{Gateway, Grant, costs_of};
 use tollgate_llm::{
     Backoff, CacheEpochs, CallBody, CallFailure, CallRecord, CallStats, Candidate, Catalog, OnLimit, Resolved,
     RetryRules, Route, Sharers, WireForm, call_identity, order,
@@ -293,7 +293,7 @@ impl LlmProxy {
     async fn charge_request(&self, plan: &Plan<'_>) -> Result<(), CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
         let request = AcquireRequest { wait_ms, ..plan.request() };
-        let verdict = self.caller.gateway.acquire(&request, None).await?;
+        let verdict = self.caller.gateway.acquire(&Grant::default(), &request, None).await?;
         if !verdict.allowed {
             return Err(CallError::Denied(Box::new(verdict)));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::{MAX_TTL_MS, MIN_TTL_MS};
-use tollgate_gateway::{NotDecided, costs_of};
+use tollgate_gateway::{Grant, NotDecided, costs_of};
 use tollgate_llm::{Candidate, Estimate, Failure, Operation, PROVIDER_LABEL, ProviderKind, Usage};
 use tollgate_node::{AcquireError, ReserveOptions};
 
@@ -79,7 +79,11 @@ impl Caller {
             request.costs = owned.collect::<BTreeMap<_, _>>().into();
             let error = match self
                 .gateway
-                .acquire(&request, Some(ReserveOptions { ttl: Some(ttl), ..ReserveOptions::default() }))
+                .acquire(
+                    &Grant::default(),
+                    &request,
+                    Some(ReserveOptions { ttl: Some(ttl), ..ReserveOptions::default() }),
+                )
                 .await
             {
                 Ok(verdict) => break verdict,

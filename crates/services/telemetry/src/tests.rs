@@ -51,7 +51,7 @@ fn decide(telemetry: &Telemetry, endpoint: &str, tier: &str, verdict: &Verdict) 
         endpoint,
         labels: &labels,
         costs: Costs::of_requests(3),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve: None,
     };

@@ -190,7 +190,7 @@ async fn acquire(
         endpoint: &request.lane.endpoint,
         labels,
         costs: Costs::new(Some(*cost), others),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve: None,
     };

@@ -5,7 +5,6 @@ mod buckets;
 mod definitions;
 mod ending;
 mod guard;
-mod inline_limits;
 mod joining;
 mod membership;
 mod providers;

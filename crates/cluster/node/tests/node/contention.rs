@@ -23,7 +23,7 @@ async fn acquire(fixture: &Fixture, org: &str, user: &str, cost: u64) -> Result<
         endpoint: "test",
         labels: &labels,
         costs: Costs::of_requests(cost),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve: None,
     };

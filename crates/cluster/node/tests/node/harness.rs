@@ -233,7 +233,7 @@ impl Fixture {
         let labels = [("user".into(), user.into())];
         let costs = Costs::of_requests(cost);
         let request =
-            Request { prefix: "app", endpoint: "test", labels: &labels, costs, limit: None, patience, reserve: None };
+            Request { prefix: "app", endpoint: "test", labels: &labels, costs, inline: &[], patience, reserve: None };
         self.node.acquire(&request).await
     }
 

@@ -22,7 +22,7 @@ async fn reserve(fixture: &Fixture, user: &str, cost: u64, ttl: Option<Duration>
         endpoint: "test",
         labels: &labels,
         costs: Costs::of_requests(cost),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve,
     };

@@ -70,9 +70,9 @@ pub(crate) async fn answer_acquire(gateway: &Gateway, grant: &Grant, body: &[u8]
         return refusal(&error);
     }
 
-    match gateway.acquire(&request, None).await {
+    match gateway.acquire(grant, &request, None).await {
         Ok(verdict) => {
-            let slice = gateway.slice(&request, &verdict).await.map(slice_answer);
+            let slice = gateway.slice(grant, &request, &verdict).await.map(slice_answer);
             verdict_response(&verdict, AcquireAnswer { slice, ..answer_to(gateway, &request, &verdict) })
         }
         Err(error) => acquire_problem(error).into(),
@@ -151,7 +151,7 @@ pub(crate) async fn answer_acquire_many(gateway: &Gateway, grant: &Grant, body: 
     }
 
     // Each request has a result at its place: a verdict, a refusal by the router, or what was wrong with its JSON.
-    let answers = answer_all(gateway, &valid).await;
+    let answers = answer_all(gateway, grant, &valid).await;
     let results = answers.map(|answer| answer.map_or_else(AcquireResult::from, AcquireResult::from));
     let problems = invalid.into_iter().map(|(index, error)| (index, Problem::from(error).into()));
 
@@ -176,11 +176,12 @@ pub(crate) async fn answer_acquire_many(gateway: &Gateway, grant: &Grant, body: 
 /// Decides independent requests, and answers them in their order.
 pub(crate) async fn answer_all(
     gateway: &Gateway,
+    grant: &Grant,
     requests: &[AcquireRequest<'_>],
 ) -> impl ExactSizeIterator<Item = Result<AcquireAnswer, Problem>> {
     // The memory is held until the last answer is written.
     let (fitting, held) = gateway.hold_memory(requests).await;
-    let mut verdicts = gateway.acquire_many(fitting).await.into_iter();
+    let mut verdicts = gateway.acquire_many(grant, fitting).await.into_iter();
     requests.iter().map(move |request| {
         let _held = &held;
         let verdict = verdicts.next().ok_or_else(|| over_budget(BudgetExhausted))?;

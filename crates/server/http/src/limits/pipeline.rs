@@ -58,7 +58,7 @@ pub(crate) async fn answer_frame(gateway: &Gateway, grant: &Grant, body: &[u8]) 
         bound.is_ok()
     });
 
-    let results = in_order(answer_all(gateway, &requests).await, forbidden);
+    let results = in_order(answer_all(gateway, grant, &requests).await, forbidden);
     let mut body = Vec::with_capacity(RESULT_BYTES * results.len());
     body.push(frames::VERSION);
     results.for_each(|result| frames::write_result(&mut body, &result));

@@ -37,7 +37,7 @@ pub(crate) async fn reserve(
         return Ok(refusal(&error));
     }
     let verdict = gateway
-        .acquire(&request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
+        .acquire(&grant, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
         .await
         .map_err(acquire_problem)?;
     let answer = answer(&verdict);

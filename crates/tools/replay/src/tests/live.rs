@@ -161,7 +161,7 @@ impl Live {
             endpoint: &request.endpoint,
             labels: &labels,
             costs: Costs::of_requests(1),
-            limit: None,
+            inline: &[],
             patience: Duration::ZERO,
             reserve: None,
         };

@@ -48,7 +48,7 @@ async fn admitted_when_back(node: &Node, user: &str) -> u64 {
                 endpoint: "test",
                 labels: &labels,
                 costs: Costs::of_requests(1),
-                limit: None,
+                inline: &[],
                 patience: Duration::ZERO,
                 reserve: None,
             };

@@ -99,7 +99,7 @@ async fn a_remembered_denial_ends_although_one_batch_after_the_other_recalls_it(
             endpoint: "test",
             labels,
             costs: Costs::of_requests(1),
-            limit: None,
+            inline: &[],
             patience: Duration::ZERO,
             reserve: None,
         });

@@ -249,7 +249,7 @@ impl Cluster {
             endpoint: "test",
             labels: &labels,
             costs: Costs::of_requests(cost),
-            limit: None,
+            inline: &[],
             patience: Duration::ZERO,
             reserve: None,
         };

@@ -24,7 +24,7 @@ async fn acquire(cluster: &Cluster, node: u64, org: &str, user: &str, cost: u64)
         endpoint: "test",
         labels: &labels,
         costs: Costs::of_requests(cost),
-        limit: None,
+        inline: &[],
         patience: Duration::ZERO,
         reserve: None,
     };

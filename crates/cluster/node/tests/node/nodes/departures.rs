@@ -22,7 +22,7 @@ async fn ask(node: Arc<Node>, user: String, patience: Duration) -> Result<Verdic
         endpoint: "test",
         labels: &labels,
         costs: Costs::of_requests(1),
-        limit: None,
+        inline: &[],
         patience,
         reserve: None,
     };
