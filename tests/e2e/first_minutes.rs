@@ -49,7 +49,7 @@ async fn the_default_tiers_are_those_of_the_older_systems() {
 }
 
 /// All calls of the API.
-const PATHS: [&str; 65] = [
+const PATHS: [&str; 66] = [
     "/health",
     "/metrics",
     "/ready",
@@ -99,6 +99,7 @@ const PATHS: [&str; 65] = [
     "/v1/queues/{queue}/resume",
     "/v1/queues/{queue}/workers",
     "/v1/redis/import",
+    "/v1/renew",
     "/v1/report",
     "/v1/reserve",
     "/v1/restore",

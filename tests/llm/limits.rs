@@ -109,3 +109,26 @@ async fn permits_come_back_when_clients_leave_and_when_the_node_stops_or_dies() 
     assert!(taken(1).await, "{}", left(&url, "concurrency").await);
     until("the permit has expired", Duration::from_secs(30), async || taken(0).await).await;
 }
+
+#[tokio::test]
+async fn a_call_that_outlives_its_permit_keeps_it_and_is_settled() {
+    let provider = Provider::start(&[]);
+    let (cluster, urls) = nodes(1).await;
+    set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
+    cluster.put_limit(1, "slot", json!({"algorithm": "concurrency", "burst_limit": 1, "ttl": "2s"})).await;
+    cluster
+        .put_limit(1, "budget", json!({"unit": "tokens", "rate": 100_000, "per": "30d", "algorithm": "sliding_window"}))
+        .await;
+    let remaining = async |limit: &str| cluster.get(1, &format!("/v1/buckets/{limit}")).await.body["remaining"].clone();
+
+    let after_the_ttl = async {
+        until("the permit is taken", Duration::from_secs(10), async || remaining("slot").await == 0).await;
+        tokio::time::sleep(Duration::from_millis(2_500)).await;
+        remaining("slot").await
+    };
+    let (response, free) = tokio::join!(ask(&urls[0], "m", "/delay 5000\n/usage 5000", json!({})), after_the_ttl);
+    assert_eq!((response.status, free), (200, json!(0)), "{response:?}");
+    let tokens = |kind: &str| response.body["usage"][kind].as_u64().expect("a number");
+    let used = tokens("prompt_tokens") + tokens("completion_tokens");
+    until("the call is settled", Duration::from_secs(10), async || remaining("budget").await == 100_000 - used).await;
+}

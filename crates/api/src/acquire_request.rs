@@ -106,7 +106,7 @@ impl<'a> AcquireRequest<'a> {
             return Err(FieldError::new("limits", format!("must have at most {MAX_INLINE_LIMITS} entries")));
         }
         self.inline_limits().enumerate().try_for_each(|(index, limit)| {
-            validate_inline_limit(limit).map_err(|error| error.within(&self.inline_field(index)))
+            validate_inline_limit(limit).map_err(|error| error.within(self.inline_field(index)))
         })
     }
 
@@ -203,6 +203,7 @@ pub struct ReserveRequest<'a> {
     #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub limits: Vec<LimitDocument>,
     /// Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default: the shortest `ttl` of its limits.
+    /// It does not apply to permits, which last for their own limit's `ttl`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1_000, maximum = 86_400_000, format = "uint64"))]
     pub ttl_ms: Option<u64>,

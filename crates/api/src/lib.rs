@@ -47,6 +47,7 @@ mod problem;
 mod provider;
 mod quota_exceeded;
 mod redis_import;
+mod renew;
 #[cfg(feature = "openapi")]
 mod schemas;
 mod secret;
@@ -103,6 +104,7 @@ pub use provider::{
 };
 pub use quota_exceeded::QuotaExceeded;
 pub use redis_import::{RedisImportAnswer, RedisImportRequest, RedisKey};
+pub use renew::{RenewAnswer, RenewRequest};
 pub use secret::Secret;
 pub use settle::{MAX_RESERVATION_BYTES, SettleAnswer, SettleRequest, SettledUnits};
 pub use sizes::{MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_labels, validate_prefix};

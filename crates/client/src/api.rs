@@ -11,9 +11,9 @@ use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, JoinTokenAnswer, LimitDocument,
-    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, ReportAnswer, ReportRequest,
-    RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest,
-    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer, RenewRequest,
+    ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
+    SilenceRequest, SizingRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use crate::call::Call;
@@ -103,6 +103,14 @@ impl<T: Target> Api<T> {
     /// See [`Api`].
     pub async fn reserve(&self, request: &AcquireRequest<'_>) -> Result<AcquireAnswer, Error> {
         self.take(&Call::reserve(request), request).await.map(|(answer, _)| answer)
+    }
+
+    /// Restarts the `ttl` of each concurrency permit of a reservation.
+    ///
+    /// # Errors
+    /// See [`Api`]. A retry is always safe.
+    pub async fn renew(&self, request: &RenewRequest) -> Result<RenewAnswer, Error> {
+        self.send(&Call::renew(request)).await?.answer()
     }
 
     /// Tells what was really spent of a reservation; gives back a permit.

@@ -7,8 +7,8 @@ use reqwest::Method;
 use serde::Serialize;
 use tollgate_api::{
     AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ModeRequest,
-    ProviderDocument, QueueChange, RedisImportRequest, ReportRequest, RouteDocument, SettleRequest, SilenceRequest,
-    SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
+    ProviderDocument, QueueChange, RedisImportRequest, RenewRequest, ReportRequest, RouteDocument, SettleRequest,
+    SilenceRequest, SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
 };
 
 use crate::BucketQuery;
@@ -85,6 +85,10 @@ impl Call {
 
     pub(crate) fn reserve(request: &AcquireRequest<'_>) -> Self {
         Self { wait_ms: request.wait_ms, ..Self::post("reserve", request) }
+    }
+
+    pub(crate) fn renew(request: &RenewRequest) -> Self {
+        Self::post("renew", request)
     }
 
     pub(crate) fn settle(request: &SettleRequest) -> Self {

@@ -105,6 +105,10 @@ tollgate_planted_bugs::planted! {
     HandoverVoidsReceipts = "handover-voids-receipts",
     /// Inline limits with different periods share a bucket.
     InlineLimitsShare = "inline-limits-share",
+    /// All permits of a request expire with its shortest one.
+    ShortestTtlForAll = "shortest-ttl-for-all",
+    /// A renewal is acknowledged without extending the permit.
+    RenewalIgnored = "renewal-ignored",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -45,6 +45,11 @@ impl Receipt {
         }
     }
 
+    /// When the units were taken, on the clock of their shard.
+    pub fn taken(&self) -> ShardTime {
+        self.taken
+    }
+
     /// True if it gives back a permit, which outlives the leadership that gave it.
     pub fn is_of_permit(&self) -> bool {
         matches!(self.spent, SpentAt::Permit(_) | SpentAt::Claim(_))

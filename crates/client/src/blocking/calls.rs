@@ -6,9 +6,10 @@ use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Health, JoinTokenAnswer, LimitDocument,
-    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, ReportAnswer, ReportRequest,
-    RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest,
-    StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer, RenewRequest,
+    ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
+    SilenceRequest, SizingRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
+    TokenRequest,
 };
 
 use super::{Api, Client};
@@ -46,6 +47,7 @@ impl<T: Target> Api<T> {
         give_back() -> ();
         acquire_many(request: &AcquireManyRequest<'_>) -> AcquireManyAnswer;
         reserve(request: &AcquireRequest<'_>) -> AcquireAnswer;
+        renew(request: &RenewRequest) -> RenewAnswer;
         settle(request: &SettleRequest) -> SettleAnswer;
         acquire_batch(request: &AcquireBatchRequest<'_>) -> AcquireBatchAnswer;
         report(request: &ReportRequest) -> ReportAnswer;

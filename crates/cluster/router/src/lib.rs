@@ -13,6 +13,7 @@ pub mod departures;
 pub mod limit_result;
 pub mod local_fallback;
 pub mod refunds;
+pub mod renewer;
 pub mod request;
 pub mod reservation;
 pub mod returning;

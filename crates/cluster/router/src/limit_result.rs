@@ -4,7 +4,7 @@ use tollgate_limiter::{BucketStatus, Key, Matched, Receipt, Refusal, ShardId};
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
-use crate::request::{ReserveOptions, ttl_ns};
+use crate::request::{ReserveOptions, permit_ttl_ns, ttl_ns};
 use crate::reservation::{DebtBound, Part};
 use crate::verdict::{LimitVerdict, Verdict};
 
@@ -115,6 +115,7 @@ impl LimitResult {
         let receipt = self.receipt()?;
         let Matched { bucket, limit, .. } = &self.matched;
         let inline = bucket.limit.is_inline().then(|| DebtBound::of(limit)).flatten();
+        let ttl_ns = permit_ttl_ns(limit).unwrap_or(ttl_ns);
         Some(Part { receipt, unit: limit.unit.clone(), expires: Some(self.answer.at.plus(ttl_ns)), inline })
     }
 }

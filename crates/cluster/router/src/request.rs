@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched};
+use tollgate_limiter::{
+    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Planted,
+};
 use tollgate_peers::span::nanos;
 
 /// A label and its value.
@@ -78,16 +80,26 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Lifetime of a reservation that meets these limits, in nanoseconds. It is one for all parts, so that all of them can be settled or none:
-/// what was asked for, else as long as its permits are out, else the shortest that a limit names. It never outlives a permit.
+/// How long a reservation of these limits can be settled, in nanoseconds. It is the same for all parts, so that all are settled or none.
+///
+/// Units need the requested time, or else the shortest `ttl` of their limits. A permit must be releasable until it expires.
 pub fn ttl_ns<'a>(limits: impl Iterator<Item = &'a Limit> + Clone, reserve: Option<ReserveOptions>) -> i64 {
-    let named = limits.clone().map(|limit| limit.reservation_ttl_ns).filter(|ttl_ns| *ttl_ns != DEFAULT_TTL_NS);
-    let permits = limits.filter(|limit| !limit.shadow).filter_map(|limit| match limit.algorithm {
-        Algorithm::Concurrency { ttl_ns, .. } => Some(ttl_ns),
-        _ => None,
-    });
-    let permit_ns = permits.min();
-    let asked_ns = reserve.and_then(|reserve| reserve.ttl).map(nanos);
-    let wanted_ns = asked_ns.or(permit_ns).or(named.min()).unwrap_or(DEFAULT_TTL_NS);
-    permit_ns.map_or(wanted_ns, |permit_ns| wanted_ns.min(permit_ns))
+    let permits = limits.clone().filter_map(permit_ttl_ns);
+    let permits_ns = if Planted::ShortestTtlForAll.is_made() { permits.min() } else { permits.max() };
+    let of_units = limits.filter(|limit| !limit.algorithm.is_of_permits() || limit.shadow);
+    if let Some(permits_ns) = permits_ns.filter(|_| of_units.clone().next().is_none()) {
+        return permits_ns;
+    }
+
+    let named = of_units
+        .filter(|limit| !limit.algorithm.is_of_permits())
+        .map(|limit| limit.reservation_ttl_ns)
+        .filter(|ttl_ns| *ttl_ns != DEFAULT_TTL_NS);
+    let requested_ns = reserve.and_then(|reserve| reserve.ttl).map(nanos);
+    requested_ns.or(named.min()).unwrap_or(DEFAULT_TTL_NS).max(permits_ns.unwrap_or(0))
+}
+
+/// The lifetime of a limit's permits in nanoseconds, if it has permits.
+pub(crate) fn permit_ttl_ns(limit: &Limit) -> Option<i64> {
+    if let Algorithm::Concurrency { ttl_ns, .. } = limit.algorithm { Some(ttl_ns) } else { None }
 }

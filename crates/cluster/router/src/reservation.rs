@@ -22,10 +22,17 @@ pub struct Part {
     pub receipt: Receipt,
     /// The unit that the bucket's limit counts.
     pub unit: Unit,
-    /// On the shard's clock; `None` where it could not be asked what that shows.
+    /// End of the reservation, or the first expiry of a permit, on the shard's clock; `None` if that clock could not be read.
     pub expires: Option<ShardTime>,
     /// Bound of the debt at an inline limit. Those of other limits are looked up when the reservation is settled.
     pub inline: Option<DebtBound>,
+}
+
+impl Part {
+    /// Nanoseconds from the decision until `expires`.
+    pub(crate) fn ttl_ns(&self) -> Option<i64> {
+        Some(self.expires?.since(self.receipt.taken()))
+    }
 }
 
 /// Bound of the units that a settlement may charge to a bucket beyond what was reserved.
@@ -77,16 +84,24 @@ impl Reservation {
         self.costs.iter().map(spent).collect()
     }
 
+    /// The parts that hold permits.
+    pub(crate) fn permits(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(|part| part.receipt.is_of_permit())
+    }
+
     /// The settlement of each part by a request, at what was really spent; the part that decides comes first.
     pub fn settlements(&self, request: u128, spent: &[UnitsSpent]) -> Vec<PartSettlement> {
+        let ttl_ns = self.parts.iter().filter_map(Part::ttl_ns).max();
         let settlement = |Part { receipt, unit, expires, inline }: &Part| {
             let of_unit = spent.iter().find(|spent| spent.unit == *unit);
             debug_assert!(of_unit.is_some(), "a bucket gave {unit} that nobody asked for");
+            // An expired permit must not keep the other parts from being settled.
+            let extended = ttl_ns.filter(|_| receipt.is_of_permit()).map(|ttl_ns| receipt.taken().plus(ttl_ns));
             let settlement = Settlement {
                 id: SettlementId::new(self.id, receipt.bucket.key),
                 receipt: *receipt,
                 actual: of_unit.map_or(receipt.units, |spent| spent.actual),
-                expires: *expires,
+                expires: extended.or(*expires),
                 request,
                 follows: false,
                 max_debt: inline.as_ref().map_or(u64::MAX, |bound| bound.max_debt),

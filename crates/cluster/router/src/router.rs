@@ -30,6 +30,7 @@ use crate::denial_cache::DenialCache;
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::refunds::Refunds;
+use crate::renewer::{RenewError, Renewer};
 use crate::request::{Request, ReserveOptions, ttl_ns};
 use crate::reservation::{Part, Reservation, UnitsSpent};
 use crate::settler::{SettleReservationError, Settled, Settler};
@@ -83,6 +84,7 @@ pub struct Router {
     buckets: Arc<BucketClient>,
     all_or_none: Arc<AllOrNone>,
     batches: Batches,
+    renewer: Renewer,
     census: Arc<Census>,
     /// The node stops: requests no longer wait for their turn.
     stopping: watch::Sender<bool>,
@@ -141,6 +143,7 @@ impl Router {
 
         let batches =
             Batches { shards: Arc::clone(&shards), buckets: Arc::clone(&buckets), refunds: Arc::clone(&refunds) };
+        let renewer = Renewer { shards: Arc::clone(&shards), census: Arc::clone(&census) };
         let stopping = watch::Sender::new(false);
         Self {
             limits,
@@ -154,6 +157,7 @@ impl Router {
             all_or_none,
             batches,
             census,
+            renewer,
             stopping,
         }
     }
@@ -323,7 +327,12 @@ impl Router {
         reservation: &'a Reservation,
         spent: &'a [UnitsSpent],
     ) -> BoxFuture<'a, Result<Vec<Settled>, SettleReservationError>> {
-        Box::pin(async move { self.settler.settle(reservation, spent).await })
+        Box::pin(async move { self.settler.settle(reservation, spent, &self.renewer).await })
+    }
+
+    /// Renews the permits of a reservation.
+    pub fn renew<'a>(&'a self, reservation: &'a Reservation) -> BoxFuture<'a, Result<Duration, RenewError>> {
+        Box::pin(self.renewer.renew(reservation))
     }
 
     /// The node that leads the shard of this key, as far as is known.

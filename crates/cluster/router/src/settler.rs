@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tollgate_limiter::{LimitName, Limits, Planted, SettleError, Settlement, SettlementRecord, Unit};
 use tollgate_shard::{SettleFailure, ShardRequest, Unavailable};
 
+use crate::renewer::Renewer;
 use crate::reservation::{DebtBound, PartSettlement, Reservation, UnitsSpent};
 use crate::shard_client::ShardClient;
 
@@ -91,6 +92,7 @@ impl Settler {
         self: &Arc<Self>,
         reservation: &Reservation,
         spent: &[UnitsSpent],
+        renewer: &Renewer,
     ) -> Result<Vec<Settled>, SettleReservationError> {
         self.check_debt(reservation, spent)?;
         let mut settlements = reservation.settlements(self.shards.environment.entropy.bits(), spent);
@@ -105,7 +107,14 @@ impl Settler {
             "the part with the least key decides"
         );
 
-        match self.settle_part(first.settlement).await {
+        let mut settled = self.settle_part(first.settlement).await;
+        // The token does not show renewals. A renewed permit keeps the whole reservation open.
+        if settled == Err(SettleError::Expired.into())
+            && renewer.is_held(reservation).await.ok_or(SettleReservationError::Unavailable)?
+        {
+            settled = self.settle_part(Settlement { follows: true, ..first.settlement }).await;
+        }
+        match settled {
             Ok(decided) => {
                 let followed = self.follow(others, first.settlement.request).await;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName, ShardId, Unit};
 use tollgate_peers::shard::reply::Overloaded;
+use tollgate_peers::span::duration;
 use tollgate_shard::Unavailable;
 
 use crate::request::DEFAULT_TTL_NS;
@@ -38,6 +39,11 @@ impl Verdict {
     /// True if a permit was given, which is to be returned by settling.
     pub fn holds_permit(&self) -> bool {
         self.limits.iter().any(|limit| limit.limit.algorithm.is_of_permits()) && !self.parts.is_empty()
+    }
+
+    /// The lifetime of the permit that expires first; `None` if no permit was given.
+    pub fn permit_ttl(&self) -> Option<Duration> {
+        self.parts.iter().filter(|part| part.receipt.is_of_permit()).filter_map(Part::ttl_ns).min().map(duration)
     }
 
     /// The limits that denied the request: one in shadow denies nobody.

@@ -534,6 +534,7 @@ impl<W: Waiter> Shard<W> {
                 waiter.into_iter().for_each(|waiter| self.reply(waiter, confirmed.is_some()));
             }
             (ShardRequest::Settle(settlement), Some(waiter)) => self.settle(leading, &settlement, waiter),
+            (ShardRequest::Renew(receipt, ttl_ns), Some(waiter)) => self.renew(leading, &receipt, ttl_ns, waiter),
             (ShardRequest::Return(receipt, hold), Some(waiter)) => {
                 hold.and_then(|hold| self.holds.release(hold));
                 self.take_back(leading, &receipt, waiter);
@@ -542,6 +543,7 @@ impl<W: Waiter> Shard<W> {
             (
                 request @ (ShardRequest::Acquire(_)
                 | ShardRequest::AcquireInline(..)
+                | ShardRequest::Renew(..)
                 | ShardRequest::StillWaits(_)
                 | ShardRequest::Settle(_)
                 | ShardRequest::Return(..)
@@ -590,6 +592,15 @@ impl<W: Waiter> Shard<W> {
             }
             Err(SettleError::AlreadySettled(record)) => self.reply(waiter, settled_by(*request, record)),
             Err(error @ SettleError::Expired) => self.reply(waiter, Err::<Settled, SettleFailure>(error.into())),
+        }
+    }
+
+    /// Extends a permit, and responds when that is committed.
+    fn renew(&mut self, leading: &mut Leading<'_>, receipt: &Receipt, ttl_ns: i64, waiter: W) {
+        if leading.leader.renew(leading.context.state, leading.now, receipt, ttl_ns) {
+            self.reply_on_commit(leading.now, waiter, Deferred::Settled(Settled::default()));
+        } else {
+            self.reply(waiter, Err::<Settled, SettleFailure>(SettleError::Expired.into()));
         }
     }
 

@@ -34,6 +34,8 @@ pub enum ShardRequest {
     Reset(BucketId, u128),
     /// An [`ShardRequest::Acquire`] for an inline limit, with the base key of its bucket. Version 0.2.0 cannot decode it.
     AcquireInline(Acquire, Key),
+    /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
+    Renew(Receipt, i64),
 }
 
 /// The response to a [`ShardRequest`].
@@ -61,6 +63,7 @@ impl ShardRequest {
             | Self::Confirm(_)
             | Self::Settle(_)
             | Self::Return(..)
+            | Self::Renew(..)
             | Self::Reset(..) => None,
         }
     }
@@ -72,7 +75,7 @@ impl ShardRequest {
             Self::Acquire(_) | Self::AcquireInline(..) | Self::StillWaits(_) => Some(ShardResponse::Acquired(answer)),
             Self::Departed(..) | Self::GiveBack(_) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
-            Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),
+            Self::Renew(..) | Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),
             Self::Return(..) | Self::Reset(..) => Some(ShardResponse::Done(Err(Unavailable))),
         }
     }

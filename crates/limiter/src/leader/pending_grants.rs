@@ -23,9 +23,8 @@ const MOST_BUCKETS: usize = 4_096;
 #[derive(Debug)]
 pub(super) struct PendingGrants {
     leadership: u64,
-    /// Number of the latest permit, and of the latest in flight.
+    /// Number of the latest permit.
     serial: u64,
-    serial_in_flight: u64,
     buckets: BTreeMap<BucketId, Want>,
     /// True if a request waits for one of them.
     is_request_waiting: bool,
@@ -43,8 +42,8 @@ pub(super) struct PendingGrants {
     resets_in_flight: Vec<BucketId>,
     /// Inline limits that the entry in flight removes.
     removals_in_flight: Vec<LimitId>,
-    /// Buckets to which permits come back with the entry in flight.
-    releases_in_flight: Vec<BucketId>,
+    /// Permits that the entry in flight releases.
+    releases_in_flight: Vec<(BucketId, PermitId)>,
     /// Buckets whose ceilings are to end where their spending does, and those of which that is in flight.
     trims: BTreeSet<BucketId>,
     trims_in_flight: BTreeMap<BucketId, ShardTime>,
@@ -85,7 +84,6 @@ impl PendingGrants {
         Self {
             leadership,
             serial: 0,
-            serial_in_flight: 0,
             buckets: BTreeMap::new(),
             is_request_waiting: false,
             is_debt_waiting: false,
@@ -285,15 +283,43 @@ impl PendingGrants {
         id
     }
 
+    /// Extends a permit until `expires`, unless it lasts longer already. Returns false if it has expired or is being released.
+    pub(super) fn renew(
+        &mut self,
+        (bucket, id): (BucketId, PermitId),
+        granted: &LimitState,
+        now: ShardTime,
+        expires: ShardTime,
+    ) -> bool {
+        let is_released =
+            self.grants.released.iter().chain(&self.releases_in_flight).any(|other| *other == (bucket, id));
+        let current = self.pending(bucket).iter().chain(granted.permits(bucket.key)).find(|permit| permit.id == id);
+        let Some(current) = current.filter(|permit| permit.expires > now && !is_released && !self.is_resetting(bucket))
+        else {
+            return false;
+        };
+
+        let renewed = Permit { expires: expires.max(current.expires), ..*current };
+        self.grants.permits.push((bucket, renewed));
+        let pending = self.pending_permits.entry(bucket).or_default();
+        pending.retain(|permit| permit.id != id);
+        pending.push(renewed);
+        true
+    }
+
     /// Returns whether a permit is pending: requested and not known to be committed.
     pub(super) fn is_permit_pending(&self, bucket: BucketId, id: PermitId) -> bool {
         self.pending(bucket).iter().any(|permit| permit.id == id)
     }
 
     /// Units of the bucket's permits that are asked for, and do not stand in the state yet.
-    pub(super) fn pending_units(&self, bucket: BucketId, granted: &LimitState) -> u64 {
+    /// A permit that expires while its renewal is pending counts here.
+    pub(super) fn pending_units(&self, bucket: BucketId, granted: &LimitState, now: ShardTime) -> u64 {
         let known = granted.permits(bucket.key);
-        let unknown = self.pending(bucket).iter().filter(|permit| known.iter().all(|known| known.id != permit.id));
+        let stands = |permit: &Permit| {
+            known.iter().any(|known| known.id == permit.id && (known.expires > now || known == permit))
+        };
+        let unknown = self.pending(bucket).iter().filter(|permit| !stands(permit));
         unknown.fold(0, |sum, permit| sum.saturating_add(permit.units))
     }
 
@@ -337,11 +363,10 @@ impl PendingGrants {
     /// Takes what stands in the next entry as it is.
     pub(super) fn take(&mut self) -> Grants {
         let grants = std::mem::take(&mut self.grants);
-        self.serial_in_flight = self.serial;
         self.resets_in_flight.extend_from_slice(&grants.reset);
         let removals = grants.inline_limits.iter().filter(|(_, algorithm)| algorithm.is_none());
         self.removals_in_flight.extend(removals.map(|(limit, _)| *limit));
-        self.releases_in_flight.extend(grants.released.iter().map(|(bucket, _)| *bucket));
+        self.releases_in_flight.extend_from_slice(&grants.released);
         grants
     }
 
@@ -395,10 +420,10 @@ impl PendingGrants {
     /// The entry in flight has committed. Whoever waits is decided again, and tells anew for how many units.
     pub(super) fn grants_committed(&mut self) -> Committed {
         // Permits of the entry stand in the state by now.
-        let committed = self.serial_in_flight;
-        debug_assert!(committed <= self.serial, "permit {committed} was never asked for");
+        let mut next: Vec<_> = self.grants.permits.iter().map(|(_, permit)| permit.id).collect();
+        next.sort_unstable();
         self.pending_permits.retain(|_, permits| {
-            permits.retain(|permit| permit.id.serial > committed);
+            permits.retain(|permit| next.binary_search(&permit.id).is_ok());
             !permits.is_empty()
         });
 
@@ -417,6 +442,6 @@ impl PendingGrants {
         let trimmed = std::mem::take(&mut self.trims_in_flight).into_keys();
         let lowered = std::mem::take(&mut self.lowered_in_flight).into_keys();
         let spare = trimmed.chain(lowered).chain(self.resets_in_flight.drain(..)).collect();
-        Committed { released: std::mem::take(&mut self.releases_in_flight), spare }
+        Committed { released: self.releases_in_flight.drain(..).map(|(bucket, _)| bucket).collect(), spare }
     }
 }

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use super::Leader;
 use super::context::DecisionContext;
 use crate::permits::{Permit, reset_ns, units_out, wait_ns};
-use crate::{BucketStatus, Decision, PermitId, Refusal, SpentAt};
+use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTime, SpentAt, State};
 
 impl DecisionContext<'_> {
     pub(super) fn decide_permit(&mut self, capacity: u64, ttl_ns: i64) -> Decision {
@@ -66,7 +67,7 @@ impl DecisionContext<'_> {
 
     /// Units that stand in no state yet.
     fn pending_units(&self) -> u64 {
-        self.wanted.pending_units(self.ask.bucket, self.granted)
+        self.wanted.pending_units(self.ask.bucket, self.granted, self.now)
     }
 
     /// When enough permits will have returned by themselves; those in flight do in one lifetime.
@@ -85,5 +86,17 @@ impl DecisionContext<'_> {
             retry_after_ns,
             reset_after_ns: reset_ns(&self.counted_permits(), self.now).max(pending_ns),
         }
+    }
+}
+
+impl Leader {
+    /// Extends the permit of a receipt to `ttl_ns` from now, once the next proposal is committed.
+    /// Returns false if the permit has expired or was released.
+    pub fn renew(&mut self, state: &State, now: ShardTime, receipt: &Receipt, ttl_ns: i64) -> bool {
+        let (SpentAt::Permit(permit), Some(granted)) = (receipt.spent, state.limit(receipt.bucket.limit)) else {
+            return false;
+        };
+        let ttl_ns = if Planted::RenewalIgnored.is_made() { 0 } else { ttl_ns };
+        self.wanted.renew((receipt.bucket, permit), granted, now, now.plus(ttl_ns))
     }
 }

@@ -75,7 +75,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (
             &Method::POST,
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
-            | "/v1/settle",
+            | "/v1/renew" | "/v1/settle",
         ) => Some(Scope::Acquire),
         _ if calls::is_call(path) => Some(Scope::Llm),
         // They tell of people, or are secret.

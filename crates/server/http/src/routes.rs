@@ -33,6 +33,7 @@ documented! {
         post "/v1/acquire_batch" => batches::acquire,
         post "/v1/report" => batches::report,
         post "/v1/reserve" => settle::reserve,
+        post "/v1/renew" => settle::renew,
         post "/v1/settle" => settle::settle,
         post "/v1/llm/call" => calls::call_neutrally,
     }

@@ -6,15 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
 use tollgate_limiter::{Costs, Limit, LimitName};
 use tollgate_llm::{Estimate, Prices, Usage};
-use tollgate_node::{Node, SettleReservationError};
+use tollgate_node::{Node, RenewError, SettleReservationError};
 
 use crate::feedback::{Feedback, Lowered};
 
 /// Attempts to settle, and the first pause between them; it doubles. What is not settled counts in full.
 const ATTEMPTS: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// A permit is renewed after a third of its lifetime, which leaves time for retries. Each renewal costs a commit.
+const RENEWALS_PER_TTL: u32 = 3;
+const SHORTEST_RENEWAL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Units beside requests that calls have costs in.
 pub(crate) const UNITS: [&str; 4] = ["cost_micros", "input_tokens", "output_tokens", "tokens"];
@@ -38,6 +43,8 @@ pub(crate) struct Reserved {
     prices: Option<Prices>,
     /// Cost of the call so far; `None` while nothing has left for the provider.
     spent: Option<Usage>,
+    /// The task that renews the permits.
+    renewal: Option<AbortHandle>,
 }
 
 impl Reserved {
@@ -48,7 +55,23 @@ impl Reserved {
         prices: Option<Prices>,
         unsettled: Arc<()>,
     ) -> Self {
-        Self { node, reservation, costs, left, lowered: Vec::new(), unsettled, prices, spent: None }
+        Self { node, reservation, costs, left, lowered: Vec::new(), unsettled, prices, spent: None, renewal: None }
+    }
+
+    /// Renews the permits, of which the first expires after `ttl`, until the call ends.
+    pub(crate) fn keep_permits(&mut self, ttl: Duration) {
+        let Some(reservation) = self.reservation.clone() else { return };
+        let (node, interval) = (Arc::clone(&self.node), (ttl / RENEWALS_PER_TTL).max(SHORTEST_RENEWAL_INTERVAL));
+        let renewal = tokio::spawn(async move {
+            let mut delay = interval;
+            loop {
+                tokio::time::sleep(delay).await;
+                // If one permit is lost, the others still need their renewals.
+                let should_retry = node.renew(&reservation).await == Err(RenewError::Unavailable);
+                delay = if should_retry { interval.min(PAUSE) } else { interval };
+            }
+        });
+        self.renewal = Some(renewal.abort_handle());
     }
 
     /// A limit of the provider, with the units that were left of it; `None` if there is no such limit.
@@ -85,6 +108,8 @@ impl Reserved {
 
 impl Drop for Reserved {
     fn drop(&mut self) {
+        self.renewal.iter().for_each(AbortHandle::abort);
+
         // Without a runtime the node is gone, and the units count in full.
         let Some((reservation, runtime)) = self.reservation.take().zip(Handle::try_current().ok()) else { return };
         let (requests, usage) = (u64::from(self.spent.is_some()), self.spent.unwrap_or_default());

@@ -106,7 +106,11 @@ impl Caller {
         let of_provider = verdict.limits.iter().filter(|decided| decided.limit.name.provider().is_some());
         let left = of_provider.map(|decided| (Arc::clone(&decided.limit), decided.status.remaining)).collect();
         let unsettled = Arc::clone(&self.unsettled);
-        Ok((Reserved::new(Arc::clone(node), (reservation, unit_costs), left, model.prices, unsettled), estimate))
+        let mut reserved = Reserved::new(Arc::clone(node), (reservation, unit_costs), left, model.prices, unsettled);
+        if let Some(ttl) = verdict.permit_ttl() {
+            reserved.keep_permits(ttl);
+        }
+        Ok((reserved, estimate))
     }
 }
 

@@ -39,6 +39,7 @@ use tollgate_peers::quorum_watch::QuorumTicker;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
 use tollgate_router::charging::Charging;
+use tollgate_router::renewer::RenewError;
 use tollgate_router::request::Request;
 use tollgate_router::reservation::Reservation;
 use tollgate_router::returning::Returning;
@@ -276,6 +277,14 @@ impl Node {
         let (router, spent) = (Arc::clone(&self.router), reservation.spent(actuals));
         let settling = tokio::spawn(async move { router.settle(&reservation, &spent).await });
         settling.await.unwrap_or(Err(SettleReservationError::Unavailable))
+    }
+
+    /// Restarts the lifetime of each permit of a reservation, and returns the time until the first one expires.
+    ///
+    /// # Errors
+    /// An unknown token, a permit that is no longer held, or a shard that cannot commit.
+    pub async fn renew(&self, token: &str) -> Result<Duration, RenewError> {
+        self.router.renew(&self.verify(token).ok_or(RenewError::Unknown)?).await
     }
 
     pub(crate) fn identity(&self) -> &Identity {

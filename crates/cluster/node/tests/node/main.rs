@@ -7,6 +7,7 @@ mod decisions;
 mod failures;
 mod limits;
 mod nodes;
+mod permits;
 mod queues;
 mod restarts;
 mod settlements;

@@ -134,7 +134,7 @@ async fn a_limit_in_shadow_refuses_no_settlement() {
 }
 
 #[tokio::test]
-async fn a_reservation_lasts_as_long_as_its_permits_and_no_longer() {
+async fn a_reservation_lasts_at_least_as_long_as_its_permits() {
     let permits = |ttl_ns| limit("permits", Algorithm::Concurrency { permits: 2, ttl_ns });
     let named = |limit: Limit, ttl_ns| Limit { reservation_ttl_ns: ttl_ns, ..limit };
     let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3_600));
@@ -155,7 +155,7 @@ async fn a_reservation_lasts_as_long_as_its_permits_and_no_longer() {
             hour,
         ),
         ("as asked for", vec![named(wide("a"), 5 * SECOND)], Some(hour), hour),
-        ("no longer than the permit", vec![named(permits(SECOND), SECOND), named(wide("b"), HOUR)], Some(hour), second),
+        ("longer than the permit", vec![named(permits(SECOND), SECOND), named(wide("b"), HOUR)], Some(hour), hour),
     ];
     for (claim, limits, asked, expected) in cases {
         let fixture = Fixture::start(limits).await;
@@ -164,11 +164,11 @@ async fn a_reservation_lasts_as_long_as_its_permits_and_no_longer() {
 }
 
 #[tokio::test]
-async fn a_permit_is_out_no_longer_than_its_reservation_lasts() {
+async fn a_permit_keeps_its_ttl_whatever_the_request_asks_for() {
     let permits = limit("permits", Algorithm::Concurrency { permits: 10, ttl_ns: HOUR });
     let fixture = Fixture::start(vec![permits]).await;
     reserve(&fixture, "u", 10, Some(Duration::from_secs(2))).await;
-    fixture.clock.pass(SECOND);
+    fixture.clock.pass(HOUR - SECOND);
     assert_eq!(left(&fixture, "u").await, [0]);
     fixture.clock.pass(SECOND);
     assert_eq!(left(&fixture, "u").await, [10]);

@@ -1,16 +1,21 @@
-//! `POST /v1/reserve` and `POST /v1/settle`.
+//! `POST /v1/reserve`, `POST /v1/renew` and `POST /v1/settle`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
-use tollgate_api::{Problem, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json};
-use tollgate_node::{ReserveOptions, Settled};
+use tollgate_api::{
+    Problem, RenewAnswer, RenewRequest, ReserveRequest, SettleAnswer, SettleRequest, SettledUnits, parse_json,
+};
+use tollgate_node::{RenewError, ReserveOptions, Settled};
 
 use crate::access::refusal;
 use crate::body::{Json, Raw};
 use crate::limits::acquire::with_reservation;
-use crate::respond::{FullResponse, ProblemResponse, acquire_problem, answer, settle_problem, verdict_response};
+use crate::respond::{
+    FullResponse, ProblemResponse, acquire_problem, answer, problem, settle_problem, verdict_response,
+};
+use axum::http::StatusCode;
 use tollgate_gateway::{Gateway, Grant};
 use tollgate_limiter::{Costs, Unit};
 
@@ -43,6 +48,35 @@ pub(crate) async fn reserve(
     let answer = answer(&verdict);
     let answer = if verdict.allowed { with_reservation(&gateway, &request, &verdict, answer) } else { answer };
     Ok(verdict_response(&verdict, answer))
+}
+
+/// Restarts the `ttl` of each concurrency permit of a reservation. The reservation can be settled as long as it holds a permit.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/renew", request_body = RenewRequest,
+    responses(
+        (status = 200, description = "The permits are renewed", body = RenewAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 404, description = "The reservation is unknown"),
+        (status = 410, description = "A permit has expired or was released"),
+        (status = 413, description = "The body is too large"),
+        (status = 422, description = "The reservation holds no permit"),
+        (status = 503, description = "The renewal was not confirmed; a retry is safe"),
+    )
+))]
+pub(crate) async fn renew(
+    State(gateway): State<Arc<Gateway>>,
+    Json(request): Json<RenewRequest>,
+) -> Result<axum::Json<RenewAnswer>, ProblemResponse> {
+    let ttl = gateway.node().renew(&request.reservation).await.map_err(|error| {
+        let status = match error {
+            RenewError::Unknown => StatusCode::NOT_FOUND,
+            RenewError::Expired => StatusCode::GONE,
+            RenewError::NoPermit => StatusCode::UNPROCESSABLE_ENTITY,
+            RenewError::Unavailable | RenewError::OlderPeer => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        problem(status, error.to_string()).with_field("reservation")
+    })?;
+    Ok(axum::Json(RenewAnswer { reservation: request.reservation, ttl_ms: ttl.as_millis() as u64 }))
 }
 
 /// Gives back what was reserved and not used, or charges what was used beyond it. Once: a second settlement is a 409.
