@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use tollgate_test_support::cluster::Cluster;
+use futures::future::join_all;
+use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, HEALED};
 use tollgate_test_support::namespaces::{Namespaces, others};
+use tollgate_test_support::wait::until;
 
 use crate::load::Load;
 
@@ -59,4 +62,45 @@ async fn a_leader_that_hears_nobody_but_is_heard_spends_nothing_twice() {
 #[tokio::test]
 async fn a_link_that_comes_and_goes_admits_nothing_twice() {
     check_fault(async |network, _, leader| network.flap(leader).await).await;
+}
+
+/// Waits until a node decides without its quorum, then counts how many of 30 requests it admits.
+async fn admitted_locally(cluster: &Cluster, node: usize) -> usize {
+    let request = |cost: u64| json!({"endpoint": "daily", "labels": {"user": "u"}, "cost": cost});
+    let is_degraded = async || {
+        cluster
+            .ask(node, reqwest::Method::POST, "/v1/acquire", request(0))
+            .await
+            .is_ok_and(|response| response.body["degraded"] == true)
+    };
+    until("the node falls back", HEALED, is_degraded).await;
+    let responses = join_all((0..30).map(|_| cluster.post(node, "/v1/acquire", request(1)))).await;
+    responses.iter().filter(|response| response.status == 200).count()
+}
+
+#[tokio::test]
+async fn isolated_nodes_share_the_remainder_across_restarts_and_charge_it() {
+    let Some(network) = Namespaces::make(3) else { return };
+    let places: Vec<_> =
+        network.places().into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", "1s")).collect();
+    let mut cluster = Cluster::of(&places).await;
+    cluster.put_limit(1, "daily", json!({"by": ["user"], "rate": 1, "per": "24h", "burst_limit": 30})).await;
+    let spent = cluster.post(1, "/v1/acquire", json!({"endpoint": "daily", "labels": {"user": "u"}, "cost": 19})).await;
+    assert_eq!(spent.status, 200, "{spent:?}");
+    // Followers learn of the commit with the next heartbeat.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    cluster.numbers().for_each(|node| network.cut(node));
+    assert_eq!(join_all([1, 2, 3].map(|node| admitted_locally(&cluster, node))).await, [3, 3, 3]);
+    cluster.kill(1);
+    cluster.stop(2, HEALED).await;
+    cluster.start(1);
+    cluster.start(2);
+    assert_eq!(join_all([1, 2].map(|node| admitted_locally(&cluster, node))).await, [0, 0]);
+
+    cluster.numbers().for_each(|node| network.mend(node));
+    let is_charged = async || {
+        cluster.get(3, "/v1/buckets/daily?user=u").await.body["remaining"].as_u64().is_some_and(|left| left <= 2)
+    };
+    until("all nine units are charged", HEALED, is_charged).await;
 }

@@ -109,6 +109,10 @@ tollgate_planted_bugs::planted! {
     ShortestTtlForAll = "shortest-ttl-for-all",
     /// A renewal is acknowledged without extending the permit.
     RenewalIgnored = "renewal-ignored",
+    /// A restart forgets what the node admitted without a quorum.
+    RestartRefillsShare = "restart-refills-share",
+    /// Each node without a quorum admits up to everything that it knew to be left.
+    ShareIsAllThatIsLeft = "share-is-all-that-is-left",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -122,6 +122,7 @@ impl Batches {
         for (place, verdict) in join_all(unanswered.into_iter().map(ask_again)).await {
             verdicts[place] = verdict;
         }
+        self.buckets.degraded.persist(&mut verdicts).await;
 
         verdicts
     }

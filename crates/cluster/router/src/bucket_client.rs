@@ -291,17 +291,14 @@ impl BucketClient {
     }
 
     /// Units denied and status of a bucket of another node, if this node has use for them: a denial, which it repeats; or, if it keeps no
-    /// replica that would know, that less is left than its share.
+    /// replica that would know, what is left.
     fn worth_remembering(&self, matched: &Matched, outcome: &Outcome) -> Option<(u64, BucketStatus)> {
         match outcome {
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
-                let nodes = self.degraded.nodes.load(Ordering::Relaxed);
-                let is_little = status.remaining.saturating_mul(nodes) < status.limit;
-
                 // A replica that is kept here knows as much.
                 let is_kept_here = || self.degraded.open.load().contains_key(&self.shards.shard(matched.bucket.key));
-                (is_little && !is_kept_here()).then_some((0, *status))
+                (status.remaining < status.limit && !is_kept_here()).then_some((0, *status))
             }
             Outcome::Contended(_)
             | Outcome::Refused(_)

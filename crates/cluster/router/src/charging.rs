@@ -30,6 +30,9 @@ impl Charging {
                 let Some(charges) = charges.upgrade() else { return };
                 charges.degraded.local.sweep();
                 charges.charge_owed().await;
+                if charges.degraded.local.has_changes() {
+                    charges.degraded.journal.save(&charges.degraded.local).await;
+                }
             }
         });
         Self(charging.abort_handle())
@@ -86,6 +89,10 @@ impl Charges {
         // The same charge may be made several times; its number has the group do it once.
         let number = self.shards.environment.entropy.bits();
         let Some(charge) = self.degraded.local.charge(&self.degraded.limits.load(), bucket, number, at) else { return };
+        // After a restart, a charge under a new number would count twice.
+        if !self.degraded.journal.save(&self.degraded.local).await {
+            return;
+        }
         match self.settler.settle_part(charge).await {
             Ok(_) | Err(SettleFailure::Refused(SettleError::AlreadySettled(_))) => {
                 self.degraded.local.charged(bucket, &charge);

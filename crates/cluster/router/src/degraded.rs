@@ -12,9 +12,10 @@ use tollgate_shard::{Answer, Outcome};
 
 use crate::denial_cache::DenialCache;
 use crate::limit_result::LimitResult;
+use crate::local_fallback::journal::Journal;
 use crate::local_fallback::{LocalFallback, LocalRequest, UNAVAILABLE_RETRY_NS};
 use crate::shard_client::ShardClient;
-use crate::verdict::AcquireError;
+use crate::verdict::{AcquireError, Verdict};
 
 /// Decides without the groups of the shards.
 pub struct DegradedMode {
@@ -27,6 +28,7 @@ pub struct DegradedMode {
     /// Nodes that share a limit whose shard cannot be reached.
     pub nodes: Arc<AtomicU64>,
     pub local: LocalFallback,
+    pub journal: Journal,
 }
 
 impl DegradedMode {
@@ -120,6 +122,23 @@ impl DegradedMode {
             self.refund_shares(&taken);
         }
         refused.map_or(Ok(taken), Err)
+    }
+
+    /// Withholds admissions from this node's shares until they are durable. If the disk is too slow they fail, and their units stay spent.
+    pub async fn persist(&self, verdicts: &mut [Result<Verdict, AcquireError>]) {
+        let uses_share = |verdict: &Result<Verdict, AcquireError>| {
+            verdict.as_ref().is_ok_and(|verdict| {
+                verdict.degraded
+                    && verdict.allowed
+                    && verdict.limits.iter().any(|decided| decided.limit.on_unavailable == OnUnavailable::Local)
+            })
+        };
+        if verdicts.iter().any(uses_share) && !Box::pin(self.journal.save(&self.local)).await {
+            verdicts
+                .iter_mut()
+                .filter(|verdict| uses_share(verdict))
+                .for_each(|verdict| *verdict = Err(AcquireError::Overdue));
+        }
     }
 
     /// Gives back what was taken of the node's own shares.

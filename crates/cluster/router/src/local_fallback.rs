@@ -1,29 +1,25 @@
-//! Decisions of a node by itself while no quorum of a shard is heard: its share of each limit, and no more than it last knew to be left.
+//! Decisions of a node by itself while no quorum of a shard is heard: its share of what it last knew to be left.
 //!
-//! Of N nodes each admits at most 1/N of the limit: a unit costs N there. What was admitted so is
-//! charged to the bucket when its group is back, each charge once. Kept in memory alone: a crash loses the charges.
+//! Each of N nodes admits at most 1/N of what was left, and of what refills: a unit costs N here. That usage is charged to the
+//! bucket once, when its group is back. The [`journal`] keeps both across restarts.
 
-use std::collections::BTreeMap;
+mod books;
+pub mod journal;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use tollgate_limiter::{
-    Algorithm, BucketId, BucketStatus, Budget, ClockReading, Key, LeaderOptions, Limits, Pace, Receipt, Refusal,
-    Settlement, SettlementId, ShardTime,
-};
+use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Receipt, Settlement, ShardTime};
 use tollgate_peers::environment::Clock;
-use tollgate_shard::{Answer, Outcome, SoloAcquire, SoloShard};
+use tollgate_shard::Answer;
+
+use self::books::Books;
+use self::journal::Record;
 
 /// After how long a client is to ask again whom only the silence of a shard denied, in nanoseconds: nobody knows when it ends, and
 /// sooner would be a load on a cluster that has enough to do.
 pub const UNAVAILABLE_RETRY_NS: i64 = 1_000_000_000;
-
-/// The most buckets of which a node remembers what it is to charge them. Beyond it a node admits nothing alone from another one.
-const MAX_OWED: usize = 65_536;
-
-/// Lifetime of a charge, in nanoseconds of shard time: the group remembers so long that it was made, so that it is made once.
-const CHARGE_LIFETIME_NS: i64 = 600_000_000_000;
 
 /// The node's shares of all limits.
 pub struct LocalFallback {
@@ -68,6 +64,25 @@ impl LocalFallback {
         Self { clock, options, books: Mutex::default(), owed: AtomicUsize::new(0) }
     }
 
+    /// Continues from the records of an earlier process.
+    pub fn restore(&self, limits: &Limits, records: Vec<Record>) {
+        if !records.is_empty() && !Planted::RestartRefillsShare.is_made() {
+            let books = Books::restored(self.options.clone(), limits, records, self.clock.read());
+            self.publish(&books);
+            *self.books.lock() = Some(books);
+        }
+    }
+
+    /// The records of all buckets that have changed since the last call.
+    fn take_changes(&self) -> Vec<Record> {
+        self.books.lock().as_mut().map(|books| books.take_changes(self.clock.read())).unwrap_or_default()
+    }
+
+    /// Returns whether the journal lacks a change.
+    pub fn has_changes(&self) -> bool {
+        self.books.lock().as_ref().is_some_and(|books| !books.changed.is_empty())
+    }
+
     /// Decides whether a request fits into this node's share, and into what is left of the bucket; with what proves that it was taken.
     pub fn decide(&self, limits: &Limits, bucket: BucketId, ask: LocalRequest) -> (Answer, Option<LocalReceipt>) {
         debug_assert!(ask.nodes > 0, "a node shares a limit with itself at least");
@@ -84,8 +99,7 @@ impl LocalFallback {
     pub fn refund(&self, receipt: &LocalReceipt) {
         let clocks = self.clock.read();
         if let Some(books) = &mut *self.books.lock() {
-            books.share.give_back(&books.limits, clocks, [receipt.of_share]);
-            books.used.give_back(&books.limits, clocks, receipt.of_used);
+            books.refund(receipt, clocks);
         }
     }
 
@@ -121,8 +135,7 @@ impl LocalFallback {
     pub fn sweep(&self) {
         let clocks = self.clock.read();
         if let Some(books) = &mut *self.books.lock() {
-            books.share.tick(&books.limits, clocks);
-            books.used.tick(&books.limits, clocks);
+            books.sweep(clocks);
         }
     }
 
@@ -139,190 +152,11 @@ impl LocalFallback {
     }
 }
 
-/// Units admitted by the node without a quorum.
-struct Books {
-    /// The limits by which both shards count.
-    limits: Limits,
-    /// Counts a unit as many times as there are nodes: whether the share is used up.
-    share: SoloShard,
-    /// Counts a unit once: what of it has not refilled is owed to the bucket.
-    used: SoloShard,
-    /// By [`BucketId::whatever_figures`].
-    owed: BTreeMap<BucketId, Owed>,
-    /// The next key of a bucket in `used`: there, a bucket begins anew after each charge.
-    next_alias: u128,
-}
-
-/// A bucket of which something was admitted alone.
-#[derive(Clone, Copy)]
-struct Owed {
-    /// The bucket, by the figures of the last request.
-    bucket: BucketId,
-    /// Its bucket in `used`.
-    alias: BucketId,
-    /// The limit's algorithm, if it came with a request.
-    inline: Option<Algorithm>,
-    /// The charge that is being made; asked again unchanged until it is answered.
-    charge: Option<Settlement>,
-}
-
-impl Books {
-    fn new(options: LeaderOptions, limits: &Limits, clocks: ClockReading) -> Self {
-        // A bucket that was charged stays in `used` until it is whole, beside the one that begins anew.
-        let of_used = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
-        let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(of_used, limits, clocks));
-        Self { limits: limits.clone(), share, used, owed: BTreeMap::new(), next_alias: 0 }
-    }
-
-    fn count_by(&mut self, limits: &Limits) {
-        if self.limits.version() != limits.version() {
-            self.limits = limits.clone();
-        }
-    }
-
-    fn decide(&mut self, bucket: BucketId, ask: LocalRequest, clocks: ClockReading) -> (Outcome, Option<LocalReceipt>) {
-        let LocalRequest { cost, nodes, left, inline } = ask;
-        let free = left.map_or(u64::MAX, |left| left.saturating_sub(self.outstanding(bucket, clocks)));
-        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && self.owed.len() >= MAX_OWED {
-            return (Outcome::Refused(Refusal::NoRoom), None);
-        }
-
-        let Some(before) = self.share.status(&self.limits, clocks, (bucket, inline)) else {
-            return (Outcome::Refused(Refusal::UnknownLimit), None);
-        };
-
-        let own = |status: BucketStatus| BucketStatus { remaining: (status.remaining / nodes).min(free), ..status };
-        let later = |status: BucketStatus| {
-            let retry_after_ns = status.retry_after_ns.max(UNAVAILABLE_RETRY_NS);
-            Outcome::Denied(BucketStatus { retry_after_ns, ..own(status) })
-        };
-
-        // Whoever only looks is told whether one unit would pass.
-        if cost.max(1) > free {
-            return (later(before), None);
-        }
-
-        let units = cost.max(1).saturating_mul(nodes);
-        match take(&mut self.share, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
-            Outcome::Admitted(_, of_share) if cost == 0 => {
-                self.share.give_back(&self.limits, clocks, of_share);
-                (Outcome::Admitted(own(before), None), None)
-            }
-            Outcome::Admitted(status, of_share) => {
-                let of_used = self.use_up(SoloAcquire { bucket, cost, inline }, clocks);
-                let remaining = own(status).remaining.min(free.saturating_sub(cost));
-                let receipt = of_share.map(|of_share| LocalReceipt { of_share, of_used });
-                (Outcome::Admitted(BucketStatus { remaining, ..status }, None), receipt)
-            }
-            Outcome::Denied(status) => (Outcome::Denied(own(status)), None),
-
-            // More than the node's share ever holds may pass when the quorum is back.
-            Outcome::Refused(Refusal::NeverFits { .. }) => (later(before), None),
-            refused => (refused, None),
-        }
-    }
-
-    /// Notes what is to be charged.
-    fn use_up(&mut self, used: SoloAcquire, clocks: ClockReading) -> Option<Receipt> {
-        let SoloAcquire { bucket, inline, .. } = used;
-        let next = &mut self.next_alias;
-        let owed = self.owed.entry(bucket.whatever_figures()).or_insert_with(|| {
-            *next += 1;
-            Owed { bucket, alias: BucketId::new(bucket.limit, Key::from_bits(*next)), inline, charge: None }
-        });
-        *owed = Owed { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
-        match take(&mut self.used, &self.limits, clocks, SoloAcquire { bucket: owed.alias, ..used }) {
-            Outcome::Admitted(_, receipt) => receipt,
-            _ => None,
-        }
-    }
-
-    /// Units admitted from a bucket that are neither refilled nor known to be charged.
-    fn outstanding(&mut self, bucket: BucketId, clocks: ClockReading) -> u64 {
-        let Some(owed) = self.owed.get(&bucket.whatever_figures()) else { return 0 };
-        let charging = owed.charge.map_or(0, |charge| charge.actual);
-        let (alias, inline) = (owed.alias, owed.inline);
-        self.spent((alias, inline), clocks).saturating_add(charging)
-    }
-
-    /// Units that were taken of a bucket in `used` and have not come back.
-    fn spent(&mut self, (alias, inline): (BucketId, Option<Algorithm>), clocks: ClockReading) -> u64 {
-        let Some(status) = self.used.status(&self.limits, clocks, (alias, inline)) else { return 0 };
-        let algorithm = inline.or_else(|| self.limits.with_id(alias.limit).map(|limit| limit.algorithm));
-        algorithm.map_or(0, |algorithm| units_spent(algorithm, &status))
-    }
-
-    fn charge(&mut self, bucket: BucketId, number: u128, at: ShardTime, clocks: ClockReading) -> Option<Settlement> {
-        let account = bucket.whatever_figures();
-        let Owed { bucket, alias, inline, charge } = *self.owed.get(&account)?;
-        if charge.is_some() {
-            return charge;
-        }
-
-        // Whatever has refilled meanwhile is owed no more.
-        let units = self.spent((alias, inline), clocks);
-        if units == 0 {
-            self.owed.remove(&account);
-            return None;
-        }
-
-        let mut receipt = Receipt::of_nothing(bucket.key);
-        receipt.bucket = bucket;
-        let charge = Settlement {
-            id: SettlementId::new(number, bucket.key),
-            receipt,
-            actual: units,
-            expires: Some(at.plus(CHARGE_LIFETIME_NS)),
-            request: number,
-            follows: false,
-            max_debt: u64::MAX,
-            inline,
-        };
-
-        // What is admitted from here on is of the next charge.
-        self.next_alias += 1;
-        let alias = BucketId::new(bucket.limit, Key::from_bits(self.next_alias));
-        self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge) });
-        Some(charge)
-    }
-
-    fn charged(&mut self, bucket: BucketId, charge: &Settlement, clocks: ClockReading) {
-        let account = bucket.whatever_figures();
-        let Some(owed) = self.owed.get_mut(&account) else { return };
-        owed.charge.take_if(|present| present.id == charge.id);
-        if owed.charge.is_none() && self.outstanding(bucket, clocks) == 0 {
-            self.owed.remove(&account);
-        }
-    }
-}
-
-fn take(shard: &mut SoloShard, limits: &Limits, clocks: ClockReading, request: SoloAcquire) -> Outcome {
-    let answer = shard.acquire(limits, clocks, [request]).pop();
-    answer.map_or(Outcome::Unavailable, |answer| answer.outcome)
-}
-
-/// Units that are missing in a bucket that stands like this.
-fn units_spent(algorithm: Algorithm, status: &BucketStatus) -> u64 {
-    match algorithm {
-        Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => units_within(pace, status.reset_after_ns),
-        Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) | Algorithm::Concurrency { .. } => {
-            status.limit.saturating_sub(status.remaining)
-        }
-    }
-}
-
-/// Units that refill within a span, rounded up.
-fn units_within(pace: Pace, span_ns: i64) -> u64 {
-    let (span_ns, per_ns) = (i128::from(span_ns.max(0)), i128::from(pace.per_ns()));
-    let units = (span_ns * i128::from(pace.rate()) + per_ns - 1) / per_ns;
-    u64::try_from(units).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicI64, Ordering};
 
-    use tollgate_limiter::{Limit, LimitName, Quota};
+    use tollgate_limiter::{Budget, ClockReading, Key, Limit, LimitName, Pace, Quota};
 
     use super::*;
 
@@ -448,13 +282,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_admits_no_more_than_it_last_knew_to_be_left() {
-        let fixture = Fixture::of(Algorithm::TokenBucket(Pace::new(1, 3_600 * SECOND, 30).expect("a legal pace")));
+    fn a_node_admits_no_more_than_its_share_of_what_it_last_knew_to_be_left() {
+        let fixture = Fixture::of(of_thirty()[2]);
         let admitted =
             |left| std::iter::repeat_with(|| fixture.ask_of(7, Some(left))).take_while(Option::is_some).count();
         assert_eq!(admitted(0), 0, "it knew that nothing was left");
-        assert_eq!(admitted(2), 2);
-        assert_eq!(admitted(5), 3, "what it has admitted itself is not left any more");
+        assert_eq!(admitted(6), 2);
+        assert_eq!(admitted(15), 3, "what it has admitted itself is not left any more");
         assert_eq!(admitted(30), 5, "no more than its share of 10");
         assert_eq!(admitted(3), 0, "less is left than it has admitted");
     }
@@ -467,8 +301,8 @@ mod tests {
         let charge = fixture.charge(1).expect("6 have not refilled");
         assert_eq!((charge.actual, charge.receipt.units), (6, 0));
         assert_eq!(fixture.charge(2), Some(charge), "until it is answered the same is asked for");
-        assert!(fixture.ask_of(7, Some(6)).is_none(), "what is being charged is not left");
-        assert!(fixture.ask_of(7, Some(7)).is_some());
+        assert!(fixture.ask_of(7, Some(18)).is_none(), "what is being charged is not left");
+        assert!(fixture.ask_of(7, Some(21)).is_some());
         fixture.share.charged(fixture.bucket(7), &charge);
         let next = fixture.charge(3).expect("one was admitted meanwhile");
         assert_eq!(next.actual, 1);
@@ -500,5 +334,56 @@ mod tests {
         assert_eq!(expired.admitted(), 3);
         expired.pass(61 * SECOND);
         assert_eq!((expired.charge(1), expired.share.owes()), (None, false));
+    }
+
+    fn admitted_of(fixture: &Fixture, left: u64) -> usize {
+        (0..100).filter_map(|_| fixture.ask_of(7, Some(left))).count()
+    }
+
+    fn of_thirty() -> [Algorithm; 4] {
+        let (pace, quota) =
+            (Pace::new(30, 30 * SECOND, 30).expect("valid"), Quota::new(30, 3_600 * SECOND).expect("valid"));
+        [
+            Algorithm::TokenBucket(pace),
+            Algorithm::SlidingWindow(quota),
+            Algorithm::FixedWindow(quota, None),
+            Algorithm::Concurrency { permits: 30, ttl_ns: 3_600 * SECOND },
+        ]
+    }
+
+    #[test]
+    fn a_node_admits_its_share_of_the_remainder_and_of_the_refill() {
+        for algorithm in of_thirty() {
+            assert_eq!(admitted_of(&Fixture::of(algorithm), 10), 3, "{algorithm:?}");
+        }
+
+        let fixture = Fixture::of(of_thirty()[0]);
+        assert_eq!(admitted_of(&fixture, 9), 3);
+        fixture.clock.0.fetch_add(6 * SECOND, Ordering::SeqCst);
+        assert_eq!(admitted_of(&fixture, 15), 2);
+    }
+
+    #[test]
+    fn a_restart_keeps_the_spent_share_and_the_pending_charge() {
+        for algorithm in of_thirty() {
+            let (before, after) = (Fixture::of(algorithm), Fixture::of(algorithm));
+            assert_eq!(admitted_of(&before, 30), 10);
+            let charge = |fixture: &Fixture, number| {
+                fixture.share.charge(&fixture.limits, fixture.bucket(7), number, ShardTime::from_nanos(0))
+            };
+            let pending = charge(&before, 1).expect("units are owed");
+
+            after.share.restore(&after.limits, before.share.take_changes());
+            assert_eq!((admitted_of(&after, 30), charge(&after, 2)), (0, Some(pending)), "{algorithm:?}");
+        }
+    }
+
+    #[test]
+    fn a_share_refills_while_the_node_is_down() {
+        let (before, after) = (Fixture::of(of_thirty()[0]), Fixture::of(of_thirty()[0]));
+        assert_eq!(admitted_of(&before, 30), 10);
+        after.clock.0.fetch_add(6 * SECOND, Ordering::SeqCst);
+        after.share.restore(&after.limits, before.share.take_changes());
+        assert_eq!(admitted_of(&after, 30), 2);
     }
 }

@@ -29,6 +29,7 @@ use crate::degraded::DegradedMode;
 use crate::denial_cache::DenialCache;
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
+use crate::local_fallback::journal::Journal;
 use crate::refunds::Refunds;
 use crate::renewer::{RenewError, Renewer};
 use crate::request::{Request, ReserveOptions, ttl_ns};
@@ -64,6 +65,7 @@ pub struct RouterArgs {
     pub census: Arc<Census>,
     pub denials: Arc<DenialCache>,
     pub local_fallback: LocalFallback,
+    pub journal: Journal,
     pub unreturned: Arc<Unreturned>,
     /// Nodes that share a limit whose shard cannot be reached.
     pub nodes: Arc<AtomicU64>,
@@ -116,6 +118,7 @@ impl Router {
             denials: Arc::clone(&denials),
             nodes,
             local: args.local_fallback,
+            journal: args.journal,
         });
 
         let charges = Arc::new(Charges {
@@ -238,7 +241,9 @@ impl Router {
     }
 
     async fn decide_request(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
-        let mut verdict = self.decide_matched(request).await?;
+        let mut decided = self.decide_matched(request).await;
+        self.degraded.persist(std::slice::from_mut(&mut decided)).await;
+        let mut verdict = decided?;
         debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
         if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
             verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);

@@ -18,10 +18,12 @@ use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::span::nanos;
-use tollgate_raft::NodeId;
+use tollgate_raft::{GroupStartError, NodeId};
 use tollgate_router::local_fallback::LocalFallback;
+use tollgate_router::local_fallback::journal::Journal;
 use tollgate_router::router::{Router, RouterArgs};
 use tollgate_router::unreturned::Unreturned;
+use tollgate_storage::GroupId;
 
 use crate::alerts::actor::AlertArgs;
 use crate::alerts::attempts::Attempts;
@@ -171,8 +173,19 @@ impl Components {
         }
     }
 
-    pub(crate) fn router(&self, options: &NodeOptions, hosting: &GroupHost, open: &OpenGroups) -> Router {
-        Router::new(RouterArgs {
+    pub(crate) async fn router(
+        &self,
+        options: &NodeOptions,
+        meta: &MetaGroup,
+        hosting: &GroupHost,
+        open: &OpenGroups,
+    ) -> Result<Router, GroupStartError> {
+        let opened = Journal::open(Arc::clone(&hosting.environment.storage)).await;
+        let (journal, records) = opened.map_err(|source| GroupStartError::Storage { group: GroupId(0), source })?;
+        let local_fallback = LocalFallback::new(Arc::clone(&hosting.environment.clock), self.settings.leader.clone());
+        meta.state().read(|state| local_fallback.restore(state.limits(), records));
+
+        Ok(Router::new(RouterArgs {
             me: hosting.me,
             incarnation: hosting.peers.incarnation(),
             limits: Arc::clone(&self.publisher.router),
@@ -184,12 +197,13 @@ impl Components {
             outboxes: Arc::clone(hosting.dispatcher.outboxes()),
             lease: Arc::clone(&self.lease),
             denials: Arc::clone(&self.publisher.denials),
-            local_fallback: LocalFallback::new(Arc::clone(&hosting.environment.clock), self.settings.leader.clone()),
+            local_fallback,
+            journal,
             unreturned: Arc::clone(&self.unreturned),
             nodes: Arc::clone(&self.settings.nodes),
             census: Arc::clone(&hosting.census),
             deadline: options.deadline,
             environment: hosting.environment.clone(),
-        })
+        }))
     }
 }

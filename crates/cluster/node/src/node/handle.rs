@@ -179,7 +179,7 @@ impl Node {
 
         // The router comes first: other nodes may ask as soon as the services are open.
         let parts = Components::new(options, &identity, &meta);
-        let router = Arc::new(parts.router(options, &hosting, &open));
+        let router = Arc::new(parts.router(options, &meta, &hosting, &open).await?);
         let charging = Charging::start(router.charges());
         let returning = Returning::start(router.refunds());
         dispatcher.open_services(parts.services(me));

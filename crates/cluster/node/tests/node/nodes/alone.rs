@@ -79,7 +79,7 @@ async fn a_node_alone_admits_its_share_of_what_is_left_and_that_is_charged_when_
         assert_eq!(admitted_alone(&cluster, "new").await, 10, "its share");
         assert_eq!(admitted_alone(&cluster, "spent").await, 0, "it knew that nothing was left");
         let nearly_spent = admitted_alone(&cluster, "nearly spent").await;
-        assert!(nearly_spent <= 4, "{nearly_spent} of 4 that were left");
+        assert!(nearly_spent <= 1, "{nearly_spent} of 4 that were left");
 
         // Asked all the time: leaders are there before this node hears of its quorums.
         let node = Arc::clone(&cluster.nodes[&1]);
@@ -137,13 +137,13 @@ async fn a_node_without_a_replica_admits_alone_no_more_than_it_was_told_to_be_le
         unreachable!()
     };
     assert_eq!(cluster.admitted_at(1, denied).await, 10);
-    assert!(cluster.acquire(1, admitted, 9).await.allowed);
+    assert!(cluster.acquire(1, admitted, 4).await.allowed);
 
     cluster.cut_off(1);
     cluster.until_alone(1).await;
     let verdict = cluster.while_time_passes(cluster.acquire(1, denied, 1)).await;
     assert!(!verdict.allowed, "it was denied, which holds for an hour: {verdict:?}");
-    assert_eq!(admitted_alone(&cluster, admitted).await, 1, "one was left");
+    assert_eq!(admitted_alone(&cluster, admitted).await, 1, "a fifth of the six that were left");
     assert_eq!(admitted_alone(&cluster, new).await, 2, "its share");
 }
 

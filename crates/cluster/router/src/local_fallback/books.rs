@@ -1,0 +1,283 @@
+//! The accounts of the local fallback: how much of each share is spent, and what is owed to each bucket.
+
+use std::collections::BTreeMap;
+
+use tollgate_limiter::{
+    Algorithm, BucketId, BucketStatus, Budget, ClockReading, Key, LeaderOptions, Limits, Pace, Planted, Receipt,
+    Refusal, Settlement, SettlementId, ShardTime,
+};
+use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
+
+use super::journal::Record;
+use super::{LocalReceipt, LocalRequest, UNAVAILABLE_RETRY_NS};
+
+/// The most buckets that a node may owe a charge. Beyond that, the fallback rejects requests for other buckets.
+pub(super) const MAX_OWED: usize = 65_536;
+
+/// Lifetime of a charge, in nanoseconds of shard time: the group remembers so long that it was made, so that it is made once.
+const CHARGE_LIFETIME_NS: i64 = 600_000_000_000;
+
+/// Units admitted by the node without a quorum.
+pub(super) struct Books {
+    /// The limits by which both shards count.
+    limits: Limits,
+    /// Counts a unit as many times as there are nodes: whether the share is used up.
+    share: SoloShard,
+    /// Counts a unit once: what of it has not refilled is owed to the bucket.
+    used: SoloShard,
+    /// By [`BucketId::whatever_figures`].
+    pub(super) owed: BTreeMap<BucketId, Owed>,
+    /// The next key of a bucket in `used`: there, a bucket gets a new key after each charge.
+    next_alias: u128,
+    /// Buckets whose latest state the journal lacks, by [`BucketId::whatever_figures`].
+    pub(super) changed: BTreeMap<BucketId, Owed>,
+}
+
+/// A bucket of which something was admitted alone.
+#[derive(Clone, Copy)]
+pub(super) struct Owed {
+    /// The bucket, by the figures of the last request.
+    bucket: BucketId,
+    /// Its bucket in `used`.
+    alias: BucketId,
+    /// The limit's algorithm, if it came with a request.
+    inline: Option<Algorithm>,
+    /// The charge that is being made; asked again unchanged until it is answered.
+    charge: Option<Settlement>,
+}
+
+impl Books {
+    pub(super) fn new(options: LeaderOptions, limits: &Limits, clocks: ClockReading) -> Self {
+        // A charged bucket stays in `used` until it is full, beside its successor.
+        let of_used = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
+        let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(of_used, limits, clocks));
+        Self { limits: limits.clone(), share, used, owed: BTreeMap::new(), next_alias: 0, changed: BTreeMap::new() }
+    }
+
+    /// Replays each record at the time when it was written, so that buckets refill for the downtime.
+    pub(super) fn restored(
+        options: LeaderOptions,
+        limits: &Limits,
+        mut records: Vec<Record>,
+        now: ClockReading,
+    ) -> Self {
+        records.sort_unstable_by_key(|record| record.written(now).mono_ns);
+        let mut books = Self::new(options, limits, records.first().map_or(now, |first| first.written(now)));
+        for record in records {
+            let (Record { bucket, inline, .. }, clocks) = (record, record.written(now));
+            let Some(capacity) = books.algorithm(bucket, inline).map(|algorithm| algorithm.capacity()) else {
+                continue;
+            };
+            let units = |units: u64| SoloAcquire { bucket, cost: units.min(capacity), inline };
+            take(&mut books.share, limits, clocks, units(record.share));
+            if record.is_owed() {
+                books.use_up(units(record.used), clocks);
+                books.owed.entry(bucket.whatever_figures()).and_modify(|owed| owed.charge = record.charge);
+            }
+        }
+        books
+    }
+
+    pub(super) fn take_changes(&mut self, at: ClockReading) -> Vec<Record> {
+        let changed = std::mem::take(&mut self.changed);
+        let record = |(account, Owed { bucket, inline, .. })| {
+            let status = self.share.status(&self.limits, at, (bucket, inline));
+            let share = self
+                .algorithm(bucket, inline)
+                .zip(status)
+                .map_or(0, |(algorithm, status)| units_spent(algorithm, &status));
+            let owed = self.owed.get(&account).copied();
+            let used = owed.map_or(0, |owed| self.spent((owed.alias, inline), at));
+            Record { bucket, inline, at, share, used, charge: owed.and_then(|owed| owed.charge) }
+        };
+        changed.into_iter().map(record).collect()
+    }
+
+    fn note_change(&mut self, bucket: BucketId) {
+        let account = bucket.whatever_figures();
+        // The bound is reached only while the disk takes no writes.
+        if let Some(owed) = self.owed.get(&account).filter(|_| self.changed.len() < 2 * MAX_OWED) {
+            self.changed.insert(account, *owed);
+        }
+    }
+
+    fn algorithm(&self, bucket: BucketId, inline: Option<Algorithm>) -> Option<Algorithm> {
+        inline.or_else(|| self.limits.with_id(bucket.limit).map(|limit| limit.algorithm))
+    }
+
+    pub(super) fn refund(&mut self, receipt: &LocalReceipt, clocks: ClockReading) {
+        self.share.give_back(&self.limits, clocks, [receipt.of_share]);
+        self.used.give_back(&self.limits, clocks, receipt.of_used);
+        self.note_change(receipt.of_share.bucket);
+    }
+
+    pub(super) fn sweep(&mut self, clocks: ClockReading) {
+        self.share.tick(&self.limits, clocks);
+        self.used.tick(&self.limits, clocks);
+    }
+
+    pub(super) fn count_by(&mut self, limits: &Limits) {
+        if self.limits.version() != limits.version() {
+            self.limits = limits.clone();
+        }
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        bucket: BucketId,
+        ask: LocalRequest,
+        clocks: ClockReading,
+    ) -> (Outcome, Option<LocalReceipt>) {
+        let LocalRequest { cost, nodes, left, inline } = ask;
+        let left =
+            left.map(|left| if Planted::ShareIsAllThatIsLeft.is_made() { left.saturating_mul(nodes) } else { left });
+        let free = left.map_or(u64::MAX, |left| (left / nodes).saturating_sub(self.outstanding(bucket, clocks)));
+        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && self.owed.len() >= MAX_OWED {
+            return (Outcome::Refused(Refusal::NoRoom), None);
+        }
+
+        let Some(before) = self.share.status(&self.limits, clocks, (bucket, inline)) else {
+            return (Outcome::Refused(Refusal::UnknownLimit), None);
+        };
+
+        let own = |status: BucketStatus| BucketStatus { remaining: (status.remaining / nodes).min(free), ..status };
+        let later = |status: BucketStatus| {
+            let retry_after_ns = status.retry_after_ns.max(UNAVAILABLE_RETRY_NS);
+            Outcome::Denied(BucketStatus { retry_after_ns, ..own(status) })
+        };
+
+        // A request of cost 0 checks whether one unit would pass.
+        if cost.max(1) > free {
+            return (later(before), None);
+        }
+
+        // A token bucket refills `left` and the outstanding units alike, so `free` counts the refill twice. Its share starts from `left` instead.
+        let spent_by_others = left.map_or(0, |left| before.remaining.saturating_sub(left));
+        if spent_by_others > 0 && matches!(self.algorithm(bucket, inline), Some(Algorithm::TokenBucket(_))) {
+            take(&mut self.share, &self.limits, clocks, SoloAcquire { bucket, cost: spent_by_others, inline });
+        }
+
+        let units = cost.max(1).saturating_mul(nodes);
+        match take(&mut self.share, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
+            Outcome::Admitted(_, of_share) if cost == 0 => {
+                self.share.give_back(&self.limits, clocks, of_share);
+                (Outcome::Admitted(own(before), None), None)
+            }
+            Outcome::Admitted(status, of_share) => {
+                let of_used = self.use_up(SoloAcquire { bucket, cost, inline }, clocks);
+                self.note_change(bucket);
+                let remaining = own(status).remaining.min(free.saturating_sub(cost));
+                let receipt = of_share.map(|of_share| LocalReceipt { of_share, of_used });
+                (Outcome::Admitted(BucketStatus { remaining, ..status }, None), receipt)
+            }
+            Outcome::Denied(status) => (Outcome::Denied(own(status)), None),
+
+            // More than the node's share ever holds may pass when the quorum is back.
+            Outcome::Refused(Refusal::NeverFits { .. }) => (later(before), None),
+            refused => (refused, None),
+        }
+    }
+
+    /// Records units to charge later.
+    fn use_up(&mut self, used: SoloAcquire, clocks: ClockReading) -> Option<Receipt> {
+        let SoloAcquire { bucket, inline, .. } = used;
+        let next = &mut self.next_alias;
+        let owed = self.owed.entry(bucket.whatever_figures()).or_insert_with(|| {
+            *next += 1;
+            Owed { bucket, alias: BucketId::new(bucket.limit, Key::from_bits(*next)), inline, charge: None }
+        });
+        *owed = Owed { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
+        match take(&mut self.used, &self.limits, clocks, SoloAcquire { bucket: owed.alias, ..used }) {
+            Outcome::Admitted(_, receipt) => receipt,
+            _ => None,
+        }
+    }
+
+    /// Units admitted from a bucket that are neither refilled nor known to be charged.
+    fn outstanding(&mut self, bucket: BucketId, clocks: ClockReading) -> u64 {
+        let Some(owed) = self.owed.get(&bucket.whatever_figures()) else { return 0 };
+        let charging = owed.charge.map_or(0, |charge| charge.actual);
+        let (alias, inline) = (owed.alias, owed.inline);
+        self.spent((alias, inline), clocks).saturating_add(charging)
+    }
+
+    /// Units that were taken of a bucket in `used` and have not come back.
+    fn spent(&mut self, (alias, inline): (BucketId, Option<Algorithm>), clocks: ClockReading) -> u64 {
+        let Some(status) = self.used.status(&self.limits, clocks, (alias, inline)) else { return 0 };
+        self.algorithm(alias, inline).map_or(0, |algorithm| units_spent(algorithm, &status))
+    }
+
+    pub(super) fn charge(
+        &mut self,
+        bucket: BucketId,
+        number: u128,
+        at: ShardTime,
+        clocks: ClockReading,
+    ) -> Option<Settlement> {
+        let account = bucket.whatever_figures();
+        let Owed { bucket, alias, inline, charge } = *self.owed.get(&account)?;
+        if charge.is_some() {
+            return charge;
+        }
+
+        self.note_change(bucket);
+
+        // Whatever has refilled meanwhile is owed no more.
+        let units = self.spent((alias, inline), clocks);
+        if units == 0 {
+            self.owed.remove(&account);
+            return None;
+        }
+
+        let mut receipt = Receipt::of_nothing(bucket.key);
+        receipt.bucket = bucket;
+        let charge = Settlement {
+            id: SettlementId::new(number, bucket.key),
+            receipt,
+            actual: units,
+            expires: Some(at.plus(CHARGE_LIFETIME_NS)),
+            request: number,
+            follows: false,
+            max_debt: u64::MAX,
+            inline,
+        };
+
+        // What is admitted from here on is of the next charge.
+        self.next_alias += 1;
+        let alias = BucketId::new(bucket.limit, Key::from_bits(self.next_alias));
+        self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge) });
+        Some(charge)
+    }
+
+    pub(super) fn charged(&mut self, bucket: BucketId, charge: &Settlement, clocks: ClockReading) {
+        let account = bucket.whatever_figures();
+        self.note_change(bucket);
+        let Some(owed) = self.owed.get_mut(&account) else { return };
+        owed.charge.take_if(|present| present.id == charge.id);
+        if owed.charge.is_none() && self.outstanding(bucket, clocks) == 0 {
+            self.owed.remove(&account);
+        }
+    }
+}
+
+fn take(shard: &mut SoloShard, limits: &Limits, clocks: ClockReading, request: SoloAcquire) -> Outcome {
+    let answer = shard.acquire(limits, clocks, [request]).pop();
+    answer.map_or(Outcome::Unavailable, |answer| answer.outcome)
+}
+
+/// Units that are missing in a bucket that stands like this.
+fn units_spent(algorithm: Algorithm, status: &BucketStatus) -> u64 {
+    match algorithm {
+        Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => units_within(pace, status.reset_after_ns),
+        Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) | Algorithm::Concurrency { .. } => {
+            status.limit.saturating_sub(status.remaining)
+        }
+    }
+}
+
+/// Units that refill within a span, rounded up.
+fn units_within(pace: Pace, span_ns: i64) -> u64 {
+    let (span_ns, per_ns) = (i128::from(span_ns.max(0)), i128::from(pace.per_ns()));
+    let units = (span_ns * i128::from(pace.rate()) + per_ns - 1) / per_ns;
+    u64::try_from(units).unwrap_or(u64::MAX)
+}
