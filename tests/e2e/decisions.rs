@@ -266,3 +266,14 @@ async fn spellings_of_an_address_share_a_bucket_and_a_ban() {
     }
     assert_eq!(node.get("/v1/buckets/network?ip=2001:db8::9").await.body["remaining"], 0);
 }
+
+#[tokio::test]
+async fn a_shadow_limit_beside_another_reports_each_request_of_a_list() {
+    let node = Node::start();
+    node.put_limit("enforced", json!({"rate": 100, "per": "24h"})).await;
+    node.put_limit("shadow", json!({"rate": 1, "per": "24h", "shadow": true})).await;
+    let response = node.post("/v1/acquire_many", json!({"requests": vec![json!({"endpoint": "e"}); 10]})).await;
+    let results = response.body["results"].as_array().expect("a list");
+    let allowed_by = |limit: usize| results.iter().filter(|result| result["limits"][limit]["allowed"] == true).count();
+    assert_eq!((allowed_by(0), allowed_by(1)), (10, 1), "{response:?}");
+}

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{Matched, ShardId};
 use tollgate_peers::span::duration;
-use tollgate_shard::{Held, ShardRequest};
+use tollgate_shard::{Held, Outcome, ShardRequest};
 
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::degraded::DegradedMode;
@@ -241,9 +241,21 @@ impl AllOrNone {
             }
 
             return self.degraded.decide_all(taken.into_iter().map(|taken| taken.matched));
+        } else {
+            self.retry_shadows(&mut taken, options).await;
         }
-
         Ok(taken)
+    }
+
+    /// Decides the shadow limits of an admitted request that met the holds of other requests. The request holds nothing any more,
+    /// so it can wait for their outcome. Otherwise a shadow limit would count and report differently from an enforced one.
+    async fn retry_shadows(&self, taken: &mut [LimitResult], options: AcquireOptions) {
+        let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..options };
+        for result in taken.iter_mut().filter(|result| matches!(result.answer.outcome, Outcome::Contended(_))) {
+            if let Ok(decided) = Box::pin(self.buckets.acquire_one(result.matched.clone(), options)).await {
+                *result = decided;
+            }
+        }
     }
 
     /// Asks all limits once, but for the one that is `held`.

@@ -99,7 +99,7 @@ impl LimitResult {
 
     /// True if the limit was asked and did not deny.
     pub fn has_room(&self) -> bool {
-        matches!(self.answer.outcome, Outcome::Admitted(..) | Outcome::Contended(_))
+        matches!(self.answer.outcome, Outcome::Admitted(..)) || self.is_contended()
     }
 
     pub fn receipt(&self) -> Option<Receipt> {
