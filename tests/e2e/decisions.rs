@@ -277,3 +277,17 @@ async fn a_shadow_limit_beside_another_reports_each_request_of_a_list() {
     let allowed_by = |limit: usize| results.iter().filter(|result| result["limits"][limit]["allowed"] == true).count();
     assert_eq!((allowed_by(0), allowed_by(1)), (10, 1), "{response:?}");
 }
+
+#[tokio::test]
+async fn the_rate_limit_header_names_the_time_until_the_next_unit() {
+    let node = Node::start();
+    node.put_limit("hourly", json!({"rate": 2, "per": "1h"})).await;
+    for status in [200, 200, 429] {
+        let response = node.send(reqwest::Method::POST, "/v1/acquire", r#"{"endpoint": "e"}"#).await;
+        let seconds =
+            |name: &str| response.headers().get(name)?.to_str().ok()?.rsplit("t=").next()?.parse::<u64>().ok();
+        assert_eq!(response.status(), status);
+        assert!(seconds("ratelimit").is_some_and(|seconds| (1_500..=1_800).contains(&seconds)), "{response:?}");
+        assert_eq!(seconds("retry-after"), seconds("ratelimit").filter(|_| status == 429));
+    }
+}

@@ -36,7 +36,7 @@ pub struct StateItem<'a> {
     pub name: &'a str,
     /// Units that can be taken at once now.
     pub remaining: u64,
-    /// When the limit would be unspent again, in milliseconds from now; `None` where waiting changes nothing.
+    /// Time until more quota is available, in milliseconds; `None` where waiting changes nothing.
     pub reset_after_ms: Option<u64>,
 }
 

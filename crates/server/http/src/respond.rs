@@ -270,10 +270,24 @@ fn rate_limits(verdict: &Verdict) -> Vec<(&'static str, String)> {
     let states = limits().map(|limit| StateItem {
         name: limit.limit.name.as_str(),
         remaining: limit.status.remaining,
-        reset_after_ms: wait_ms(&limit.status).map(|_| millis(limit.status.reset_after_ns)),
+        reset_after_ms: more_quota_after_ms(limit),
     });
 
     vec![(RATE_LIMIT_POLICY, rate_limit_policy(policies)), (RATE_LIMIT, rate_limit(states))]
+}
+
+/// The parameter `t`: the time until more quota is available. `None` for a ban.
+fn more_quota_after_ms(decided: &LimitVerdict) -> Option<u64> {
+    let BucketStatus { limit, remaining, reset_after_ns, .. } = decided.status;
+    match decided.limit.algorithm {
+        _ if !decided.allowed => wait_ms(&decided.status),
+        // Units return one by one. The later ones take a known time.
+        Algorithm::TokenBucket(pace) if remaining < limit => {
+            let later_ns = i128::from(limit - remaining - 1) * i128::from(pace.per_ns()) / i128::from(pace.rate());
+            Some(millis(reset_after_ns.saturating_sub(later_ns.try_into().unwrap_or(i64::MAX)).max(1)))
+        }
+        _ => Some(millis(reset_after_ns)),
+    }
 }
 
 /// The window of a quota in whole seconds, rounded up. Permits have none: they return when they are settled.
