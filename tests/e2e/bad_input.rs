@@ -42,7 +42,7 @@ async fn bodies_that_make_no_sense_are_refused_by_name() {
         (&long_label, 400, Some("labels.user")),
         (&many_labels, 400, Some("labels")),
         (r#"{"endpoint":"e","labels":{"a b":"c"}}"#, 400, None),
-        (r#"{"endpoint":"e","labels":{"user":7}}"#, 400, Some("labels.user")),
+        (r#"{"endpoint":"e","labels":{"user":7.5}}"#, 400, Some("labels.user")),
         (r#"{"endpoint":"e","endpoint":"f"}"#, 400, Some("endpoint")),
     ];
     for (body, status, field) in cases {

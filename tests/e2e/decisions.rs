@@ -283,11 +283,24 @@ async fn the_rate_limit_header_names_the_time_until_the_next_unit() {
     let node = Node::start();
     node.put_limit("hourly", json!({"rate": 2, "per": "1h"})).await;
     for status in [200, 200, 429] {
-        let response = node.send(reqwest::Method::POST, "/v1/acquire", r#"{"endpoint": "e"}"#).await;
+        let response = node.send(Method::POST, "/v1/acquire", r#"{"endpoint": "e"}"#).await;
         let seconds =
             |name: &str| response.headers().get(name)?.to_str().ok()?.rsplit("t=").next()?.parse::<u64>().ok();
         assert_eq!(response.status(), status);
         assert!(seconds("ratelimit").is_some_and(|seconds| (1_500..=1_800).contains(&seconds)), "{response:?}");
         assert_eq!(seconds("retry-after"), seconds("ratelimit").filter(|_| status == 429));
+    }
+}
+
+#[tokio::test]
+async fn integer_and_boolean_labels_share_the_bucket_of_their_text() {
+    let node = Node::start();
+    node.put_limit("daily", json!({"by": ["user"], "rate": 1, "per": "24h"})).await;
+    let status = async |user| node.post("/v1/acquire", json!({"endpoint": "e", "labels": {"user": user}})).await.status;
+    for value in [json!(42), json!(-7), json!(u64::MAX), json!(true)] {
+        assert_eq!((status(json!(value.to_string())).await, status(value).await), (200, 429));
+    }
+    for value in [json!(1.5), json!(null), json!([1])] {
+        assert_eq!(status(value).await, 400);
     }
 }

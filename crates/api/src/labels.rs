@@ -72,6 +72,54 @@ impl<'de: 'a, 'a> Deserialize<'de> for Labels<'a> {
 #[serde(transparent)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
+/// A label value. Integers and booleans stand for their text.
+struct Value<'a>(Cow<'a, str>);
+
+impl<'de> Deserialize<'de> for Value<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ValueVisitor).map(Self)
+    }
+}
+
+struct ValueVisitor;
+
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Cow<'de, str>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string, a 64-bit integer or a boolean")
+    }
+
+    fn visit_borrowed_str<E: Error>(self, text: &'de str) -> Result<Self::Value, E> {
+        Ok(text.into())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(text.to_owned().into())
+    }
+
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
+        Ok(value.to_string().into())
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
+        Ok(value.to_string().into())
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(value.to_string().into())
+    }
+}
+
+/// Reads labels into a map; for `#[serde(deserialize_with)]`.
+pub(crate) fn owned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let mut map = BTreeMap::new();
+    map.extend(
+        Labels::deserialize(deserializer)?.0.into_iter().map(|(name, value)| (name.into_owned(), value.into_owned())),
+    );
+    Ok(map)
+}
+
 struct LabelsVisitor;
 
 impl<'de> Visitor<'de> for LabelsVisitor {
@@ -84,7 +132,7 @@ impl<'de> Visitor<'de> for LabelsVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Labels<'de>, A::Error> {
         let mut labels = Vec::new();
         while let Some(Text(name)) = entries.next_key()? {
-            let Text(value) = entries.next_value()?;
+            let Value(value) = entries.next_value()?;
             labels.push((name, value));
         }
 

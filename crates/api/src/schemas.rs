@@ -1,7 +1,7 @@
 //! The OpenAPI schemas that cannot be derived.
 
 use utoipa::openapi::schema::{
-    AdditionalProperties, ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, SchemaFormat, Type,
+    AdditionalProperties, ArrayBuilder, Object, ObjectBuilder, OneOfBuilder, SchemaFormat, SchemaType, Type,
 };
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
@@ -14,9 +14,12 @@ const LABEL_VALUE_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
 
 /// The schema of a request's labels; derived, it could not state the rules for names and values.
 pub(crate) fn labels() -> Object {
-    let value = string_schema(LABEL_VALUE_PATTERN).max_length(Some(MAX_LABEL_VALUE_BYTES)).build();
+    let value = string_schema(LABEL_VALUE_PATTERN)
+        .schema_type(SchemaType::from_iter([Type::String, Type::Integer, Type::Boolean]))
+        .max_length(Some(MAX_LABEL_VALUE_BYTES))
+        .build();
     ObjectBuilder::new()
-        .description(Some("Names and values of the request's labels; values are at most 256 bytes of UTF-8."))
+        .description(Some("Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand for their text."))
         .max_properties(Some(MAX_LABELS))
         .property_names(Some(Schema::from(string_schema(LABEL_NAME_PATTERN).build())))
         .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(value)))))

@@ -46,7 +46,7 @@ pub struct TokenRequest {
     #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub prefixes: BTreeSet<String>,
     /// Labels that its requests have, whatever they say themselves.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, deserialize_with = "crate::labels::owned", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Lifetime in milliseconds, 1 at least; without it, the token is good until it is revoked.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]

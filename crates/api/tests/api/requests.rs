@@ -116,7 +116,7 @@ fn an_acquire_names_the_field_at_fault() {
         (r#"{"endpoint":"u","prefix":null}"#, Some("prefix"), "expected a string"),
         (r#"{"endpoint":"u","labels":null}"#, Some("labels"), "expected an object"),
         (r#"{"endpoint":"u","labels":[]}"#, Some("labels"), "expected an object"),
-        (r#"{"endpoint":"u","labels":{"user":42}}"#, Some("labels.user"), "expected a string"),
+        (r#"{"endpoint":"u","labels":{"user":42.5}}"#, Some("labels.user"), "expected a string"),
         (r#"{"endpoint":"u","labels":{"user":null}}"#, Some("labels.user"), "expected a string"),
         (r#"{"endpoint":"u","labels":{"user":"\u0000"}}"#, Some("labels.user"), "control"),
         (r#"{"endpoint":"u","labels":{"us er":"1"}}"#, Some("labels"), "label names"),
@@ -350,7 +350,7 @@ fn many_acquires_are_at_most_a_thousand() {
 fn an_error_in_many_names_the_request() {
     for (entry, field) in [
         (r#"{"endpoint":"u","cost":-1}"#, "requests[1].cost"),
-        (r#"{"endpoint":"u","labels":{"user":1}}"#, "requests[1].labels.user"),
+        (r#"{"endpoint":"u","labels":{"user":1.5}}"#, "requests[1].labels.user"),
         ("{}", "requests[1].endpoint"),
         ("7", "requests[1]"),
     ] {
