@@ -4,6 +4,7 @@ mod browsers;
 mod certificates;
 mod https;
 mod intruder;
+mod isolation;
 mod joining;
 mod peers;
 mod single;

@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::sizes::{validate_labels, validate_prefix};
-use crate::{FieldError, integer};
+use crate::{DEFAULT_PREFIX, FieldError, integer};
 
 /// Longest name of a token, in bytes.
 const MAX_NAME_BYTES: usize = 128;
 
 /// The most prefixes that a token is bound to.
 const MAX_PREFIXES: usize = 64;
+
+/// Stands for all prefixes.
+const ANY_PREFIX: &str = "*";
 
 /// A part of the API that a token opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,7 +44,7 @@ pub struct TokenRequest {
     /// Parts of the API that it opens, one at least.
     #[cfg_attr(feature = "openapi", schema(min_items = 1))]
     pub scopes: BTreeSet<TokenScope>,
-    /// Prefixes of the requests that it may make; none for all.
+    /// Prefixes of the requests that it may make; `*` for any. Default: `app` for a token with labels, otherwise any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub prefixes: BTreeSet<String>,
@@ -55,6 +58,16 @@ pub struct TokenRequest {
 }
 
 impl TokenRequest {
+    /// The prefixes that the token is bound to; empty for any.
+    ///
+    /// Every prefix has its own buckets, so a token with labels could evade its limits by inventing prefixes.
+    pub fn bound_prefixes(&self) -> Vec<String> {
+        if self.prefixes.is_empty() && !self.labels.is_empty() {
+            return vec![DEFAULT_PREFIX.to_owned()];
+        }
+        self.prefixes.iter().filter(|prefix| *prefix != ANY_PREFIX).cloned().collect()
+    }
+
     /// Checks sizes and characters, and that a token for changes is not bound.
     ///
     /// # Errors
@@ -72,9 +85,13 @@ impl TokenRequest {
         if self.prefixes.len() > MAX_PREFIXES {
             return Err(FieldError::new("prefixes", format!("must be at most {MAX_PREFIXES}")));
         }
-        self.prefixes.iter().try_for_each(|prefix| validate_prefix(prefix))?;
+        if self.prefixes.len() > 1 && self.prefixes.contains(ANY_PREFIX) {
+            return Err(FieldError::new("prefixes", "must not list other prefixes beside `*`"));
+        }
+        let prefixes = self.bound_prefixes();
+        prefixes.iter().try_for_each(|prefix| validate_prefix(prefix))?;
         validate_labels(&self.labels)?;
-        let is_bound = !self.prefixes.is_empty() || !self.labels.is_empty();
+        let is_bound = !prefixes.is_empty() || !self.labels.is_empty();
         if is_bound && self.scopes.contains(&TokenScope::Admin) {
             return Err(FieldError::new("scopes", "holds `admin`, and changes concern all prefixes and labels"));
         }

@@ -569,7 +569,7 @@ pub struct CreateTokenArguments {
     /// Part of the API that it opens: acquire, read, admin, jobs or llm; can be given several times
     #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = scope)]
     pub scopes: Vec<TokenScope>,
-    /// Prefix of the requests that it may make; can be given several times [default: any]
+    /// Prefix of the requests that it may make, or '*' for any; can be given several times [default: app with --label, otherwise any]
     #[arg(long = "prefix", value_name = "PREFIX")]
     pub prefixes: Vec<String>,
     /// A label that its requests have, whatever they say themselves, such as tier=pro; can be given several times

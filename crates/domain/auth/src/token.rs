@@ -49,6 +49,11 @@ impl Token {
         self.prefixes.is_empty() || self.prefixes.iter().any(|own| own == prefix)
     }
 
+    /// A text that no other token has. It reveals nothing about the secret.
+    pub fn fingerprint(&self) -> String {
+        blake3::hash(&self.hash).to_string()
+    }
+
     /// The tenant that this token belongs to.
     pub fn tenant(&self) -> Tenant {
         if !self.is_bound() {

@@ -21,7 +21,9 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
             (StatusCode::TOO_MANY_REQUESTS, Some((RETRY_AFTER, retry_after(wait_ms))))
         }
         AccessError::CutOff => (StatusCode::SERVICE_UNAVAILABLE, Some((RETRY_AFTER, "1".to_owned()))),
-        AccessError::NoTokenYet | AccessError::Scope(_) | AccessError::Bound => (StatusCode::FORBIDDEN, None),
+        AccessError::NoTokenYet | AccessError::Scope(_) | AccessError::Bound | AccessError::ProxyLabel(_) => {
+            (StatusCode::FORBIDDEN, None)
+        }
     };
     let response = FullResponse::from(problem(status, error.to_string()));
     FullResponse { headers: header.into_iter().collect(), ..response }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Tenant, Token};
 use tollgate_limiter::Limit;
+use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
 use crate::Gateway;
@@ -66,6 +67,9 @@ pub enum AccessError {
     /// Its token is for other prefixes or labels.
     #[error("the token is bound to other prefixes or labels than this concerns")]
     Bound,
+    /// A label would charge the request to the limits of a provider, or to the budget of another token.
+    #[error("the label `{0}` names a {0} of this cluster, and only the LLM proxy may set it so: use another label")]
+    ProxyLabel(&'static str),
 }
 
 /// Label by which limits of calls to providers know the token.
@@ -138,16 +142,18 @@ impl Grant {
         self.token.as_ref().map(|token| token.name.as_str())
     }
 
+    /// Identifies the token among those with the same name; empty without a token.
+    pub fn token_fingerprint(&self) -> String {
+        self.token.as_deref().map(Token::fingerprint).unwrap_or_default()
+    }
+
     /// True if it concerns only certain prefixes or labels.
     pub fn is_bound(&self) -> bool {
         self.token.as_ref().is_some_and(|token| token.is_bound())
     }
 
     /// Gives a request the labels that its token sets.
-    ///
-    /// # Errors
-    /// A prefix for which the token is not.
-    pub fn bind(&self, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
+    fn bind(&self, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
         let Some(token) = &self.token else { return Ok(()) };
         token.labels.iter().for_each(|(name, value)| labels.set(name, value));
         if token.covers(prefix) { Ok(()) } else { Err(AccessError::Bound) }
@@ -245,6 +251,30 @@ impl Gateway {
         let id = credential.id.to_owned();
         self.node.add_token(id.clone(), token.clone()).await?;
         Ok((text, id, token))
+    }
+
+    /// Checks the prefix and labels that a client sent, and adds the labels of its token.
+    ///
+    /// # Errors
+    /// A prefix that the token does not cover, or a label that only the LLM proxy may set.
+    pub fn bind(&self, grant: &Grant, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
+        grant.bind(prefix, labels)?;
+
+        // Other values of these labels match nothing of the proxy's, so applications can use them for their own limits.
+        let sent = |label: &str| labels.get(label).filter(|_| grant.bound_labels().all(|(bound, _)| bound != label));
+        if sent(PROVIDER_LABEL).is_some_and(|id| self.node.catalog().provider(id).is_some()) {
+            return Err(AccessError::ProxyLabel(PROVIDER_LABEL));
+        }
+        if sent(TOKEN_LABEL).is_some_and(|name| self.is_other_token(grant, prefix, name)) {
+            return Err(AccessError::ProxyLabel(TOKEN_LABEL));
+        }
+        Ok(())
+    }
+
+    /// Returns whether `name` is that of another token whose calls can have this prefix.
+    pub fn is_other_token(&self, grant: &Grant, prefix: &str, name: &str) -> bool {
+        grant.token_name() != Some(name)
+            && self.node.tokens().iter().any(|(_, token)| token.name == name && token.covers(prefix))
     }
 
     /// Parts of the API that are open to clients without a token now.

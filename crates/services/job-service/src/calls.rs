@@ -95,6 +95,7 @@ impl MessageCalls {
             prefix: found.tenant.clone(),
             labels,
             tenant: format!("{}/jobs", found.tenant),
+            owner: serde_json::json!(found.labels).to_string(),
             context: queue.to_string(),
             tags: Vec::new(),
             cache: CacheControl::default(),

@@ -25,7 +25,7 @@ impl Caller {
         let mut answered = None;
         // Of the providers that were not asked, the one that can be asked first.
         let mut soonest: Option<CallError> = None;
-        self.budgets.begin(&plan.call.tenant, &candidates[0].id);
+        self.budgets.begin(&plan.call.entitled(), &candidates[0].id);
         loop {
             made += 1;
             // Where another provider may have room, a limit is not waited for.
@@ -81,7 +81,10 @@ impl Caller {
             // All have been asked: the same ones only after a pause, and only if few calls fail. One that no limit has decided yet was not made.
             let again = if stays { place } else { 0 };
             let is_made = !matches!(told, Err(CallError::NotDecided(_)));
-            if failure == Failure::Passing && is_made && !self.budgets.retry(&plan.call.tenant, &candidates[again].id) {
+            if failure == Failure::Passing
+                && is_made
+                && !self.budgets.retry(&plan.call.entitled(), &candidates[again].id)
+            {
                 tracing::debug!(provider = %candidates[again].id, "no retry: too many calls fail");
                 return told;
             }
@@ -110,7 +113,7 @@ impl Caller {
         if let Either::Left((attempted, _)) = select(first.as_mut(), pin!(is_slow)).await {
             return (0, attempted);
         }
-        if !self.budgets.hedge(&plan.call.tenant, &candidates[0].id) {
+        if !self.budgets.hedge(&plan.call.entitled(), &candidates[0].id) {
             return (0, first.await);
         }
         let other = usize::from(candidates.len() > 1);

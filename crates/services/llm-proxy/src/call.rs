@@ -22,8 +22,10 @@ pub struct Call<'a> {
     pub prefix: String,
     /// Labels by which limits know it.
     pub labels: Labels<'static>,
-    /// The owner of the call's answers, which no other tenant is given.
+    /// The caller as records show it.
     pub tenant: String,
+    /// Distinguishes callers of one `tenant` that must not share responses, such as two tokens with the same name.
+    pub owner: String,
     /// Context of the call, such as the function that makes it; may be empty.
     pub context: String,
     /// Tags by which its answers can be invalidated.
@@ -41,6 +43,11 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
+    /// The key of everything that is cached, deduplicated or budgeted for the caller.
+    pub(crate) fn entitled(&self) -> String {
+        format!("{}\n{}", self.tenant, self.owner)
+    }
+
     /// True if its caller tries again itself.
     pub(crate) fn is_single(&self) -> bool {
         matches!(self.attempts, Attempts::Single { .. })

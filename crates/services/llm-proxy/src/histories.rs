@@ -28,6 +28,6 @@ impl Default for Histories {
 impl Histories {
     /// History of the function that makes this call to a model.
     pub(crate) fn of(&self, call: &Call<'_>, model: &str) -> Arc<Mutex<FunctionHistory>> {
-        self.0.get_with((call.tenant.clone(), call.context.clone(), model.to_owned()), Arc::default)
+        self.0.get_with((call.entitled(), call.context.clone(), model.to_owned()), Arc::default)
     }
 }

@@ -267,7 +267,7 @@ impl LlmProxy {
         let terms: Vec<_> = call.headers.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
         let sharers = Sharers {
             terms: &terms.concat(),
-            tenant: &call.tenant,
+            tenant: &call.entitled(),
             served_by: (plan.route, plan.model),
             context: &call.context,
             tags: &call.tags,

@@ -63,9 +63,10 @@ pub(crate) async fn create(
     Json(request): Json<TokenRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
+    let prefixes = request.bound_prefixes();
     let scopes: Scopes = request.scopes.into_iter().map(scope).collect();
     let made = gateway.make_token(request.name, scopes, |token| {
-        token.prefixes = request.prefixes.into_iter().collect();
+        token.prefixes = prefixes;
         token.labels = request.labels;
         token.expires_ms = request.ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
     });

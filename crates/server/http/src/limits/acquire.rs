@@ -66,7 +66,7 @@ pub(crate) async fn answer_acquire(gateway: &Gateway, grant: &Grant, body: &[u8]
         Ok(request) => request,
         Err(error) => return Problem::from(error).into(),
     };
-    if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+    if let Err(error) = gateway.bind(grant, &request.prefix, &mut request.labels) {
         return refusal(&error);
     }
 
@@ -145,7 +145,7 @@ pub(crate) async fn answer_acquire_many(gateway: &Gateway, grant: &Grant, body: 
 
     // One that the token does not cover refuses all: the client has the wrong token.
     for request in &mut valid {
-        if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+        if let Err(error) = gateway.bind(grant, &request.prefix, &mut request.labels) {
             return refusal(&error);
         }
     }

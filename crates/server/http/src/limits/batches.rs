@@ -38,7 +38,7 @@ pub(crate) async fn acquire(
         Ok(request) => request,
         Err(error) => return Problem::from(error).into(),
     };
-    if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+    if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
         return refusal(&error);
     }
 

@@ -10,7 +10,7 @@ use tollgate_limiter::Limit;
 
 use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, millis, not_found, problem, refusal, wait_ms};
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
 
 /// Which bucket a query names.
 struct BucketName {
@@ -69,6 +69,11 @@ pub(crate) async fn get(
     grant
         .check_bucket(&limit, &bucket.prefix, &bucket.labels)
         .map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))?;
+    if grant.is_bound()
+        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| gateway.is_other_token(&grant, &bucket.prefix, name))
+    {
+        return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
+    }
     let status = gateway.node().bucket(&name, &bucket.prefix, &bucket.labels).await;
     let status = status.map_err(|error| refusal(&error))?;
     let status = status.ok_or_else(|| not_found(format!("there is no limit {name:?}")))?;

@@ -50,7 +50,7 @@ pub(crate) async fn answer_frame(gateway: &Gateway, grant: &Grant, body: &[u8]) 
     // Unrelated callers share a frame, so a request that the token does not cover is refused alone.
     let (mut place, mut forbidden) = (0, Vec::new());
     requests.retain_mut(|request| {
-        let bound = grant.bind(&request.prefix, &mut request.labels);
+        let bound = gateway.bind(grant, &request.prefix, &mut request.labels);
         if let Err(error) = bound {
             forbidden.push((place, Err(problem(StatusCode::FORBIDDEN, error.to_string()))));
         }

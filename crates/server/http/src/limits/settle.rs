@@ -38,7 +38,7 @@ pub(crate) async fn reserve(
 ) -> Result<FullResponse, ProblemResponse> {
     let request: ReserveRequest<'_> = parse_json(&body).map_err(Problem::from)?;
     let (mut request, ttl) = gateway.check(request.into_acquire()).map_err(Problem::from)?;
-    if let Err(error) = grant.bind(&request.prefix, &mut request.labels) {
+    if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
         return Ok(refusal(&error));
     }
     let verdict = gateway

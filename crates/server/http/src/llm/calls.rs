@@ -143,7 +143,7 @@ async fn answer_call(
         labels.set(TOKEN_LABEL, name);
     }
     let prefix = grant.prefix().to_owned();
-    if let Err(error) = grant.bind(&prefix, &mut labels) {
+    if let Err(error) = proxy.gateway().bind(grant, &prefix, &mut labels) {
         return refusal(&error).into_response();
     }
     let tenant = format!("{prefix}/{}", grant.token_name().unwrap_or_default());
@@ -157,6 +157,7 @@ async fn answer_call(
         prefix,
         labels,
         tenant,
+        owner: grant.token_fingerprint(),
         context,
         tags,
         cache,
