@@ -60,8 +60,18 @@ impl World {
 
     /// Adds a machine whose node joins the others.
     pub(crate) fn add(&mut self, id: NodeId, contact: NodeId) {
+        self.add_drawn(self.seed, id, contact);
+    }
+
+    /// Replaces a machine with an empty one, whose node joins under the same number.
+    pub(crate) fn replace(&mut self, id: NodeId, contact: NodeId) {
+        self.network.accept(id);
+        self.add_drawn(!self.seed, id, contact);
+    }
+
+    fn add_drawn(&mut self, seed: u64, id: NodeId, contact: NodeId) {
         let forming = Bootstrap::Join { contact, address: address(contact) };
-        let machine = Machine::new(self.seed, id, forming, &self.settings);
+        let machine = Machine::new(seed, id, forming, &self.settings);
         // Its wall clock shows what those of the others do.
         machine.clock.step_wall(self.now as i64 * MS_NS);
         self.machines.insert(id, machine);

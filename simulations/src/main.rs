@@ -23,6 +23,7 @@ mod run;
 mod scenario;
 mod scripts;
 mod slices;
+mod stories;
 mod swarm;
 mod trace;
 mod tripwires;
@@ -109,7 +110,7 @@ fn simulate(arguments: &Arguments) -> ExitCode {
     interposer::swap_random(arguments.seed);
     let plan = Plan::new(arguments.seed, &arguments.without);
     if arguments.plan {
-        say(&format!("{:#?}", plan.scenario));
+        say(&plan.story.map_or_else(|| format!("{:#?}", plan.scenario), |story| format!("{story:?}")));
         plan.faults.iter().for_each(|(number, fault)| say(&format!("{number}: {fault}")));
         return ExitCode::SUCCESS;
     }

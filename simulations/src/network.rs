@@ -88,6 +88,11 @@ impl Network {
         self.state().inbound.remove(&node);
     }
 
+    /// Lets a new holder of a number reach the nodes that have forgotten the previous one.
+    pub(crate) fn accept(&self, node: u64) {
+        self.state().forgotten.retain(|(_, forgotten)| *forgotten != node);
+    }
+
     /// Changes the weather.
     pub(crate) fn set_weather(&self, weather: Weather) {
         self.state().weather = weather;

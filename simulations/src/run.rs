@@ -15,6 +15,7 @@ use crate::providers::Providers;
 use crate::scenario::{FAULTS_UNTIL, LENGTH, Scenario};
 use crate::scripts::Scripts;
 use crate::slices::SlicedClients;
+use crate::stories::Story;
 use crate::swarm;
 use crate::trace::Trace;
 use crate::tripwires;
@@ -28,6 +29,8 @@ const LOOK_FOR_THREADS: Ms = 1_000;
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) scenario: Scenario,
+    /// Replaces the scenario and its faults.
+    pub(crate) story: Option<Story>,
     /// Each fault with its number.
     pub(crate) faults: Vec<(usize, Fault)>,
 }
@@ -36,12 +39,17 @@ impl Plan {
     /// The run of a seed, without the faults of these numbers.
     pub(crate) fn new(seed: u64, without: &[usize]) -> Self {
         let scenario = Scenario::new(seed);
-        let faults = swarm::draw(seed, &scenario).into_iter().enumerate();
-        Self { seed, faults: faults.filter(|(number, _)| !without.contains(number)).collect(), scenario }
+        let story = Story::of(seed);
+        let faults = swarm::draw(seed, &scenario).into_iter().filter(|_| story.is_none()).enumerate();
+        Self { seed, story, faults: faults.filter(|(number, _)| !without.contains(number)).collect(), scenario }
     }
 
     /// Runs it.
     pub(crate) fn run(&self, trace: &Trace) -> Outcome {
+        self.story.map_or_else(|| self.run_scenario(trace), |story| story.run(self.seed, trace))
+    }
+
+    fn run_scenario(&self, trace: &Trace) -> Outcome {
         let Scenario { nodes, power_fails, .. } = self.scenario;
         let mut world = World::new(self.seed, &self.scenario, trace.clone());
         let mut workload = Workload::new(self.seed, &self.scenario);

@@ -1,0 +1,165 @@
+//! The cluster of a story. Its methods let time pass until their work is done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use tollgate_limiter::{Costs, Limit};
+use tollgate_node::{Event, Node, NodeId, Request, Verdict};
+
+use crate::kernel::{Ms, World};
+use crate::network::Link;
+use crate::oracles::Violation;
+use crate::run::Outcome;
+use crate::scenario::Scenario;
+use crate::trace::Trace;
+
+/// Longest time for one step of a story.
+const TIMEOUT: Ms = 30_000;
+
+pub(super) struct Stage {
+    pub(super) world: World,
+    /// The events of the last millisecond.
+    pub(super) events: Vec<(NodeId, Event)>,
+    outcome: Outcome,
+}
+
+impl Stage {
+    /// Starts the founders of a cluster without limits. Its logs are never compacted, so a new replica replays them.
+    pub(super) fn new(seed: u64, founders: u64, trace: &Trace) -> Self {
+        let mut scenario = Scenario::new(seed);
+        (scenario.nodes, scenario.shards, scenario.job_groups) = (founders, scenario.shards.min(2), 1);
+        (scenario.max_buckets, scenario.snapshot_log_bytes) = (1_000_000, 1 << 30);
+        (scenario.limits, scenario.deadline, scenario.power_fails) = (Vec::new(), Duration::from_millis(100), true);
+
+        let mut world = World::new(seed, &scenario, trace.clone());
+        (1..=founders).for_each(|id| world.start(id));
+        let outcome = Outcome {
+            requests: 0,
+            admitted: 0,
+            takeovers: 0,
+            simulated_ms: 0,
+            faults: BTreeMap::new(),
+            judged: Vec::new(),
+        };
+        Self { world, events: Vec::new(), outcome }
+    }
+
+    pub(super) fn finish(self, violation: Option<Violation>) -> Outcome {
+        Outcome { simulated_ms: self.world.now, judged: violation.into_iter().collect(), ..self.outcome }
+    }
+
+    pub(super) fn pass(&mut self, span: Ms) {
+        for _ in 0..span {
+            self.events = self.world.step();
+            self.outcome.takeovers +=
+                self.events.iter().filter(|(_, event)| matches!(event, Event::TookOver { .. })).count() as u64;
+        }
+    }
+
+    /// Lets time pass until `holds`, which may itself take time.
+    pub(super) fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) -> Result<(), Violation> {
+        let deadline = self.world.now + TIMEOUT;
+        while !holds(self) {
+            if self.world.now >= deadline {
+                return Err(Violation {
+                    promise: "the cluster makes progress",
+                    how: format!("timed out until {what}"),
+                });
+            }
+            self.pass(1);
+        }
+        self.world.trace.event(self.world.now, format_args!("{what}"));
+        Ok(())
+    }
+
+    pub(super) fn node(&self, id: NodeId) -> Option<Arc<Node>> {
+        self.world.machines.get(&id)?.node()
+    }
+
+    pub(super) fn until_ready(&mut self) -> Result<(), Violation> {
+        self.until("all nodes are ready", |stage| {
+            stage.world.machines.values().all(|machine| machine.node().is_some_and(|node| node.is_ready()))
+        })
+    }
+
+    /// Runs a call at a node; `None` if the node is down.
+    pub(super) fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &mut self,
+        id: NodeId,
+        call: impl FnOnce(Arc<Node>) -> F,
+    ) -> Option<T> {
+        let (reply, mut response) = oneshot::channel();
+        self.world.machines.get(&id)?.spawn(|node| {
+            let calling = call(node);
+            async move { drop(reply.send(calling.await)) }
+        });
+        (0..TIMEOUT)
+            .find_map(|_| {
+                self.pass(1);
+                response.try_recv().transpose()
+            })?
+            .ok()
+    }
+
+    pub(super) fn put_limit(&mut self, limit: &Limit) -> Result<(), Violation> {
+        self.until("the limit is set", |stage| {
+            let limit = limit.clone();
+            stage.call(1, async move |node| node.put_limit(limit).await.is_ok()) == Some(true)
+        })
+    }
+
+    /// Requests one unit at a node, and returns the verdict if it is admitted.
+    pub(super) fn admit(&mut self, id: NodeId, endpoint: &'static str, inline: &[Arc<Limit>]) -> Option<Verdict> {
+        let inline = inline.to_vec();
+        let decided = self.call(id, async move |node| {
+            let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+            node.acquire(&Request {
+                prefix: "app",
+                endpoint,
+                labels: &[],
+                costs,
+                inline: &inline,
+                patience,
+                reserve: None,
+            })
+            .await
+        });
+        let admitted = decided.and_then(Result::ok).filter(|verdict| verdict.allowed);
+        self.outcome.requests += 1;
+        self.outcome.admitted += u64::from(admitted.is_some());
+        admitted
+    }
+
+    /// Sends several requests, and counts those that are admitted.
+    pub(super) fn admitted(&mut self, id: NodeId, endpoint: &'static str, requests: u64) -> u64 {
+        (0..requests).filter_map(|_| self.admit(id, endpoint, &[])).count() as u64
+    }
+
+    /// Cuts all links of a node, and returns them.
+    pub(super) fn isolate(&mut self, id: NodeId) -> BTreeSet<Link> {
+        let links = self.world.machines.keys().flat_map(|other| [(id, *other), (*other, id)]).collect();
+        self.world.network.cut(&links);
+        self.count_fault("partition");
+        links
+    }
+
+    /// Cuts a machine's power, and starts it again.
+    pub(super) fn reboot(&mut self, id: NodeId) {
+        self.world.lose_power(id);
+        self.world.start(id);
+        self.count_fault("loss of power");
+    }
+
+    fn count_fault(&mut self, name: &str) {
+        self.world.trace.event(self.world.now, format_args!("fault: {name}"));
+        *self.outcome.faults.entry(name.to_owned()).or_default() += 1;
+    }
+}
+
+/// Checks the promise that all stories share.
+pub(super) fn at_most(what: &str, admitted: u64, allowed: u64) -> Result<(), Violation> {
+    let how = format!("{what} admitted {admitted} of {allowed}");
+    if admitted > allowed { Err(Violation { promise: "never more than the limit", how }) } else { Ok(()) }
+}

@@ -1,0 +1,47 @@
+//! All three nodes are cut off from each other, and restart meanwhile. Under `on_unavailable: local`, each may admit a third
+//! of what was left, and the bucket is charged for it afterwards.
+
+use tollgate_limiter::{Algorithm, CalendarUnit, Pace, Quota};
+
+use super::stage::{Stage, at_most};
+use crate::oracles::Violation;
+use crate::random::Random;
+use crate::scenario::limit;
+
+const BURST: u64 = 30;
+
+pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    let day_ns = CalendarUnit::Day.longest_ns();
+    let algorithm = *random.one_of(&[
+        Algorithm::TokenBucket(Pace::new(1, day_ns, BURST).expect("a legal pace")),
+        Algorithm::SlidingWindow(Quota::new(BURST, day_ns).expect("a legal quota")),
+        Algorithm::Concurrency { permits: BURST, ttl_ns: day_ns },
+    ]);
+    stage.put_limit(&limit("local", &["local"], algorithm))?;
+    stage.pass(1_000);
+    let spent = stage.admitted(1, "local", random.within(10..=20));
+    stage.pass(500);
+
+    let links = [1, 2, 3].map(|id| stage.isolate(id));
+    let mut shares = [0; 3];
+    for _round in 0..2 {
+        stage.pass(4_000);
+        for (id, share) in (1..).zip(&mut shares) {
+            // A node that loses power right after a response must still remember it.
+            *share += stage.admitted(id, "local", random.within(1..=BURST / 3));
+            stage.reboot(id);
+            at_most(&format!("node {id} without a quorum"), *share, (BURST - spent) / 3)?;
+        }
+    }
+    if shares.contains(&0) {
+        return Err(Violation {
+            promise: "the cluster makes progress",
+            how: format!("a node has no share: {shares:?}"),
+        });
+    }
+
+    links.iter().for_each(|links| stage.world.network.mend(links));
+    stage.until_ready()?;
+    stage.pass(2_000);
+    at_most("local", spent + shares.iter().sum::<u64>() + stage.admitted(1, "local", BURST), BURST)
+}
