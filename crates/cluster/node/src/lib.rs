@@ -23,7 +23,7 @@ pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketName};
 pub use tollgate_metadata::change::ChangeError;
 pub use tollgate_metadata::guard::{
-    BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, ModeChoice, ModeRecord,
+    BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
 pub use tollgate_metadata::limit_files::LimitFile;
 pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};

@@ -8,6 +8,7 @@ mod guard;
 mod joining;
 mod membership;
 mod providers;
+mod quorums;
 mod slices;
 mod tokens;
 
@@ -35,7 +36,7 @@ use tollgate_peers::groups::{KeptGroup, MetaGroup, OpenGroups};
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::queue_fill::QueueFill;
 use tollgate_peers::peers::routes::Routes;
-use tollgate_peers::quorum_watch::QuorumTicker;
+use tollgate_peers::quorum_watch::{QuorumTicker, QuorumWatch};
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::NodeId;
 use tollgate_router::charging::Charging;
@@ -97,6 +98,7 @@ pub struct Node {
     failed: watch::Receiver<bool>,
     file_applied: AtomicBool,
     heartbeat: Heartbeat,
+    quorums: Arc<QuorumWatch>,
     _quorum_ticker: QuorumTicker,
     _charging: Charging,
     _returning: Returning,
@@ -205,7 +207,7 @@ impl Node {
             environment: environment.clone(),
         };
 
-        let Components { inboxes, publisher, budget, samples, attempts, jobs, .. } = parts;
+        let Components { inboxes, publisher, budget, samples, attempts, jobs, quorums, .. } = parts;
         Ok(Self {
             me,
             meta,
@@ -225,6 +227,7 @@ impl Node {
             failed: failure_of([supervisor_end, meta_end]),
             file_applied: AtomicBool::new(false),
             heartbeat,
+            quorums,
             _quorum_ticker: quorum_ticker,
             _charging: charging,
             _returning: returning,

@@ -51,6 +51,15 @@ impl Node {
         self.router.charge_up_to(matched, missing).await
     }
 
+    /// Returns the units that a bucket lacks to be full.
+    ///
+    /// # Errors
+    /// A shard without a leader.
+    pub async fn usage(&self, matched: Matched) -> Result<u64, AcquireError> {
+        let status = self.router.peek(Matched { cost: 0, ..matched }).await?;
+        Ok(status.map_or(0, |status| status.limit.saturating_sub(status.remaining)))
+    }
+
     /// Leaves at most so many units in the bucket of a limit that all requests share. A limit that there is not has none.
     ///
     /// # Errors
