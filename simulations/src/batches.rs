@@ -137,6 +137,8 @@ impl Batches {
         };
         world.machines[&node].spawn_with_lanes(move |lanes| async move {
             let answer = match lanes.acquire(request).await {
+                // The oracles of batches hold only with a quorum.
+                Ok(grant) if grant.is_degraded => Answer::Nothing,
                 Ok(grant) => grant.id.map_or(Answer::Nothing, |id| Answer::Granted(id, grant.granted.len() as u64)),
                 Err(_) => Answer::Nothing,
             };

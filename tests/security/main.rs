@@ -6,6 +6,7 @@ mod https;
 mod intruder;
 mod isolation;
 mod joining;
+mod lanes;
 mod peers;
 mod single;
 mod tokens;

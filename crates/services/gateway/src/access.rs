@@ -153,7 +153,7 @@ impl Grant {
     }
 
     /// Gives a request the labels that its token sets.
-    fn bind(&self, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
+    pub(crate) fn bind(&self, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
         let Some(token) = &self.token else { return Ok(()) };
         token.labels.iter().for_each(|(name, value)| labels.set(name, value));
         if token.covers(prefix) { Ok(()) } else { Err(AccessError::Bound) }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use tollgate_api::{AcquireBatchRequest, FieldError, ItemCosts as WrittenCosts, ReportRequest};
+use tollgate_api::{AcquireBatchRequest, FieldError, ItemCosts as WrittenCosts, Labels, ReportRequest};
 use tollgate_limiter::Costs;
 use tollgate_node::Request;
 use tollgate_telemetry::BatchOutcome;
-use tollgate_upstreams::{BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, ReportError};
+use tollgate_upstreams::{
+    BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, PROVIDER_PREFIX, ReportError, Tenant,
+};
 
 use crate::{Decided, Gateway, Grant};
 
@@ -40,7 +42,11 @@ impl Gateway {
     ///
     /// # Errors
     /// An invalid request, a full queue, or an endpoint for which no node decides.
-    pub async fn acquire_batch(&self, request: &AcquireBatchRequest<'_>) -> Result<BatchGrant, BatchNotDecided> {
+    pub async fn acquire_batch(
+        &self,
+        caller: &Grant,
+        request: &AcquireBatchRequest<'_>,
+    ) -> Result<BatchGrant, BatchNotDecided> {
         self.check(request.validate())?;
         let one_item = Request {
             prefix: &request.prefix,
@@ -55,7 +61,8 @@ impl Gateway {
             return Err(FieldError::new("endpoint", IS_SHARED).into());
         }
 
-        let grant = self.lanes.acquire(batch_request(request)).await?;
+        let tenant = lane_tenant(caller, &request.prefix);
+        let grant = self.lanes.acquire(batch_request(request).for_tenant(tenant)).await?;
         let (granted, items) = (grant.granted.len(), request.len());
         let outcome = match granted {
             0 => BatchOutcome::Failed,
@@ -91,6 +98,10 @@ impl Gateway {
     /// An invalid report, a batch that is unknown or reported already, or an endpoint for which no node decides.
     pub async fn report(&self, grant: &Grant, request: &ReportRequest) -> Result<u32, NotReported> {
         self.check(request.validate())?;
+        if grant.is_bound() && !self.lanes.lane_of(&request.batch_id).is_some_and(|lane| may_report(grant, &lane)) {
+            return Err(ReportError::Unknown.into());
+        }
+
         let items = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         let report = CallReport {
             succeeded: items(request.succeeded),
@@ -102,6 +113,21 @@ impl Gateway {
         };
         Ok(self.lanes.report(&request.batch_id, report).await?)
     }
+}
+
+/// Returns the caller's tenant if the prefix alone does not separate its lanes from those of others.
+fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
+    let mut labels = Labels::default();
+    caller.bind(prefix, &mut labels).ok()?;
+    let shares_prefix = !labels.is_empty() || (caller.is_bound() && prefix == PROVIDER_PREFIX);
+    let labels = labels.iter().flat_map(|(name, value)| [&**name, &**value]);
+    shares_prefix.then(|| Tenant::new([caller.prefix()].into_iter().chain(labels)))
+}
+
+/// Returns whether a bound token may report a batch of this lane. Batches that version 0.2.0 granted name no tenant.
+fn may_report(caller: &Grant, lane: &LaneName) -> bool {
+    let covers_prefix = caller.bind(&lane.prefix, &mut Labels::default()).is_ok();
+    covers_prefix && lane.tenant().is_none_or(|tenant| Some(tenant) == lane_tenant(caller, &lane.prefix))
 }
 
 /// The request as lanes know it.

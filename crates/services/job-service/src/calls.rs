@@ -1,17 +1,18 @@
 //! Messages as calls to providers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use tollgate_api::{JobMessage, Labels};
-use tollgate_gateway::NotDecided;
+use tollgate_api::{DEFAULT_PREFIX, JobMessage, Labels};
+use tollgate_gateway::{NotDecided, TOKEN_LABEL};
 use tollgate_job_workers::Task;
 use tollgate_jobs::{CallResult, CallSummary, OnLimit};
 use tollgate_llm::{CacheControl, Failure, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy};
-use tollgate_node::{AcquireError, Clock, Entropy};
+use tollgate_node::{AcquireError, Clock, Entropy, Node};
 use tollgate_telemetry::JobOutcome;
 
 use crate::conversation::{error_of, request};
@@ -99,7 +100,7 @@ impl MessageCalls {
             context: queue.to_string(),
             tags: Vec::new(),
             cache: CacheControl::default(),
-            is_bound: false,
+            is_bound: is_bound(self.proxy.gateway().node(), &found.tenant, &found.labels),
             // A call that asked for no priority is made in every mode of the cluster.
             priority: message.priority,
             patience: None,
@@ -202,4 +203,13 @@ impl MessageCalls {
 /// The message waits, and has not used up an attempt. `is_limited` if a limit of Tollgate denies it, which ends it where its queue says so.
 fn postponed(wait: Duration, is_limited: bool) -> CallResult {
     CallResult::Postponed { wait_ms: wait.min(LONGEST_WAIT).as_millis() as i64 + 1, is_limited }
+}
+
+/// Returns whether a bound token submitted a message. A message stores only its token's prefix, name and labels.
+fn is_bound(node: &Node, prefix: &str, labels: &BTreeMap<String, String>) -> bool {
+    let Some(name) = labels.get(TOKEN_LABEL) else { return false };
+    let tokens = node.tokens();
+    prefix != DEFAULT_PREFIX
+        || labels.len() > 1
+        || tokens.iter().any(|(_, token)| token.name == *name && token.is_bound())
 }

@@ -13,7 +13,7 @@ use tollgate_llm::{
     CallBody, Candidate, Estimate, EventMeter, EventSplitter, Failure, Fault, FunctionHistory, MODEL_LABEL, OnLimit,
     Operation, ROUTE_LABEL, Usage, retry_after, retry_delay, usage_of_answer,
 };
-use tollgate_upstreams::{CallReport, LaneName};
+use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
 use crate::answer::{Answer, AnswerBody};
 use crate::call::{Call, CallError};
@@ -31,9 +31,6 @@ const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// Largest body of an error that is passed on.
 const MAX_ERROR_BYTES: usize = 64 << 10;
-
-/// Prefix of the lanes whose circuit breakers and calls are those of providers; each is of one provider and model.
-const LANES: &str = "llm";
 
 /// Headers of an answer that clients and the support of a provider go by.
 const PASSED_BACK: [&str; 4] = ["request-id", "x-request-id", "openai-processing-ms", "openai-version"];
@@ -102,7 +99,7 @@ impl Caller {
     /// Calls a provider once, unless it is to be left alone, and has the cluster know how it went.
     pub(crate) async fn attempt(&self, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
         let Candidate { id, provider, model, .. } = candidate;
-        let lane = LaneName { prefix: LANES.to_owned(), endpoint: format!("{id}/{}", model.name) };
+        let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: format!("{id}/{}", model.name) };
 
         // A pause is for a key at an address: with another one the provider may have units.
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
@@ -125,6 +122,10 @@ impl Caller {
 
         let estimate = self.estimate(plan, candidate).await;
         let (reserved, estimate) = self.reserve(plan, candidate, estimate).await?;
+
+        // A bound tenant has its own breaker: its requests may be the cause of the failures.
+        let tenant = plan.call.is_bound.then(|| Tenant::new([plan.call.entitled().as_str()]));
+        let lane = lane.for_tenant(tenant.as_ref());
 
         // With its units at hand, so that each call that is let through to a provider that failed is made.
         let permitted = Permitted::ask(&self.gateway, lane).await;

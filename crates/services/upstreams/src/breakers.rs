@@ -4,28 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_adaptive::{BreakerState, CallKind, Permission};
+use tollgate_adaptive::{BreakerState, CallKind, Calls, Permission};
 use tollgate_limiter::Planted;
-use tollgate_node::{BreakerRecord, GuardEntry};
+use tollgate_node::{BreakerRecord, ChangeError, GuardEntry};
 
+use crate::breaker_eviction::victim;
+use crate::owner_permits::OwnerPermits;
 use crate::request::LaneName;
 use crate::table::LaneTable;
 
 /// Pause before a breaker may half open again whose change could not be written down.
 const UNWRITTEN: Duration = Duration::from_secs(1);
 
+/// The most breakers that a new one evicts. Two shrink a table that concurrent proposals have overfilled.
+const MAX_EVICTIONS: usize = 2;
+
 /// Asks breakers, and writes their changes down.
 pub(crate) struct Breakers {
     table: Arc<LaneTable>,
-    /// Held while a change is written down, so that they are in their order.
-    writing: tokio::sync::Mutex<()>,
+    /// Orders the commits of each owner's changes.
+    writing: OwnerPermits,
     /// Until then nothing can be written down, as far as is known.
     unwritable_until: Mutex<Duration>,
 }
 
 impl Breakers {
     pub(crate) fn new(table: Arc<LaneTable>) -> Self {
-        Self { table, writing: tokio::sync::Mutex::default(), unwritable_until: Mutex::default() }
+        Self { table, writing: OwnerPermits::new(1), unwritable_until: Mutex::default() }
     }
 
     /// Asks the lane's breaker for a call, or says when to ask again.
@@ -37,7 +42,7 @@ impl Breakers {
         }
 
         // Somebody else may have half opened it meanwhile, or have found that nothing can be written down.
-        let _writing = self.writing.lock().await;
+        let _writing = self.writing.of(lane).acquire_owned().await;
         match self.ask(lane) {
             Permission::Granted(kind) => return Ok(kind),
             Permission::Refused(wait) => return Err(wait),
@@ -45,7 +50,11 @@ impl Breakers {
         }
 
         // Written down before the first probe: the probes of each entry are bounded, whichever node decides next.
+        // A breaker that opened without a quorum has no entry, and must be able to close without one.
+        let node = &self.table.node;
+        let is_local = node.lacks_metadata_quorum() && node.breaker(&lane.to_string()).is_none();
         if !Planted::ProbesPerNode.is_made()
+            && !is_local
             && !self.write(lane, Some((BreakerState::HalfOpen, self.table.options.breaker.timeout))).await
         {
             return Err(UNWRITTEN);
@@ -61,7 +70,7 @@ impl Breakers {
 
     /// Writes down that a report has changed the lane's breaker.
     pub(crate) async fn changed(&self, lane: &LaneName) {
-        let _writing = self.writing.lock().await;
+        let _writing = self.writing.of(lane).acquire_owned().await;
         self.write(lane, None).await;
     }
 
@@ -87,17 +96,47 @@ impl Breakers {
         tracing::info!(lane = %name, ?state, failed = calls.failed, calls = calls.made, "circuit breaker changes");
         let left_ms = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
         let to = BreakerRecord { state, openings, until_ms: table.wall_ms().saturating_add(left_ms) };
-        let entry = GuardEntry::Breaker { lane: name.to_string(), to, calls, at_ms: table.wall_ms() };
-        let written = table.node.change_guard(entry).await;
-        if let Err(error) = &written {
-            tracing::warn!(lane = %name, %error, "cannot write down a circuit breaker: only this node knows of it");
-            *self.unwritable_until.lock() = table.now().saturating_add(UNWRITTEN);
-        }
+        let is_committed = self.commit(&name.to_string(), to, calls).await;
 
         // Without an entry this node goes on by what it knows, until another one writes.
         let of_entry = Some(to).filter(|to| to.state != BreakerState::Closed);
-        let known = if written.is_ok() { of_entry } else { table.node.breaker(&name.to_string()) };
+        let known = if is_committed { of_entry } else { table.node.breaker(&name.to_string()) };
         table.with(name, |lane, _| (lane.is_unwritten, lane.written) = (false, known));
-        written.is_ok()
+        is_committed
+    }
+
+    /// Commits a breaker's record, evicting others if the table is full. Returns whether it is committed.
+    async fn commit(&self, lane: &str, to: BreakerRecord, calls: Calls) -> bool {
+        if self.table.node.lacks_metadata_quorum() {
+            return false;
+        }
+        if to.state != BreakerState::Closed {
+            self.evict_for(lane).await;
+        }
+
+        let Err(error) = self.propose(lane.to_owned(), to, calls).await else { return true };
+        tracing::warn!(lane, %error, "failed to commit a circuit breaker; it applies on this node only");
+
+        // A full table rejects only this record, so other lanes need not back off.
+        if !matches!(error, ChangeError::Superseded) {
+            *self.unwritable_until.lock() = self.table.now().saturating_add(UNWRITTEN);
+        }
+        false
+    }
+
+    async fn evict_for(&self, lane: &str) {
+        for _eviction in 0..MAX_EVICTIONS {
+            let now_ms = self.table.wall_ms();
+            let Some(victim) = victim(self.table.node.guard().breakers(), lane, now_ms) else { return };
+            tracing::info!(lane = victim, "evicting a circuit breaker: too many are open");
+            let closed = BreakerRecord { state: BreakerState::Closed, openings: 0, until_ms: now_ms };
+            if self.propose(victim, closed, Calls::default()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn propose(&self, lane: String, to: BreakerRecord, calls: Calls) -> Result<(), ChangeError> {
+        self.table.node.change_guard(GuardEntry::Breaker { lane, to, calls, at_ms: self.table.wall_ms() }).await
     }
 }

@@ -13,7 +13,7 @@ use crate::breakers::Breakers;
 use crate::lane::BatchId;
 use crate::modes::Modes;
 use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError};
-use crate::table::LaneTable;
+use crate::table::{LaneTable, key_of};
 use crate::taking::{Items, Pass};
 use crate::turns::{Turn, TurnRequest, Turns};
 
@@ -47,7 +47,8 @@ impl Decider {
 
     /// Grants units for as many items as fit, waiting for its turn as long as the request is patient.
     pub(crate) async fn acquire(&self, request: &BatchRequest) -> Result<BatchGrant, BatchError> {
-        let lane_name = self.table.resolve(&request.lane);
+        let lane_name = request.tenant_lane();
+        let lacks_quorum = self.table.node.lacks_quorum_for(key_of(&lane_name));
         let user = user_of(request);
         let mut items = Items::new(request);
         let Decided { pass, kind } = self.take_in_turn(request, &lane_name, &user, &mut items).await?;
@@ -57,6 +58,7 @@ impl Decider {
         let granted_ms = self.table.wall_ms();
         let permits = std::mem::take(&mut items.permits);
         let (id, advice, calls_at_once, queued) = self.table.with(&lane_name, |lane, now| {
+            lane.last_used = now;
             lane.count(items.granted.len(), request.costs.items());
             if let (Some(penalties), Some(Hold::Limited), true) =
                 (&mut lane.penalties, pass.hold, items.granted.is_empty())
@@ -64,7 +66,7 @@ impl Decider {
                 penalties.denied(&user, now);
             }
             let granted = u32::try_from(items.granted.len()).unwrap_or(u32::MAX);
-            let id = (granted > 0).then(|| lane.grant(&request.lane, (granted, kind, permits), granted_ms, now));
+            let id = (granted > 0).then(|| lane.grant(&lane_name, (granted, kind, permits), granted_ms, now));
             (id, lane.advice(), lane.calls_at_once(), lane.queue.len() as u64)
         });
 
@@ -78,6 +80,7 @@ impl Decider {
             hold: pass.hold,
             retry_after: pass.retry_after,
             queued,
+            is_degraded: lacks_quorum || items.is_degraded,
         })
     }
 
@@ -175,8 +178,8 @@ impl Decider {
     }
 
     async fn take_report(&self, id: &BatchId, report: &CallReport) -> Result<u32, ReportError> {
-        let (lane_name, chance) = (self.table.resolve(&id.lane), self.table.chance());
-        let (reported, has_changed, size) = self.table.with(&lane_name, |lane, now| {
+        let chance = self.table.chance();
+        let (reported, has_changed, size) = self.table.with(&id.lane, |lane, now| {
             let before = lane.breaker.state();
             let reported = lane.report(id, report, now, chance)?;
             let has_changed = lane.breaker.state() != before;
@@ -185,7 +188,7 @@ impl Decider {
         })?;
 
         if has_changed {
-            self.breakers.changed(&lane_name).await;
+            self.breakers.changed(&id.lane).await;
         }
 
         // Permits come back when all calls of the batch have ended.
@@ -201,16 +204,16 @@ impl Decider {
 
     /// Asks the lane's circuit breaker for a call that is granted elsewhere.
     pub(crate) async fn permit(&self, lane: &LaneName) -> Result<CallKind, Duration> {
-        self.breakers.permission(&self.table.resolve(lane)).await
+        self.breakers.permission(lane).await
     }
 
     /// Learns how such a call ended.
     pub(crate) async fn observe(&self, lane: &LaneName, kind: CallKind, report: Option<&CallReport>) {
-        let (lane_name, chance) = (self.table.resolve(lane), self.table.chance());
+        let chance = self.table.chance();
         let Some(report) = report else {
-            return self.table.with(&lane_name, |lane, _| lane.breaker.give_back(kind));
+            return self.table.with(lane, |lane, _| lane.breaker.give_back(kind));
         };
-        let has_changed = self.table.with(&lane_name, |lane, now| {
+        let has_changed = self.table.with(lane, |lane, now| {
             let before = lane.breaker.state();
             lane.learn((kind, true), report, now, chance);
             let has_changed = lane.breaker.state() != before;
@@ -218,7 +221,7 @@ impl Decider {
             has_changed
         });
         if has_changed {
-            self.breakers.changed(&lane_name).await;
+            self.breakers.changed(lane).await;
         }
         if !report.is_bound {
             self.modes.count_call(report.has_failed()).await;
@@ -228,13 +231,12 @@ impl Decider {
     /// State of a lane; `None` if nobody has used it.
     pub(crate) fn status(&self, lane: &LaneName) -> Option<LaneStatus> {
         let node: &Node = &self.table.node;
-        let lane_name = self.table.resolve(lane);
-        if !self.table.has(&lane_name) && node.breaker(&lane_name.to_string()).is_none() {
+        if !self.table.has(lane) && node.breaker(&lane.to_string()).is_none() {
             return None;
         }
 
         let mode = node.mode();
-        let status = self.table.with(&lane_name, |lane, _| LaneStatus {
+        let status = self.table.with(lane, |lane, _| LaneStatus {
             size: capped(lane.advice().size, mode),
             size_reason: Some(lane.advice().reason),
             calls_at_once: capped(lane.calls_at_once(), mode),

@@ -119,6 +119,10 @@ pub(crate) struct Lane<W> {
     pub(crate) calls: u64,
     pub(crate) failed_calls: u64,
     pub(crate) unreported: u64,
+    /// Time of the last request or report.
+    pub(crate) last_used: Duration,
+    /// Whether any batch has held permits.
+    uses_permits: bool,
     instance: u64,
     next_number: u64,
     /// Batches of lower numbers that are not open were reported, or given up.
@@ -147,6 +151,8 @@ impl<W> Lane<W> {
             calls: 0,
             failed_calls: 0,
             unreported: 0,
+            last_used: Duration::ZERO,
+            uses_permits: false,
             instance,
             next_number: 0,
             given_up_below: 0,
@@ -165,6 +171,11 @@ impl<W> Lane<W> {
             let left_ms = record.until_ms.saturating_sub(wall_ms).max(0).unsigned_abs();
             Breaker::restored(self.options.breaker, record.openings, Duration::from_millis(left_ms), now)
         });
+    }
+
+    /// Returns whether eviction could lose queued requests, permits or an uncommitted breaker change.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.queue.is_empty() || self.is_unwritten || (self.uses_permits && !self.open.is_empty())
     }
 
     /// The size of the next call.
@@ -198,6 +209,7 @@ impl<W> Lane<W> {
     ) -> BatchId {
         let number = self.next_number;
         self.next_number += 1;
+        self.uses_permits |= !permits.is_empty();
         self.open_batch((self.instance, number), OpenBatch { left: items, since: now, permits });
         BatchId { lane: lane.clone(), instance: self.instance, number, items, granted_ms, kind }
     }
@@ -270,6 +282,7 @@ impl<W> Lane<W> {
     }
 
     fn observe(&mut self, report: &CallReport, now: Duration) {
+        self.last_used = now;
         self.calls += 1;
         self.failed_calls += u64::from(report.has_failed());
         if self.has_frozen_size {

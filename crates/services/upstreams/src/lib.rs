@@ -9,14 +9,18 @@
 #![warn(missing_docs)]
 
 mod actor;
+mod breaker_eviction;
 mod breakers;
 mod decider;
 mod lane;
+mod lane_map;
 mod modes;
+mod owner_permits;
 mod peers;
 mod request;
 mod table;
 mod taking;
+mod tenant;
 mod turns;
 
 use std::sync::{Arc, Weak};
@@ -30,6 +34,7 @@ use crate::actor::BatchActor;
 use crate::decider::Decider;
 use crate::lane::{BatchId, REPORT_WITHIN};
 use crate::modes::Modes;
+use crate::owner_permits::OwnerPermits;
 use crate::peers::{Message, PeerCalls, Question, Reply};
 use crate::table::{LaneTable, home_of};
 
@@ -38,6 +43,7 @@ pub use lane::LaneOptions;
 pub use request::{
     BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportError,
 };
+pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 
 /// First characters of a batch's identity.
 const ID_PREFIX: &str = "ab_";
@@ -49,6 +55,9 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const ATTEMPTS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The most requests of one owner that wait for other nodes: a quarter of the table of peer calls. More are rejected.
+const MAX_FORWARDED: usize = 16_384;
+
 /// The lanes of a cluster, as one node sees them.
 pub struct Lanes {
     node: Arc<Node>,
@@ -56,6 +65,7 @@ pub struct Lanes {
     table: Arc<LaneTable>,
     modes: Arc<Modes>,
     decider: Arc<Decider>,
+    forwarded: OwnerPermits,
 }
 
 impl Lanes {
@@ -72,7 +82,7 @@ impl Lanes {
         let modes = Arc::new(Modes::new(Arc::clone(&table), Arc::clone(&calls), rules));
         let decider = Arc::new(Decider::new(Arc::clone(&table), Arc::clone(&modes)));
         BatchActor::spawn(&decider, Arc::clone(&modes));
-        let lanes = Arc::new(Self { node, calls, table, modes, decider });
+        let lanes = Arc::new(Self { node, calls, table, modes, decider, forwarded: OwnerPermits::new(MAX_FORWARDED) });
 
         // The node keeps what answers its peers, so this must not keep the node.
         lanes.node.serve_peers(PeerPart::Lanes, Arc::new(PeerLanes(Arc::downgrade(&lanes))));
@@ -96,16 +106,31 @@ impl Lanes {
                     return self.decider.acquire(&request).await;
                 }
 
+                let Ok(_permit) = self.forwarded.of(&request.tenant_lane()).try_acquire_owned() else {
+                    return Err(BatchError::QueueFull { queued: MAX_FORWARDED as u64, retry_after: DEADLINE });
+                };
+
                 // What another node has granted is not known if it does not answer, so it is not asked again.
                 let is_asked = || home_of(&self.node, &request.lane) == Some(home);
                 let question = Question::Acquire(request.clone());
                 return match self.calls.ask(&self.node, home, question, within, is_asked).await {
-                    Some(Reply::Acquire(answer)) => answer,
+                    Some(Reply::Acquire(answer)) => {
+                        answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
+                    }
                     _ => Err(BatchError::Unavailable),
                 };
             }
             Err(BatchError::Unavailable)
         })
+    }
+
+    /// Returns the lane of a batch, or `None` if this cluster did not grant it.
+    pub fn lane_of(&self, id: &str) -> Option<LaneName> {
+        self.verify(id).map(|id| id.lane)
+    }
+
+    fn verify(&self, id: &str) -> Option<BatchId> {
+        self.node.verify(id.strip_prefix(ID_PREFIX)?)
     }
 
     /// Learns how a call with items of a batch ended; returns the advised size of the next. What it changes in a breaker or in the mode is
@@ -115,8 +140,7 @@ impl Lanes {
     /// A batch that is unknown or reported already, more items than it has, or a lane for which no node decides.
     pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<u32, ReportError>> {
         Box::pin(async move {
-            let token = id.strip_prefix(ID_PREFIX).ok_or(ReportError::Unknown)?;
-            let id: BatchId = self.node.verify(token).ok_or(ReportError::Unknown)?;
+            let id = self.verify(id).ok_or(ReportError::Unknown)?;
             if self.table.wall_ms().saturating_sub(id.granted_ms) >= REPORT_WITHIN.as_millis() as i64 {
                 return Err(ReportError::Expired);
             }

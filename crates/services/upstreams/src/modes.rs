@@ -97,6 +97,10 @@ impl Modes {
 
     /// Tells the leader of group 0 which calls there were, and waits until it has followed the rules.
     pub(crate) async fn tell_calls(&self) {
+        if self.table.node.lacks_metadata_quorum() {
+            *self.led_since.lock() = None;
+            return;
+        }
         match self.table.node.leader() {
             Some(leader) if leader == self.table.node.number() => self.follow_rules().await,
             Some(leader) => {

@@ -90,6 +90,9 @@ pub struct BatchGrant {
     pub retry_after: Option<Duration>,
     /// Requests that wait in the lane.
     pub queued: u64,
+    /// Whether it was decided without a quorum. Not sent between nodes: the node that forwards a request derives it.
+    #[serde(skip)]
+    pub is_degraded: bool,
 }
 
 /// Why items of a batch are not granted.

@@ -1,6 +1,5 @@
 //! The lanes that a node decides for.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,11 +11,8 @@ use tollgate_limiter::{Key, LimitName, Planted};
 use tollgate_node::{Clock, Entropy, Node, NodeId};
 
 use crate::lane::{Lane, LaneOptions};
+use crate::lane_map::LaneMap;
 use crate::request::LaneName;
-
-/// The most lanes of a node; the rest share one.
-const MAX_LANES: usize = 1_000;
-const OTHER: &str = "other";
 
 /// A lane, in whose queue requests wait by channels.
 pub(crate) type OwnLane = Lane<oneshot::Sender<()>>;
@@ -27,15 +23,21 @@ pub(crate) struct LaneTable {
     pub(crate) options: Arc<LaneOptions>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    lanes: Mutex<BTreeMap<LaneName, OwnLane>>,
-    /// Openings of breakers for which other nodes decide by now.
+    lanes: Mutex<LaneMap<OwnLane>>,
+    /// Breaker trips of lanes that were evicted or have moved to other nodes.
     past_trips: AtomicU64,
 }
 
-/// The node that decides for a lane, as far as is known.
+/// The node that decides for a lane: the leader of its shard, or this node if the quorum is lost. `None` during an election.
 pub(crate) fn home_of(node: &Node, lane: &LaneName) -> Option<NodeId> {
+    let key = key_of(lane);
+    if node.lacks_quorum_for(key) { Some(node.number()) } else { node.leader_of(key) }
+}
+
+/// The key that places a lane. It omits the tenant, so that nodes of all versions route a request alike.
+pub(crate) fn key_of(lane: &LaneName) -> Key {
     let name = LimitName::new("lane").expect("a valid name");
-    node.leader_of(Key::of_bucket(&lane.prefix, &name, [Some(lane.endpoint.as_str())]))
+    Key::of_bucket(&lane.prefix, &name, [Some(lane.plain_endpoint())])
 }
 
 impl LaneTable {
@@ -49,7 +51,7 @@ impl LaneTable {
             options: Arc::new(options),
             clock,
             entropy,
-            lanes: Mutex::default(),
+            lanes: Mutex::new(LaneMap::new()),
             past_trips: AtomicU64::new(0),
         }
     }
@@ -69,18 +71,9 @@ impl LaneTable {
         self.entropy.chance()
     }
 
-    /// The name of the state of a lane: one too many has that of all others. To be asked for once a request, since lanes come and go.
-    pub(crate) fn resolve(&self, name: &LaneName) -> LaneName {
-        let lanes = self.lanes.lock();
-        if lanes.len() < MAX_LANES || lanes.contains_key(name) {
-            return name.clone();
-        }
-        LaneName { prefix: OTHER.to_owned(), endpoint: OTHER.to_owned() }
-    }
-
     /// True if somebody has used the lane here.
     pub(crate) fn has(&self, name: &LaneName) -> bool {
-        self.lanes.lock().contains_key(name)
+        self.lanes.lock().contains(name)
     }
 
     /// The lanes that somebody has used here.
@@ -94,8 +87,14 @@ impl LaneTable {
         let mut lanes = self.lanes.lock();
         let written = self.node.breaker(&name.to_string());
         let has_frozen_size = self.node.are_sizes_frozen();
-        let new = || Lane::new(Arc::clone(&self.options), self.entropy.bits() as u64);
-        let lane = lanes.entry(name.clone()).or_insert_with(new);
+        if !lanes.contains(name) {
+            let mut new = Lane::new(Arc::clone(&self.options), self.entropy.bits() as u64);
+            new.last_used = now;
+            let evicted = lanes.insert(name.clone(), new, |lane| (lane.is_busy(), lane.last_used));
+            self.past_trips.fetch_add(evicted.map_or(0, |lane| lane.trips), Ordering::Relaxed);
+        }
+
+        let lane = lanes.get_mut(name).expect("the lane was just inserted");
         if !Planted::ProbesPerNode.is_made() {
             lane.follow(written, self.wall_ms(), now);
         }
@@ -125,7 +124,7 @@ impl LaneTable {
         let is_elsewhere = |lane: &LaneName| home_of(&self.node, lane).is_some_and(|home| home != me);
         self.lanes.lock().retain(|name, lane| {
             lane.expire(now);
-            let stays = name.endpoint == OTHER || !is_elsewhere(name);
+            let stays = !is_elsewhere(name);
             if !stays {
                 self.past_trips.fetch_add(lane.trips, Ordering::Relaxed);
             }

@@ -22,6 +22,8 @@ pub(crate) struct Items<'a> {
     pub(crate) granted: Vec<usize>,
     /// Reservations of the permits that they hold.
     pub(crate) permits: Vec<String>,
+    /// Whether a limit decided by its `on_unavailable`.
+    pub(crate) is_degraded: bool,
 }
 
 /// The most that may fit, as far as is known.
@@ -43,7 +45,13 @@ pub(crate) struct Pass {
 
 impl<'a> Items<'a> {
     pub(crate) fn new(request: &'a BatchRequest) -> Self {
-        Self { request, waiting: (0..request.costs.items()).collect(), granted: Vec::new(), permits: Vec::new() }
+        Self {
+            request,
+            waiting: (0..request.costs.items()).collect(),
+            granted: Vec::new(),
+            permits: Vec::new(),
+            is_degraded: false,
+        }
     }
 
     /// Number of items without units.
@@ -70,6 +78,7 @@ impl<'a> Items<'a> {
             let Some(first) = group.first().copied() else { break };
             let costs = self.request.cost_of(&group);
             let decided = acquire(node, self.request, &labels, &costs).await;
+            self.is_degraded |= decided.as_ref().is_ok_and(|verdict| verdict.degraded);
             let (is_single, wait) = (group.len() == 1, decided.as_ref().ok().and_then(retry_after));
             let never_fits = matches!(decided, Err(AcquireError::NeverFits { .. }));
             match decided {
@@ -168,6 +177,20 @@ impl Room {
 }
 
 impl BatchRequest {
+    /// Returns whether a limit that the items match has lost its quorum.
+    pub(crate) fn lacks_quorum(&self, node: &Node) -> bool {
+        if !node.lacks_any_quorum() {
+            return false;
+        }
+        let label = |name: &str| match name {
+            "endpoint" => Some(self.lane.endpoint.as_str()),
+            _ => self.labels.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str()),
+        };
+        let (limits, (cost, others)) = (node.limits(), self.cost_of(&[0]));
+        let mut matched = limits.matching(&self.lane.prefix, Costs::new(Some(cost), &others), label);
+        matched.any(|matched| node.lacks_quorum_for(matched.bucket.key))
+    }
+
     /// Costs of these items, in requests and in other units.
     fn cost_of(&self, group: &[usize]) -> (u64, Vec<UnitCost<'_>>) {
         let cost = group.iter().fold(0_u64, |sum, place| sum.saturating_add(self.costs.of(*place)));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
+use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use tollgate_api::headers::retry_after;
 use tollgate_api::{
@@ -17,9 +18,19 @@ use crate::access::refusal;
 use crate::body::{Json, Raw};
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
 
+/// Adds `degraded` to [`AcquireBatchAnswer`], which cannot gain a field without breaking code that constructs it.
+#[derive(Serialize)]
+struct BatchResponse {
+    #[serde(flatten)]
+    answer: AcquireBatchAnswer,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    degraded: bool,
+}
+
 /// Grants units for as many of the items as fit now, in order.
 ///
 /// The granted items are to be sent in calls of `batch_size`, and each call is to be reported.
+/// Without a quorum, each limit follows its `on_unavailable`, and the response has `"degraded": true`.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
     responses(
@@ -42,9 +53,9 @@ pub(crate) async fn acquire(
         return refusal(&error);
     }
 
-    match gateway.acquire_batch(&request).await {
+    match gateway.acquire_batch(&grant, &request).await {
         Ok(grant) => {
-            let answer = answer(request.items, grant);
+            let answer = BatchResponse { degraded: grant.is_degraded, answer: answer(request.items, grant) };
             FullResponse::json(serde_json::to_vec(&answer).expect("an answer has texts, numbers and the items"))
         }
         Err(BatchNotDecided::Invalid(error)) => Problem::from(error).into(),
@@ -61,7 +72,7 @@ fn refused(error: &BatchError) -> FullResponse {
 }
 
 fn answer(items: Option<Vec<Box<RawValue>>>, grant: BatchGrant) -> AcquireBatchAnswer {
-    let BatchGrant { granted, id, size, size_reason, calls_at_once, hold, retry_after, queued } = grant;
+    let BatchGrant { granted, id, size, size_reason, calls_at_once, hold, retry_after, queued, .. } = grant;
     let count = granted.len() as u64;
     let allowed_items = match items {
         // Both are in ascending order: each item is moved, not copied.

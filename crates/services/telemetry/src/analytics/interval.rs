@@ -7,13 +7,16 @@ use crate::LlmTotals;
 use tollgate_alerts::sample::{Batches, Requests, Sample};
 use tollgate_api::{AnalyticsInterval, BatchStats, LaneStats, ModelCalls};
 use tollgate_node::GuardChange;
-use tollgate_upstreams::{LaneName, LaneStatus};
+use tollgate_upstreams::{LaneName, LaneStatus, owner_of};
 
 use crate::analytics::INTERVAL_MS;
 use crate::analytics::documents::{batch_stats, event, lane_stats, mode_of_number, model_calls, request_stats};
 
-/// The most lanes of an interval: those with the most calls.
+/// The most lanes in the document of an interval.
 const MAX_LANES: usize = 100;
+
+/// The most lanes that an interval tracks between samples. Beyond it, half are dropped.
+const MAX_TRACKED: usize = 10_000;
 
 /// An interval that has begun.
 #[derive(Debug, Default)]
@@ -72,6 +75,9 @@ impl Interval {
             seen.insert(name.clone(), now);
         }
         self.seen = seen;
+        if self.lanes.len() > MAX_TRACKED {
+            self.lanes = busiest(&self.lanes, MAX_TRACKED / 2);
+        }
     }
 
     /// Adds the calls to AI providers since they were seen last, of sums since the start of the node.
@@ -101,16 +107,13 @@ impl Interval {
     pub(crate) fn document(&self, now_ms: i64, changes: &[GuardChange]) -> AnalyticsInterval {
         let known = self.last_change.as_ref().and_then(|last| changes.iter().rposition(|change| change == last));
         let new_changes = &changes[known.map_or(0, |known| known + 1)..];
-        let mut lanes: Vec<_> = self.lanes.iter().map(|(name, stats)| (name.clone(), *stats)).collect();
-        lanes.sort_by_key(|(_, stats)| Reverse(stats.calls));
-        lanes.truncate(MAX_LANES);
         AnalyticsInterval {
             from_ms: self.from_ms,
             until_ms: now_ms.max(self.from_ms),
             requests: request_stats(&self.requests),
             endpoints: self.endpoints.iter().map(|(name, requests)| (name.clone(), request_stats(requests))).collect(),
             batches: batch_stats(self.batches),
-            lanes: lanes.into_iter().collect(),
+            lanes: busiest(&self.lanes, MAX_LANES),
             models: self.models.clone(),
             queue_utilization: self.queue,
             breaker_trips: self.circuit_trips,
@@ -118,6 +121,20 @@ impl Interval {
             changes: new_changes.iter().map(event).collect(),
         }
     }
+}
+
+/// Selects up to `most` lanes: the busiest of every owner, then the second busiest, and so on.
+fn busiest(lanes: &BTreeMap<String, LaneStats>, most: usize) -> BTreeMap<String, LaneStats> {
+    let mut lanes: Vec<_> = lanes.iter().collect();
+    lanes.sort_by_key(|(_, stats)| Reverse(stats.calls));
+
+    let (mut owned, mut ranked) = (BTreeMap::<&str, usize>::new(), BTreeMap::new());
+    for (place, (name, stats)) in lanes.into_iter().enumerate() {
+        let rank = owned.entry(owner_of(name)).or_default();
+        ranked.insert((*rank, place), (name, stats));
+        *rank += 1;
+    }
+    ranked.into_values().take(most).map(|(name, stats)| (name.clone(), *stats)).collect()
 }
 
 /// The counts of two readings, combined.
@@ -238,5 +255,15 @@ mod tests {
         for (now_ms, is_over) in [(1_000_000, false), (1_299_999, false), (1_300_000, true), (999_999, true)] {
             assert_eq!(interval.is_over(now_ms), is_over, "{now_ms}");
         }
+    }
+
+    #[test]
+    fn a_flood_of_lanes_does_not_hide_another_owner() {
+        let flood = (0..MAX_TRACKED).map(|number| LaneName { prefix: "a".to_owned(), endpoint: number.to_string() });
+        let flood = flood.map(|name| (name, LaneStatus { calls: 9, ..LaneStatus::default() }));
+        let mut interval = Interval::new(0, None);
+        interval.add_lanes(&flood.chain(lane(1, 1)).collect::<Vec<_>>());
+        assert!(interval.lanes.len() <= MAX_TRACKED);
+        assert!(interval.document(1, &[]).lanes.contains_key("app:pay"));
     }
 }
