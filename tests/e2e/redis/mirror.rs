@@ -134,3 +134,35 @@ async fn a_limit_of_two_endpoints_goes_on_with_the_requests_to_both() {
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(remaining().await, 5, "none is charged twice");
 }
+
+#[tokio::test]
+async fn refunds_and_resets_survive_a_restart() {
+    let redis = Redis::start().await;
+    let limit = |name| json!({"name": name, "match": {"endpoint": name}, "rate": 100, "per": "1d"});
+    let settings = json!({"url": format!("redis://127.0.0.1:{}", redis.port), "import": true});
+    let config = json!({"redis": settings, "limits": [limit("refund"), limit("reset")]});
+    let mut node = Home::with_config(&config.to_string()).start();
+    let remaining =
+        async |node: &Node, limit: &str| node.get(&format!("/v1/buckets/{limit}")).await.body["remaining"].clone();
+    node.until_logged("charged what older limiters");
+
+    (0..3).for_each(|_| redis.admit("reset"));
+    assert_eq!(acquire(&node, "reset", 2).await, 2);
+    until("legacy requests are charged", SOON, async || remaining(&node, "reset").await == 95).await;
+    assert_eq!(node.call(reqwest::Method::DELETE, "/v1/buckets/reset", Value::Null).await.status, 204);
+    let reserved = node.post("/v1/reserve", json!({"endpoint": "refund", "cost": 100})).await;
+    let settlement = json!({"reservation": reserved.body["reservation"], "actual": 1});
+    assert_eq!(node.post("/v1/settle", settlement).await.status, 200);
+
+    // An import counts only requests that are a second old.
+    let (_, _, home) = node.stop();
+    let stopped = redis.now();
+    ["refund", "reset"].into_iter().for_each(|endpoint| redis.admit(endpoint));
+    until("the requests are old enough", SOON, async || redis.now() > stopped + 1.0).await;
+    let mut node = home.start();
+    node.until_logged("charged what older limiters");
+    for (limit, left) in [("refund", 98), ("reset", 99)] {
+        until("only the request during the restart is charged", SOON, async || remaining(&node, limit).await == left)
+            .await;
+    }
+}

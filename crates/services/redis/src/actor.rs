@@ -14,6 +14,7 @@ use tollgate_telemetry::Telemetry;
 
 use crate::batches::{self, Counts};
 use crate::charges::SLOT_US;
+use crate::checkpoints;
 use crate::commands::{self, Batch};
 use crate::connection::{has_moved, is_of_server};
 use crate::history::{self, Texts};
@@ -33,6 +34,9 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 
 /// Interval at which the limits are looked at, and at which Redis is asked something at least.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Interval at which the start of mirroring is stored again, well within its time to live.
+const START_EVERY: Duration = Duration::from_secs(60);
 
 /// The most endpoints that are read at once.
 const READ_AT_ONCE: usize = 50;
@@ -55,7 +59,7 @@ pub(crate) struct RedisActor {
     /// Least time for which strings with the units that buckets have left live.
     pub(crate) token_expiry: Duration,
     /// Charges what older limiters have counted, once; `None` if it has, or is not to.
-    pub(crate) importer: Option<Arc<Importer>>,
+    pub(crate) importer: Option<Importer>,
     pub(crate) tally: Tally,
     pub(crate) reader: Reader,
     pub(crate) told: Told,
@@ -72,6 +76,8 @@ pub(crate) struct Told {
     alerts: Texts,
     batches: Counts,
     errors: BTreeSet<String>,
+    /// When the start of mirroring was last stored.
+    start: Option<Instant>,
     /// Endpoints of which a server took nothing because their keys have moved to another one.
     moved: BTreeSet<Subject>,
     /// Number of looks in a row at which there were some.
@@ -111,6 +117,7 @@ impl RedisActor {
         self.looked = Some(Instant::now());
         self.tally.mirror.sweep(now_us(&*self.clock));
         self.telemetry.redis_dropped(std::mem::take(&mut self.tally.mirror.dropped));
+        self.tally.bound_prefixes = self.node.tokens().iter().flat_map(|(_, token)| token.prefixes.clone()).collect();
         self.tally.shared = shared::subjects(&self.node.limits(), self.tally.prefixes());
         self.reader.follow(&self.tally.shared);
     }
@@ -124,10 +131,14 @@ impl RedisActor {
         let is_new = self.tally.during(self.link.connect()).await?;
         if is_new {
             self.tally.mirror.tell_again();
-            (self.told.states, self.told.alerts, self.told.batches) = Default::default();
+            (self.told.states, self.told.alerts, self.told.batches, self.told.start) = Default::default();
 
             // They are of a time in which others may have counted on.
             drop(self.tally.intake.take_tokens());
+        }
+
+        if self.told.start.is_none_or(|stored| stored.elapsed() >= START_EVERY) {
+            self.store_start().await?;
         }
 
         let now_us = now_us(&*self.clock);
@@ -261,7 +272,8 @@ impl RedisActor {
 
     /// Charges what others have admitted to the shared limits that this node leads.
     async fn read_others(&mut self, now_us: i64) -> RedisResult<()> {
-        let led = self.reader.led(&self.node, now_us);
+        let mut led = self.reader.led(&self.node, now_us);
+        self.load_checkpoints(&mut led, now_us).await?;
         self.count_before(&led, now_us).await?;
         let mut due = Vec::new();
         let are_all_read = self.read(led, &mut due, now_us).await;
@@ -270,6 +282,40 @@ impl RedisActor {
         let charged = self.tally.during(charge_all(&self.node, due)).await;
         charged.iter().for_each(|(due, is_charged)| self.reader.charged(due, *is_charged));
         self.reader.has_read(now_us, are_all_read?);
+        self.store_checkpoints().await
+    }
+
+    /// Stores the earliest time at which a node of this cluster began to mirror requests.
+    async fn store_start(&mut self) -> RedisResult<()> {
+        let key = checkpoints::start_key(self.node.cluster());
+        let stored = self.ask(&checkpoints::read([key.clone()])).await?;
+        let since_us = stored.iter().filter_map(checkpoints::time_us).fold(self.reader.mirrored_since_us, i64::min);
+        self.reader.mirrored_since_us = since_us;
+        self.ask(&checkpoints::write([(key, since_us)])).await?;
+        self.told.start = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Loads the checkpoints of the endpoints that have a newly led bucket.
+    async fn load_checkpoints(&mut self, led: &mut [Led], now_us: i64) -> RedisResult<()> {
+        let (cluster, mut keys) = (self.node.cluster(), Vec::new());
+        for led in led.iter().filter(|led| led.is_new) {
+            keys.extend(led.buckets.iter().map(|matched| checkpoints::key(cluster, &led.subject, matched.bucket)));
+        }
+        let responses = self.ask(&checkpoints::read(keys)).await?;
+        let mut stored = responses.iter().map(checkpoints::time_us);
+        led.iter_mut().filter(|led| led.is_new).for_each(|led| self.reader.resume(led, &mut stored, now_us));
+        Ok(())
+    }
+
+    async fn store_checkpoints(&mut self) -> RedisResult<()> {
+        let (cluster, unsaved) = (self.node.cluster(), self.reader.unsaved.iter());
+        let commands = checkpoints::write(
+            unsaved.map(|((subject, bucket), at_us)| (checkpoints::key(cluster, subject, *bucket), *at_us)),
+        );
+        let responses = self.ask(&commands).await?;
+        responses.into_iter().filter_map(Result::err).for_each(|error| self.report("tg:<cluster>:charged", &error));
+        self.reader.unsaved.clear();
         Ok(())
     }
 
@@ -325,7 +371,7 @@ impl RedisActor {
 
     /// Tells Redis of breakers and alerts that have changed, if this node leads the cluster.
     async fn tell_history(&mut self) -> RedisResult<()> {
-        if self.node.leader() != Some(self.node.number()) {
+        if self.node.leader() != Some(self.node.number()) || !self.node.has_lease() {
             (self.told.states, self.told.alerts) = Default::default();
             return Ok(());
         }

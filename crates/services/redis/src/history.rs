@@ -64,17 +64,20 @@ pub(crate) fn states(guard: &Guard, endpoints: &BTreeSet<Subject>, node: NodeId)
             let state = states.entry(Subject::new(prefix, endpoint)).or_insert_with(unchanged);
             let at = change.at_ms / 1_000;
             state.updated_at = state.updated_at.max(at);
-            state.circuit_status =
-                match guard.breakers().get(lane).map_or(BreakerState::Closed, |breaker| breaker.state) {
-                    BreakerState::Closed => "closed",
-                    BreakerState::HalfOpen => "half_open",
-                    BreakerState::Open => "open",
-                };
             if *to == BreakerState::Open {
                 state.circuit_breaker_trips += 1;
                 state.last_error_time = state.last_error_time.max(at);
             }
         }
+    }
+
+    // Other lanes may have pushed a breaker's last change out of the history.
+    for (subject, state) in &mut states {
+        state.circuit_status = match guard.breakers().get(&subject.to_string()).map(|breaker| breaker.state) {
+            None | Some(BreakerState::Closed) => "closed",
+            Some(BreakerState::HalfOpen) => "half_open",
+            Some(BreakerState::Open) => "open",
+        };
     }
 
     let text = |(subject, state): (Subject, State)| Some((subject, vec![serde_json::to_string(&state).ok()?]));

@@ -13,6 +13,7 @@ use tollgate_gateway::{ImportError, RedisImport};
 use tollgate_limiter::{Algorithm, BucketId, Costs, Limit, Limits, Matched};
 use tollgate_node::{Clock, Node};
 
+use crate::checkpoints;
 use crate::commands;
 use crate::connection::{Connection, has_moved, is_of_server};
 use crate::link::first_that_answers;
@@ -52,6 +53,8 @@ pub(crate) struct Importer {
     pub(crate) clock: Arc<dyn Clock>,
     /// An import has a connection of its own, so that nobody waits for its answers.
     pub(crate) servers: Arc<[Server]>,
+    /// Whether to skip the sorted sets that have a checkpoint. The import at startup does, or it would undo refunds and resets.
+    pub(crate) skips_charged: bool,
 }
 
 /// A key, and the buckets that it is of.
@@ -208,6 +211,7 @@ impl Importer {
         let keys = connection.keys("*:*:requests", |key| Subject::of_requests(key).is_some(), MAX_KEYS).await?;
         let subjects: Vec<Subject> = keys.iter().filter_map(|key| Subject::of_requests(key)).collect();
         let limits = self.node.limits();
+        let subjects = if self.skips_charged { self.uncharged(connection, &limits, subjects).await? } else { subjects };
         let (mut keys, mut buckets) = (Vec::new(), BTreeMap::<BucketId, Seconds>::new());
         for some in subjects.chunks(SETS_AT_ONCE) {
             // Those of the last second may be charged at this moment by the node that leads the bucket.
@@ -261,6 +265,25 @@ impl Importer {
             Found { key, buckets, number: None }
         });
         Ok(found.collect())
+    }
+
+    /// Removes the endpoints that have a checkpoint.
+    async fn uncharged(
+        &self,
+        connection: &Connection,
+        limits: &Limits,
+        subjects: Vec<Subject>,
+    ) -> RedisResult<Vec<Subject>> {
+        let mut uncharged = Vec::new();
+        for subject in subjects {
+            let key = |matched: Matched| checkpoints::key(self.node.cluster(), &subject, matched.bucket);
+            let commands = checkpoints::read(shared::limits_of(limits, &subject).map(key));
+            if commands.is_empty() || connection.send(&commands).await?.iter().find_map(checkpoints::time_us).is_none()
+            {
+                uncharged.push(subject);
+            }
+        }
+        Ok(uncharged)
     }
 
     /// The strings that hold a number for each bucket.

@@ -8,6 +8,7 @@
 mod actor;
 mod batches;
 mod charges;
+mod checkpoints;
 mod commands;
 mod connection;
 mod history;
@@ -149,8 +150,12 @@ impl RedisAdapter {
         let intake = Arc::new(Intake::new(Arc::clone(&clock), options.token_expiry.is_some()));
         let now_us = schema::now_us(&*clock);
         let (connection, servers) = (Arc::default(), Arc::from(servers.0));
-        let importer =
-            Arc::new(Importer { node: Arc::clone(&node), clock: Arc::clone(&clock), servers: Arc::clone(&servers) });
+        let importer = Arc::new(Importer {
+            node: Arc::clone(&node),
+            clock: Arc::clone(&clock),
+            servers: Arc::clone(&servers),
+            skips_charged: false,
+        });
         let strict = Arc::new(StrictLimits::new(Arc::clone(&connection), Arc::clone(&clock), node.number()));
         let actor = RedisActor {
             node,
@@ -159,7 +164,7 @@ impl RedisAdapter {
             strict: Arc::clone(&strict),
             link: Link::new(servers, connection),
             token_expiry: options.token_expiry.unwrap_or_default(),
-            importer: options.imports.then(|| Arc::clone(&importer)),
+            importer: options.imports.then(|| Importer { skips_charged: true, ..Importer::clone(&importer) }),
             tally: Tally::new(Arc::clone(&intake), now_us),
             reader: Reader::new(now_us),
             told: Told::default(),

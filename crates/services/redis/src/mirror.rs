@@ -1,5 +1,6 @@
 //! The write-behind mirror: units admitted within the window, and counts, that Redis is to be told of. Pure.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::intake::{Counts, Decision};
@@ -8,7 +9,7 @@ use crate::schema::{Subject, WINDOW_US};
 /// The most units of an endpoint that are kept, the latest: as many as any older limiter counts up to.
 const MAX_UNITS: u64 = 100_000;
 
-/// The most endpoints that are mirrored at once, and the most decisions that are kept for them. Others are left out.
+/// The most endpoints that are mirrored at once, and the most decisions that are kept for them. Reaching either evicts endpoints.
 const MAX_SUBJECTS: usize = 200_000;
 const MAX_RUNS: usize = 1 << 21;
 
@@ -110,15 +111,43 @@ impl Mirror {
         Self { subjects: BTreeMap::new(), changed: BTreeSet::new(), next_number, runs: 0, dropped: 0 }
     }
 
+    /// Frees an eighth of the mirror if it is full. Call it before each [`count`](Self::count).
+    pub(crate) fn evict_if_full(&mut self, shared: &BTreeSet<Subject>) {
+        if self.subjects.len() >= MAX_SUBJECTS {
+            self.evict(MAX_SUBJECTS / 8, |_| 1, shared);
+        }
+        if self.runs >= MAX_RUNS {
+            self.evict(MAX_RUNS / 8, |traffic| traffic.runs.len(), shared);
+        }
+    }
+
+    /// Evicts endpoints until their sizes add up to `wanted`. The largest prefix goes first. Within it, `shared` endpoints
+    /// and those with unsent updates go last.
+    fn evict(&mut self, mut wanted: usize, size: fn(&Traffic) -> usize, shared: &BTreeSet<Subject>) {
+        let mut sizes = BTreeMap::<&str, usize>::new();
+        for (subject, traffic) in &self.subjects {
+            *sizes.entry(subject.parts().0).or_default() += size(traffic);
+        }
+
+        let ranked = self.subjects.iter().map(|(subject, traffic)| {
+            let worth = (shared.contains(subject), self.changed.contains(subject));
+            (Reverse(sizes[subject.parts().0]), worth, Reverse(size(traffic)), subject.clone())
+        });
+        for (.., subject) in ranked.collect::<BTreeSet<_>>() {
+            let Some(traffic) = self.subjects.remove(&subject) else { continue };
+            self.changed.remove(&subject);
+            self.runs -= traffic.runs.len();
+            self.dropped += traffic.runs.range(traffic.sent..).map(|run| run.count).sum::<u64>();
+            wanted = wanted.saturating_sub(size(&traffic));
+            if wanted == 0 {
+                return;
+            }
+        }
+    }
+
     /// Counts a decision.
     pub(crate) fn count(&mut self, decision: Decision) {
         let Decision { subject, at_us, units, counted_from, counts } = decision;
-        let is_full = self.subjects.len() >= MAX_SUBJECTS && !self.subjects.contains_key(&subject);
-        if is_full || self.runs >= MAX_RUNS {
-            self.dropped += units;
-            return;
-        }
-
         let traffic = self.subjects.entry(subject.clone()).or_default();
         traffic.counts.add(&counts);
         let before = traffic.runs.len();
@@ -290,5 +319,17 @@ mod tests {
             (update.trims, update.extends)
         });
         assert_eq!(due, [(true, true), (false, false), (true, false), (false, false), (true, true)]);
+    }
+
+    #[test]
+    fn eviction_spares_small_prefixes_and_shared_endpoints() {
+        let mut mirror = Mirror::new(0);
+        mirror.count(decision("sent", SECOND_US, 1));
+        mirror.updates(SECOND_US);
+        mirror.count(Decision { subject: Subject::new("a", "quiet"), ..decision("", SECOND_US, 1) });
+        ["a", "b", "c"].into_iter().for_each(|endpoint| mirror.count(decision(endpoint, SECOND_US, 1)));
+        mirror.evict(2, |_| 1, &[Subject::new("app", "a")].into());
+        assert_eq!(told(&mut mirror, SECOND_US), "quiet[1×1]+1 a[1×1]+1 c[1×1]+1");
+        assert_eq!((mirror.dropped, mirror.runs), (1, 3));
     }
 }

@@ -22,6 +22,9 @@ const READ_BACK_EVERY: Duration = Duration::from_secs(1);
 /// Time by which clocks may be ahead, in microseconds. Requests further ahead are of clocks that are wrong, and count for nobody.
 pub(crate) const AHEAD_US: i64 = 2_000_000;
 
+/// Interval at which a checkpoint advances without legacy requests, in microseconds. It bounds what a new leader reads.
+const CHECKPOINT_EVERY_US: i64 = 5_000_000;
+
 /// Deadline of a bucket to be charged.
 const CHARGE_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -33,6 +36,10 @@ pub(crate) struct Reader {
     read_back: Instant,
     /// Time up to which everything was read, in Unix microseconds.
     read_until_us: i64,
+    /// Time since which this cluster mirrors its requests, in Unix microseconds.
+    pub(crate) mirrored_since_us: i64,
+    /// Checkpoints that Redis does not have yet: at most one for each followed endpoint and bucket.
+    pub(crate) unsaved: BTreeMap<(Subject, BucketId), i64>,
 }
 
 /// Requests to an endpoint that are charged.
@@ -46,15 +53,22 @@ struct Known {
     counted_until_us: i64,
     /// Buckets that this node led when it read last, with the units that could not be charged then.
     led: BTreeMap<BucketId, u64>,
+    /// For each bucket, the time up to which legacy requests are charged, in Unix microseconds.
+    checkpoints: BTreeMap<BucketId, i64>,
+    /// Time of the newest legacy request read so far, in Unix microseconds. A later read may start after it.
+    newest_us: i64,
 }
 
 /// An endpoint to be read, and the buckets that are charged.
 pub(crate) struct Led {
     pub(crate) subject: Subject,
-    buckets: Vec<Matched>,
+    pub(crate) buckets: Vec<Matched>,
     /// This node has just begun to lead one of them, which lacks what requests took before.
     pub(crate) is_new: bool,
+    /// Start of the range to read, in Unix microseconds.
     pub(crate) from_us: i64,
+    /// Start of the part of that range that [`Charges`] deduplicates.
+    recent_us: i64,
 }
 
 /// Units to be charged to a bucket.
@@ -64,6 +78,8 @@ pub(crate) enum Charge {
     More(u64),
     /// As many as it takes until this number is missing.
     UpTo(u64),
+    /// Like `UpTo(missing)`, but no more than the `unknown` units that this cluster did not admit itself.
+    Restore { missing: u64, unknown: u64 },
 }
 
 /// A charge for requests to an endpoint.
@@ -73,6 +89,8 @@ pub(crate) struct Due {
     charge: Charge,
     /// Units that the bucket owes when it is charged.
     owes: u64,
+    /// The bucket's checkpoint after the charge.
+    checkpoint_us: i64,
 }
 
 impl Charge {
@@ -80,6 +98,7 @@ impl Charge {
     pub(crate) fn units(self) -> u64 {
         match self {
             Self::More(units) | Self::UpTo(units) => units,
+            Self::Restore { missing, unknown } => missing.min(unknown),
         }
     }
 }
@@ -87,11 +106,19 @@ impl Charge {
 impl Reader {
     pub(crate) fn new(now_us: i64) -> Self {
         let now = Instant::now();
-        Self { subjects: BTreeMap::new(), read: now, read_back: now, read_until_us: now_us }
+        Self {
+            subjects: BTreeMap::new(),
+            read: now,
+            read_back: now,
+            read_until_us: now_us,
+            mirrored_since_us: now_us,
+            unsaved: BTreeMap::new(),
+        }
     }
 
     /// Reads these endpoints from now on, and no others.
     pub(crate) fn follow(&mut self, shared: &BTreeSet<Subject>) {
+        self.unsaved.retain(|(subject, _), _| shared.contains(subject));
         let mut known = std::mem::take(&mut self.subjects);
         self.subjects =
             shared.iter().map(|subject| (subject.clone(), known.remove(subject).unwrap_or_default())).collect();
@@ -112,11 +139,12 @@ impl Reader {
 
             // Whoever leads a bucket again may have missed what another has charged.
             known.led.retain(|bucket, _| buckets.iter().any(|matched| matched.bucket == *bucket));
+            known.checkpoints.retain(|bucket, _| known.met.contains(bucket));
             let is_new = known.led.len() < buckets.len();
 
             // What is read again later must be known from the beginning.
             let from_us = if is_new || reads_back { back_us } else { again_us };
-            Led { subject: subject.clone(), buckets, is_new, from_us }
+            Led { subject: subject.clone(), buckets, is_new, from_us, recent_us: from_us }
         });
         led.filter(|led| !led.buckets.is_empty()).collect()
     }
@@ -134,8 +162,22 @@ impl Reader {
         }
     }
 
-    /// Charges for the requests of an endpoint that are not charged yet. A bucket that this node has just begun to lead lacks at least what all requests took
-    /// that Redis knows of: so a limit goes on where an older limiter, or a cluster that has lost its data, has left it.
+    /// Takes the `stored` checkpoint of each bucket, and extends the range to read back to those of newly led buckets.
+    pub(crate) fn resume(&mut self, led: &mut Led, stored: impl Iterator<Item = Option<i64>>, now_us: i64) {
+        let Some(known) = self.subjects.get_mut(&led.subject) else { return };
+        let buckets = led.buckets.iter().map(|matched| matched.bucket).zip(stored);
+        for (bucket, stored) in buckets.filter(|(bucket, _)| !known.led.contains_key(bucket)) {
+            let checkpoint_us = stored.max(known.checkpoints.get(&bucket).copied());
+            known.checkpoints.extend(checkpoint_us.map(|at_us| (bucket, at_us)));
+            let from_us = checkpoint_us.unwrap_or(self.mirrored_since_us).max(now_us - WINDOW_US);
+            led.from_us = led.from_us.min(from_us);
+        }
+    }
+
+    /// Returns the charges for an endpoint's uncharged requests.
+    ///
+    /// A newly led bucket resumes at its checkpoint. Without one, it takes over the last minute from the legacy limiters,
+    /// or from a cluster that has lost its data.
     pub(crate) fn due(&mut self, led: Led, members: &[(Vec<u8>, f64)], now_us: i64) -> Vec<Due> {
         let oldest_us = self.read_until_us.saturating_sub(READ_BACK_US);
         let spent = |matched: &Matched| self.seconds_of(matched.bucket).spent(&matched.limit.algorithm, now_us);
@@ -145,13 +187,26 @@ impl Reader {
         // A bucket that is new here is charged with what was counted, and owes what came later.
         let others = members.iter().filter(|(member, _)| !is_own(member)).map(|(_, score)| time_of(*score));
         let later = others.clone().filter(|at_us| *at_us >= known.counted_until_us).count() as u64;
-        let newly = known.charges.next(others, oldest_us);
-        let due = |(matched, spent): (Matched, u64)| {
-            let (charge, owes) = match known.led.get(&matched.bucket) {
-                Some(owed) => (Charge::More(owed.saturating_add(newly)), 0),
-                None => (Charge::UpTo(spent), later),
+        let newly = known.charges.next(others.clone().filter(|at_us| *at_us >= led.recent_us), oldest_us);
+        let newest_us = others.clone().fold(known.newest_us.max(now_us - READ_BACK_US), i64::max);
+        known.newest_us = newest_us;
+        let due = |(matched, missing): (Matched, u64)| {
+            let (charge, owes) = match (known.led.get(&matched.bucket), known.checkpoints.get(&matched.bucket)) {
+                (Some(owed), _) => (Charge::More(owed.saturating_add(newly)), 0),
+                (None, Some(checkpoint_us)) => {
+                    let missed = Seconds::of_times(others.clone().filter(|at_us| at_us > checkpoint_us));
+                    (Charge::More(missed.spent(&matched.limit.algorithm, now_us)), 0)
+                }
+                (None, None) => {
+                    let mirrored = self.mirrored_since_us..known.counted_until_us;
+                    let own =
+                        members.iter().filter(|(member, score)| is_own(member) && mirrored.contains(&time_of(*score)));
+                    let unknown = known.seconds.total().saturating_sub(own.count() as u64);
+                    (Charge::Restore { missing, unknown }, later)
+                }
             };
-            Due { subject: led.subject.clone(), matched, charge, owes }
+            let checkpoint_us = if owes == 0 { newest_us } else { known.counted_until_us - 1 };
+            Due { subject: led.subject.clone(), matched, charge, owes, checkpoint_us }
         };
         led.buckets.into_iter().zip(spent).map(due).collect()
     }
@@ -163,9 +218,18 @@ impl Reader {
             (true, _) => due.owes,
             (false, Charge::More(units)) => units,
             // As for a bucket that is new here.
-            (false, Charge::UpTo(_)) => return,
+            (false, Charge::UpTo(_) | Charge::Restore { .. }) => return,
         };
-        known.led.insert(due.matched.bucket, owed);
+        let bucket = due.matched.bucket;
+        known.led.insert(bucket, owed);
+
+        let before_us = known.checkpoints.get(&bucket).copied().unwrap_or(0);
+        let is_old = due.checkpoint_us.saturating_sub(before_us) >= CHECKPOINT_EVERY_US;
+        if is_charged && (is_old || due.charge.units() > 0) {
+            let checkpoint_us = due.checkpoint_us.max(before_us);
+            known.checkpoints.insert(bucket, checkpoint_us);
+            self.unsaved.insert((due.subject.clone(), bucket), checkpoint_us);
+        }
     }
 
     /// All requests that a bucket has met, to whichever endpoint.
@@ -197,9 +261,13 @@ pub(crate) async fn charge_bucket(node: &Node, matched: Matched, charge: Charge)
     let limit = matched.limit.name.clone();
     let charging = async {
         match charge {
-            Charge::More(0) | Charge::UpTo(0) => Ok(()),
+            _ if charge.units() == 0 => Ok(()),
             Charge::More(units) => node.charge(matched, units).await,
             Charge::UpTo(missing) => node.charge_up_to(matched, missing).await,
+            Charge::Restore { missing, unknown } => {
+                let usage = node.usage(matched.clone()).await?;
+                node.charge_up_to(matched, missing.min(usage.saturating_add(unknown))).await
+            }
         }
     };
     let charged = match timeout(CHARGE_DEADLINE, charging).await {

@@ -30,6 +30,13 @@ impl Seconds {
         seconds
     }
 
+    /// Counts requests by their times, in Unix microseconds.
+    pub(crate) fn of_times(times_us: impl Iterator<Item = i64>) -> Self {
+        let mut seconds = Self::default();
+        times_us.for_each(|at_us| seconds.add(at_us.div_euclid(SECOND_US), 1));
+        seconds
+    }
+
     /// Adds requests of a second.
     pub(crate) fn add(&mut self, second: i64, count: u64) {
         if count > 0 {

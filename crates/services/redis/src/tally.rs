@@ -23,13 +23,21 @@ pub(crate) struct Tally {
     pub(crate) mirror: Mirror,
     /// Endpoints with a shared limit. Only of these the units of a request count each: older limiters know requests, not costs.
     pub(crate) shared: BTreeSet<Subject>,
+    /// Prefixes to which tokens are bound. They are tracked beyond [`MAX_PREFIXES`], so invented prefixes cannot displace them.
+    pub(crate) bound_prefixes: BTreeSet<String>,
     /// Prefixes of requests that were admitted, with the time of the last one.
     prefixes: BTreeMap<String, Instant>,
 }
 
 impl Tally {
     pub(crate) fn new(intake: Arc<Intake>, now_us: i64) -> Self {
-        Self { intake, mirror: Mirror::new(now_us), shared: BTreeSet::new(), prefixes: BTreeMap::new() }
+        Self {
+            intake,
+            mirror: Mirror::new(now_us),
+            shared: BTreeSet::new(),
+            bound_prefixes: BTreeSet::new(),
+            prefixes: BTreeMap::new(),
+        }
     }
 
     /// Counts the decisions that wait.
@@ -42,6 +50,7 @@ impl Tally {
             let admitted = decision.counts.total.saturating_sub(decision.counts.blocked);
             let units =
                 if self.shared.contains(&decision.subject) { decision.units } else { decision.units.min(admitted) };
+            self.mirror.evict_if_full(&self.shared);
             self.mirror.count(Decision { units, ..decision });
         }
     }
@@ -50,15 +59,17 @@ impl Tally {
         let (prefix, _) = decision.subject.parts();
         if let Some(last) = self.prefixes.get_mut(prefix) {
             *last = now;
-        } else if decision.units > 0 && self.prefixes.len() < MAX_PREFIXES {
+        } else if decision.units > 0 && (self.prefixes.len() < MAX_PREFIXES || self.bound_prefixes.contains(prefix)) {
             self.prefixes.insert(prefix.to_owned(), now);
         }
     }
 
-    /// Prefixes of late requests.
+    /// Prefixes of recent requests, those of bound tokens first.
     pub(crate) fn prefixes(&mut self) -> impl Iterator<Item = &str> {
         self.prefixes.retain(|_, last| last.elapsed() < PREFIX_LASTS);
-        self.prefixes.keys().map(String::as_str)
+        let (bound, others): (Vec<_>, Vec<_>) =
+            self.prefixes.keys().map(String::as_str).partition(|prefix| self.bound_prefixes.contains(*prefix));
+        bound.into_iter().chain(others)
     }
 
     /// Waits for an operation, and goes on counting decisions however long it takes.
