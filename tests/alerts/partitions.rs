@@ -91,7 +91,7 @@ async fn check_message() {
         assert_eq!(after, 0, "node {old} told {receiver} while it was cut off: {told:?}");
     }
     let stale = scene.cluster.ask(old, Method::GET, "/v1/alerts", Value::Null).await.expect("it answers");
-    assert_eq!(stale.body["waiting"].as_array().map(Vec::len), Some(2), "it knows no better: {stale:?}");
+    assert_eq!(stale.status, 503, "its ledger is stale: {stale:?}");
     network.mend(old);
     let knows = async || scene.alerts_at(old).await["waiting"] == json!([]);
     until("it learns that others have sent them", SOON, knows).await;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::Instant;
+use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::cluster::{Cluster, HEALED};
-use tollgate_test_support::http::Answer;
+use tollgate_test_support::http::{Answer, client};
 use tollgate_test_support::wait::until;
 
 use crate::load::put_limits;
@@ -41,6 +42,43 @@ async fn admitted_degraded(cluster: &Cluster, policy: &str) -> u64 {
     admitted
 }
 
+async fn check_batches(cluster: &Cluster) {
+    for (policy, granted) in [("local", BURST / 3), ("deny", 0), ("allow", 40)] {
+        let request = json!({"endpoint": policy, "labels": {"user": "batch"}, "count": 40});
+        let batch = cluster.post(3, "/v1/acquire_batch", request).await.body;
+        assert_eq!((&batch["granted"], &batch["degraded"]), (&json!(granted), &json!(true)), "{policy}: {batch}");
+        for _call in 0..granted.min(5) {
+            let report = json!({"batch_id": batch["batch_id"], "failed": 1, "succeeded": 0, "latency_ms": 5});
+            assert_eq!(cluster.post(3, "/v1/report", report).await.status, 200, "{policy}");
+        }
+    }
+    let batch = cluster.post(3, "/v1/acquire_batch", json!({"endpoint": "allow", "count": 1})).await;
+    assert_eq!(batch.body["reason"], "breaker_open", "{batch:?}");
+}
+
+async fn check_stale_reads(cluster: &Cluster) {
+    let (url, client) = (&cluster.urls()[2], client());
+    let read = async |path: &str, cache_control: &str| {
+        let request = client.get(format!("{url}/v1/{path}")).header("cache-control", cache_control);
+        let response = request.send().await.expect("the node responds");
+        (response.status().as_u16(), response.headers().contains_key("tollgate-stale"))
+    };
+    until("the lease has expired", HEALED, async || read("limits", "").await.1).await;
+
+    for path in ["alerts", "audit", "mode", "providers", "routes", "silences", "tokens"] {
+        assert_eq!((read(path, "").await.0, read(path, "max-stale").await), (503, (200, true)), "{path}");
+    }
+    for path in ["limits", "limits/deny", "cluster", "stats", "llm/stats", "analytics"] {
+        assert_eq!(read(path, "").await, (200, true), "{path}");
+    }
+    for (command, code, prints) in
+        [("alerts", 2, false), ("backup", 2, false), ("limits", 2, true), ("cluster", 1, true)]
+    {
+        let output = tollgate().args([command, "--url", url]).output().expect("the binary starts");
+        assert_eq!((output.status.code(), !output.stdout.is_empty()), (Some(code), prints), "{command}: {output:?}");
+    }
+}
+
 #[tokio::test]
 async fn without_a_quorum_each_limit_decides_as_it_says() {
     let mut cluster = Cluster::of_three().await;
@@ -72,6 +110,9 @@ async fn without_a_quorum_each_limit_decides_as_it_says() {
     );
     assert_eq!(admitted_degraded(&cluster, "deny").await, 0);
     assert_eq!(admitted_degraded(&cluster, "allow").await, 40);
+    check_stale_reads(&cluster).await;
+    check_batches(&cluster).await;
+    assert!(cluster.metric(3, "tollgate_fallback_active").await > 0.0);
     cluster.start(1);
     cluster.start(2);
     cluster.ready().await;
@@ -80,4 +121,5 @@ async fn without_a_quorum_each_limit_decides_as_it_says() {
         let answer = cluster.acquire(3, policy, "another").await;
         assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{policy}: {answer:?}");
     }
+    until("the fallback has ended", HEALED, async || cluster.metric(3, "tollgate_fallback_active").await < 1.0).await;
 }

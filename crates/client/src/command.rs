@@ -15,6 +15,7 @@ mod operations;
 mod outcome;
 mod provider_arguments;
 mod rendering;
+mod staleness;
 mod subcommands;
 mod submission;
 mod table;
@@ -84,7 +85,7 @@ pub async fn execute(command: &Command, connection: &Connection, is_terminal: bo
         Ok(reply) => reply,
         Err(failure) => return Outcome::failed(failure),
     };
-    let outcome = rendering::render(command, &reply, is_terminal);
+    let outcome = staleness::check(rendering::render(command, &reply, is_terminal), &reply);
     if connection.json { outcome.with_raw(&reply.body) } else { outcome }
 }
 

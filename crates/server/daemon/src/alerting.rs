@@ -78,7 +78,7 @@ fn busy(sample: &Sample) -> Sample {
 /// Shows how the alerts stand where group 0 is led: elsewhere they would be counted once more.
 fn show(node: &Node, telemetry: &Telemetry) {
     let options = node.alert_options();
-    let is_leader = node.leader() == Some(node.number());
+    let is_leader = node.leader() == Some(node.number()) && node.has_lease();
     let (mut firing, mut waiting) = (BTreeMap::<Severity, usize>::new(), 0);
 
     // Only the leader of group 0 shows the alerts, or a sum over all nodes would count each of them several times.

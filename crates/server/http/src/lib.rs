@@ -17,6 +17,7 @@ mod place;
 mod proxies;
 mod respond;
 mod routes;
+mod stale_reads;
 
 use std::sync::Arc;
 
@@ -63,6 +64,7 @@ impl Api {
         let (gateway, pages, proxies) = (Arc::clone(llm.gateway()), Arc::new(pages), Arc::new(proxies));
         let router =
             calls::router(Arc::clone(&llm)).merge(routes.layer(Extension(llm)).layer(Extension(Arc::new(jobs))));
+        let router = stale_reads::guard(router, Arc::clone(&gateway));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
         let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
         let router = calls::with_errors_of_providers(protocol::guard(router));

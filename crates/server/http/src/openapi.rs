@@ -4,10 +4,11 @@
 
 use tollgate_api::Problem;
 use utoipa::OpenApi as _;
-use utoipa::openapi::{Content, OpenApi, Ref, RefOr};
+use utoipa::openapi::{Content, OpenApi, Ref, RefOr, Response};
 
 use crate::jobs::Jobs;
 use crate::routes::{DOCUMENT, Decisions, Management};
+use crate::stale_reads;
 
 #[derive(utoipa::OpenApi)]
 #[openapi(
@@ -42,6 +43,7 @@ fn generate() -> String {
     }
 
     name_operations(&mut document);
+    add_stale_reads(&mut document);
     add_problems(&mut document);
     document.to_pretty_json().expect("the document is JSON")
 }
@@ -59,6 +61,15 @@ fn name_operations(document: &mut OpenApi) {
                 operation.tags.take_if(|tags| tags.is_empty());
             }
         }
+    }
+}
+
+/// Adds the 503 of the reads that need a quorum.
+fn add_stale_reads(document: &mut OpenApi) {
+    let paths = document.paths.paths.iter_mut().filter(|(path, _)| stale_reads::is_rejected(path));
+    for operation in paths.filter_map(|(_, item)| item.get.as_mut()) {
+        let response = Response::new("This node has no quorum. `Cache-Control: max-stale` reads its stale copy");
+        operation.responses.responses.insert("503".to_owned(), response.into());
     }
 }
 

@@ -287,7 +287,7 @@ impl Telemetry {
         self.parts.mode(mode);
     }
 
-    /// True if something stands in for what is not reached.
+    /// Sets whether limits follow their `on_unavailable`.
     pub fn fallback(&self, is_active: bool) {
         self.parts.fallback(is_active);
     }

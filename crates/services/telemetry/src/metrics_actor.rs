@@ -108,6 +108,7 @@ impl MetricsActor {
 
         self.telemetry.mode(node.mode());
         let sample = self.sampler.sample(&self.telemetry, &now);
+        self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0);
         self.telemetry.tell(whole_seconds(now.at - self.started), sample);
     }
 }

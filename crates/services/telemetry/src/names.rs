@@ -97,7 +97,7 @@ pub(crate) const BREAKER_TRIPS: Metric =
     metric("tollgate_breaker_trips_total", "How often the circuit breaker opened.");
 pub(crate) const MODE: Metric = metric("tollgate_mode", "How the node works: 0 normal, 1 reduced, 2 emergency.");
 pub(crate) const FALLBACK_ACTIVE: Metric =
-    metric("tollgate_fallback_active", "1 while something stands in for what is not reached, else 0.");
+    metric("tollgate_fallback_active", "1 while a quorum is lost or requests are decided by on_unavailable, else 0.");
 pub(crate) const REDIS_AVAILABLE: Metric =
     metric("tollgate_redis_available", "1 while Redis is reached, else 0; 0 without Redis.");
 pub(crate) const REDIS_FAILURES: Metric = metric("tollgate_redis_failures_total", "Operations on Redis that failed.");

@@ -187,3 +187,90 @@ fn a_subscriber_is_served_by_what_it_loses_from_the_start() {
     drop(telemetry.subscribe("alerts"));
     check(&telemetry.render(&FIGURES), &[r#"tollgate_samples_dropped_total{subscriber="alerts"} 0"#]);
 }
+
+fn record_requests(telemetry: &Telemetry) {
+    let values: Vec<_> = (0..=200).map(|number| number.to_string()).collect();
+    telemetry.know_one(&limit("many", "tier", &values.iter().map(String::as_str).collect::<Vec<_>>(), false));
+    decide(telemetry, "search", "pro", &verdict(&[("shadow", false, true)]));
+    decide(telemetry, "search", "pro", &Verdict { degraded: true, ..verdict(&[("pro", false, false)]) });
+    let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+    let request = Request { prefix: "app", endpoint: "e", labels: &[], costs, inline: &[], patience, reserve: None };
+    telemetry.slice_granted(&request, 1, 1);
+    telemetry.batch(BatchOutcome::Partial, 1, 0.5);
+    telemetry.llm_call(&LlmCall {
+        provider: "p",
+        model: "m",
+        is_answered: true,
+        outcome: "answered",
+        input_tokens: 1,
+        output_tokens: 1,
+        tokens_saved: 0,
+        cost_micros: 1,
+        is_slow: Some(true),
+    });
+}
+
+fn record_cluster(telemetry: &Telemetry) {
+    use tollgate_node::{ClusterStatus, Duty, NodeStatus, ShardStatus};
+
+    for event in [
+        Event::Committed { shard: 0, took_ns: 1 },
+        Event::Stored { group: 0, took_ns: 1 },
+        Event::Forwarded { shard: 0 },
+        Event::DenialRecalled { shard: 0 },
+        Event::TookOver { shard: 0, leadership: 1 },
+        Event::ClockLate { shard: 0 },
+        Event::ActorRestarted { shard: 0 },
+        Event::GroupFailed { group: 0 },
+        Event::SnapshotSaved { group: 0, bytes: 1 },
+        Event::Overlooked { subjects: 1 },
+        Event::Delivering { message: 1, outcome: DeliveryOutcome::GivenUp(()) },
+    ] {
+        telemetry.on(event);
+    }
+    let nodes = vec![NodeStatus { id: 1, http: None, peer: String::new(), alive: true, leads: 0, duty: Duty::Serving }];
+    let shards = vec![ShardStatus { id: 0, leader: None, leads: false, replicas: Vec::new(), term: 1, running: true }];
+    telemetry.cluster.show(1, &ClusterStatus { nodes, shards, leader: Some(1), term: 1, has_lease: true, ready: true });
+    telemetry.cluster.show_disk(&tollgate_alerts::sample::Disk { has_failed: false, fill: Some(0.5) });
+}
+
+async fn record_services(telemetry: &Telemetry) {
+    telemetry.queue(1, 2);
+    telemetry.breakers(BreakerState::Open, 1);
+    telemetry.mode(Mode::Reduced);
+    telemetry.fallback(true);
+    telemetry.redis_answered(Duration::from_millis(1));
+    telemetry.redis_failed();
+    telemetry.redis_dropped(1);
+    telemetry.alerts_firing(Severity::Info, 1);
+    telemetry.alert_message(ReceiverKind::Slack, DeliveryOutcome::Delivered(()));
+    telemetry.alert_messages_waiting(1);
+    telemetry.job_attempt("q", JobOutcome::Answered);
+    for failed in 0..2 {
+        telemetry.job_queues(&[("q".to_owned(), JobLoad { failed, is_ready: true, ..JobLoad::default() })].into());
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+
+    let mut slow = telemetry.subscribe("slow");
+    (0..100).for_each(|second| telemetry.tell(second, Sample::default()));
+    slow.next().await;
+}
+
+/// `tests/architecture/metrics.rs` checks that the server calls these recorders.
+#[tokio::test(start_paused = true)]
+async fn every_metric_moves() {
+    let telemetry = Telemetry::new(true);
+    record_requests(&telemetry);
+    record_cluster(&telemetry);
+    record_services(&telemetry).await;
+
+    let text = telemetry.render(&Figures { is_full: true, ..FIGURES });
+    let moved = text.lines().filter(|line| !line.ends_with(" 0")).filter_map(|line| line.split([' ', '{']).next());
+    let moved: Vec<_> = moved.map(|name| name.trim_end_matches("_count")).collect();
+    let declared = include_str!("names.rs").split(": Metric =").skip(1).filter_map(|rest| rest.split('"').nth(1));
+
+    // The operating system supplies the process metrics.
+    let still: Vec<_> =
+        declared.filter(|name| !moved.contains(name) && !name.starts_with("tollgate_process_")).collect();
+    assert!(still.is_empty(), "these metrics stay at 0: {still:?}");
+}

@@ -146,6 +146,11 @@ pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
         shards_led: gateway.node().shard_status().iter().filter(|shard| shard.leads).count(),
         store_healthy: gateway.node().storage_health().is_healthy(),
     };
+
+    // The sampler sets the gauge too, but up to a second after the first degraded response.
+    if gateway.node().lacks_any_quorum() {
+        gateway.telemetry().fallback(true);
+    }
     gateway.telemetry().know(&gateway.node().limits());
     let text = gateway.telemetry().render(&figures);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
