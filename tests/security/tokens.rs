@@ -73,7 +73,7 @@ async fn a_token_is_good_at_every_node_until_it_is_revoked() {
         let alive = if with_dead_node { &urls[..2] } else { &urls[..] };
         for url in alive {
             assert_eq!(acquire(url, &token, one()).await, 200);
-            let forbidden = send(url, &[("x-api-key", &token)], Method::GET, "/v1/limits", Value::Null).await;
+            let forbidden = send(url, &[("x-api-key", &token)], Method::GET, "/v1/stats", Value::Null).await;
             assert_eq!(forbidden.status, 403, "{forbidden:?}");
             assert_eq!(acquire(url, &token[..token.len() - 1], one()).await, 401, "a part of it");
         }
@@ -124,6 +124,41 @@ async fn a_token_sees_and_takes_only_what_it_is_bound_to() {
             assert_eq!(read.body["remaining"], 7);
         }
     }
+}
+
+#[tokio::test]
+async fn a_bound_token_reads_only_the_limits_that_its_requests_can_match() {
+    let cluster = Cluster::of(&places(1)).await;
+    let url = &cluster.urls()[0];
+    let limits = [
+        ("global", json!({"rate": 0}), 200),
+        ("own", json!({"rate": 0, "prefix": "web"}), 200),
+        ("shared", json!({"rate": 0, "match": {"tier": ["free", "gold"], "endpoint": "e"}, "by": ["tier", "ip"]}), 200),
+        ("other-prefix", json!({"rate": 0, "prefix": "shop"}), 404),
+        ("other-label", json!({"rate": 0, "match": {"tier": "gold"}}), 404),
+        ("other-token", json!({"rate": 0, "match": {"token": "shop"}}), 404),
+        ("proxy", json!({"rate": 0, "match": {"provider": "example"}}), 404),
+    ];
+    for (name, limit, _) in &limits {
+        cluster.put_limit(1, name, limit.clone()).await;
+    }
+    let admin = create(url, "", &["--name", "admin", "--scope", "admin"]);
+    let bound =
+        |scope| create(url, &admin, &["--name", scope, "--scope", scope, "--prefix", "web", "--label", "tier=free"]);
+    let get = async |token: &str, path: &str| send(url, &[("api-key", token)], Method::GET, path, Value::Null).await;
+
+    for token in [bound("acquire"), bound("read")] {
+        let list = get(&token, "/v1/limits").await.body;
+        let list = list["limits"].as_array().expect("a list");
+        assert_eq!(list.iter().map(|limit| &limit["name"]).collect::<Vec<_>>(), ["global", "own", "shared"]);
+        assert_eq!((&list[2]["match"], &list[2]["by"]), (&json!({"endpoint": "e"}), &json!(["ip"])));
+        for (name, _, status) in &limits {
+            let limit = get(&token, &format!("/v1/limits/{name}")).await;
+            assert_eq!((limit.status, limit.body.to_string().contains("gold")), (*status, false), "{name}");
+        }
+        assert_eq!(send(url, &[("api-key", &token)], Method::DELETE, "/v1/limits/own", Value::Null).await.status, 403);
+    }
+    assert_eq!(get(&bound("llm"), "/v1/limits").await.status, 403);
 }
 
 #[tokio::test]

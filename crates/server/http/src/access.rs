@@ -85,6 +85,11 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     }
 }
 
+/// True for the routes of limit definitions, whose handlers filter by the token.
+fn is_limit_definition(path: &str) -> bool {
+    path == "/v1/limits" || path.starts_with("/v1/limits/")
+}
+
 /// True if a request of the scope `admin` changes the cluster. The others concern the node alone: whoever looks for a fault asks them of one that
 /// is cut off, too.
 fn changes_cluster(method: &Method, path: &str) -> bool {
@@ -124,14 +129,21 @@ async fn answer(
     next: Next,
 ) -> Result<Response, AccessError> {
     // By the head alone, so that nothing is read of those who may not ask.
-    let grant = gateway.authorize(caller, scope)?;
+    let reads_limits = scope == Scope::Read && is_limit_definition(request.uri().path());
+    let (grant, scope) = match gateway.authorize(caller, scope) {
+        // A client needs the limits for its local fallback.
+        Err(error @ AccessError::Scope(_)) if reads_limits => {
+            (gateway.authorize(caller, Scope::Acquire).map_err(|_| error)?, Scope::Acquire)
+        }
+        authorized => (authorized?, scope),
+    };
 
     if scope == Scope::Admin && changes_cluster(request.method(), request.uri().path()) {
         gateway.check_contact(caller)?;
     }
 
     // A token for some prefixes or labels shows what all together do to nobody.
-    if scope == Scope::Read && grant.is_bound() && !request.uri().path().starts_with("/v1/buckets/") {
+    if scope == Scope::Read && grant.is_bound() && !reads_limits && !request.uri().path().starts_with("/v1/buckets/") {
         return Err(AccessError::Bound);
     }
 

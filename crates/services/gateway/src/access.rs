@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Tenant, Token};
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Grouping, Limit, Pattern};
 use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
@@ -157,6 +157,35 @@ impl Grant {
         let Some(token) = &self.token else { return Ok(()) };
         token.labels.iter().for_each(|(name, value)| labels.set(name, value));
         if token.covers(prefix) { Ok(()) } else { Err(AccessError::Bound) }
+    }
+
+    /// A limit as it applies to this token; `None` if no request with the token can match it.
+    ///
+    /// The labels that the token sets are removed from `match` and `by`. They are constant for its requests, a client's fallback
+    /// does not know them, and their patterns may name other tenants.
+    pub fn view_of(&self, limit: &Limit) -> Option<Limit> {
+        let mut view = limit.clone();
+        let restricted = self.token.as_ref().filter(|token| token.is_bound() || !token.scopes.allow(Scope::Read));
+        let Some(token) = restricted else { return Some(view) };
+
+        // Only calls to providers have the labels `token` and `provider`.
+        let calls_providers = token.scopes.allow(Scope::Llm) || token.scopes.allow(Scope::Jobs);
+        let mut is_reachable = limit.prefix.as_ref().is_none_or(|prefix| token.covers(prefix));
+        view.selectors.retain(|selector| {
+            let fixed = token.labels.get(&selector.label);
+            is_reachable &= fixed.is_none_or(|value| selector.takes(value));
+            fixed.is_none()
+        });
+        for selector in &mut view.selectors {
+            if selector.label == TOKEN_LABEL {
+                is_reachable &= calls_providers && selector.takes(&token.name);
+                selector.any_of = vec![Pattern::new(&token.name)].into();
+            }
+            is_reachable &= calls_providers || selector.label != PROVIDER_LABEL;
+        }
+
+        view.by.retain(|entry| !token.labels.contains_key(Grouping::new(entry).label));
+        is_reachable.then_some(view)
     }
 
     /// Lets a bucket of a limit be read.
@@ -335,7 +364,7 @@ impl Gateway {
 #[cfg(test)]
 mod tests {
     use tollgate_auth::TokenKey;
-    use tollgate_limiter::{Algorithm, LimitName, Pace, Pattern, Selector};
+    use tollgate_limiter::{Algorithm, LimitName, Pace, Selector};
 
     use super::*;
 

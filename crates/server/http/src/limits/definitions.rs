@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -13,18 +14,26 @@ use crate::body::Json;
 use crate::place::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_gateway::Gateway;
+use tollgate_gateway::{Gateway, Grant};
 
 /// All limits, tiers among them, in the order of their names.
-#[cfg_attr(test, utoipa::path(get, path = "/v1/limits", responses((status = 200, description = "All limits", body = LimitList))))]
-pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<LimitList> {
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/limits",
+    responses((status = 200, description = "All limits, or those that the requests of a bound token can match", body = LimitList))
+))]
+pub(crate) async fn list(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+) -> axum::Json<LimitList> {
     let source = |limit: &Limit| match limit.name.provider() {
         Some(_) => LimitSource::Provider,
         None if gateway.node().is_from_file(limit) => LimitSource::File,
         None => LimitSource::Api,
     };
-    let document = |limit: &Limit| LimitDocument { source: Some(source(limit)), ..document_from_limit(limit) };
-    let limits = gateway.node().limits().iter().map(|(_, limit)| document(limit)).collect();
+    let document = |limit: &Limit| {
+        Some(LimitDocument { source: Some(source(limit)), ..document_from_limit(&grant.view_of(limit)?) })
+    };
+    let limits = gateway.node().limits().iter().filter_map(|(_, limit)| document(limit)).collect();
     axum::Json(LimitList { limits })
 }
 
@@ -39,10 +48,11 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Limi
 pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
+    Extension(grant): Extension<Grant>,
 ) -> Result<axum::Json<LimitDocument>, ProblemResponse> {
     let limits = gateway.node().limits();
-    let (_, limit) = limits.get(&name).ok_or_else(|| unknown(&name))?;
-    Ok(axum::Json(document_from_limit(limit)))
+    let limit = limits.get(&name).and_then(|(_, limit)| grant.view_of(limit)).ok_or_else(|| unknown(&name))?;
+    Ok(axum::Json(document_from_limit(&limit)))
 }
 
 fn unknown(name: &str) -> ProblemResponse {
