@@ -47,6 +47,11 @@ impl<T: Target> Api<T> {
         Self { target: self.target.with_deadline(deadline), ..self }
     }
 
+    /// Number of nodes that the client can send calls to, as last known. A load balancer counts as one.
+    pub fn known_nodes(&self) -> usize {
+        self.target.known_nodes()
+    }
+
     /// Asks for units, or with a cost of 0 only looks. A denial is an answer with `allowed: false`.
     ///
     /// Where a bucket is asked often and all its limits have `slices`, the client is granted units ahead and decides most requests by itself.

@@ -31,7 +31,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
 /// and labels) straight to the node that leads that shard. Who that is it asks the cluster itself, at first use, every
 /// 10 s while there are requests, and when a node fails; no request waits for it. A node that cannot be reached is passed
 /// over at once. Of all other failures the same holds as for [`Client`](crate::Client), with the next attempt at another
-/// node.
+/// node. For 4 s after a node goes down, `acquire` and `reserve` retry a 503 until their deadline, to outlast the election.
 pub type ClusterClient = Api<Cluster>;
 
 /// The nodes of a cluster, as the target of calls.
@@ -93,6 +93,10 @@ impl Target for Cluster {
 
     fn with_deadline(self, deadline: Duration) -> Self {
         Self { sender: self.sender.with_deadline(deadline), ..self }
+    }
+
+    fn known_nodes(&self) -> usize {
+        self.view.lock().known_nodes()
     }
 
     fn learn_answer(&self, request: &AcquireRequest<'_>, answer: &AcquireAnswer) {

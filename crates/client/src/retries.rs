@@ -13,6 +13,8 @@ const REPEAT_COST: u32 = 10;
 const MOST_SAVED: u32 = 10 * REPEAT_COST;
 /// Doublings after which the pause no longer grows, to keep it from overflowing.
 const MAX_DOUBLINGS: u32 = 6;
+/// Maximum delay between retries during an election.
+const ELECTION_DELAY: Duration = Duration::from_millis(250);
 
 /// The budget for repeats, shared by all calls of a client, and the chance that spreads them.
 #[derive(Debug)]
@@ -30,6 +32,11 @@ impl Retries {
     /// Counts a new call, which earns a part of a repeat.
     pub(crate) fn earn(&mut self) {
         self.saved = (self.saved + CALL_EARNS).min(MOST_SAVED);
+    }
+
+    /// Delay before a retry during an election. It uses no budget, because the election bounds the retries.
+    pub(crate) fn election_delay(&mut self) -> Duration {
+        ELECTION_DELAY.mul_f64(0.5 + self.random.f64() / 2.0)
     }
 
     /// Pause before the repeat that follows attempt number `attempt`, the first being

@@ -15,6 +15,11 @@ pub(crate) trait Route {
     /// True if the next attempt goes to a node that this call has not tried yet.
     fn has_other(&self) -> bool;
 
+    /// True if a 503 is probably due to an election, which the call should wait for.
+    fn awaits_leader(&self) -> bool {
+        false
+    }
+
     /// Is told how an attempt ended.
     fn observe(&mut self, node: &Arc<Url>, outcome: &Result<Reply, Error>);
 }

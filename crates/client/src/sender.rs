@@ -86,6 +86,7 @@ impl Sender {
     ) -> Result<Reply, Error> {
         self.retries.lock().earn();
         let mut attempt = 1;
+        let mut unserved = None;
         loop {
             let outcome = self.attempt(node, call).await;
             route.observe(node, &outcome);
@@ -93,13 +94,19 @@ impl Sender {
             // Nothing was sent, and to go to another node puts no load on the one that cannot be reached.
             let passes_over = matches!(outcome, Err(Error::Connect { .. })) && route.has_other();
             if !passes_over {
-                let Some(pause) = self.pause(call, attempt, &outcome, route.has_other()) else { return outcome };
+                // A 503 shows that the cluster is reachable, even if the last node tried is not.
+                let outcome = match (outcome, unserved.take()) {
+                    (Err(Error::Connect { .. }), Some(reply)) => Ok(reply),
+                    (outcome, _) => outcome,
+                };
+                let Some(pause) = self.pause(call, attempt, &outcome, route) else { return outcome };
                 if pause >= until.saturating_duration_since(Instant::now()) {
                     return outcome;
                 }
 
                 tokio::time::sleep(pause).await;
                 attempt += 1;
+                unserved = outcome.ok();
             }
 
             *node = route.next();
@@ -120,9 +127,12 @@ impl Sender {
     }
 
     /// The pause before trying again, at another node if there is one; `None` if this outcome is final.
-    fn pause(&self, call: &Call, attempt: u32, outcome: &Result<Reply, Error>, has_other: bool) -> Option<Duration> {
+    fn pause(&self, call: &Call, attempt: u32, outcome: &Result<Reply, Error>, route: &impl Route) -> Option<Duration> {
         let asked = least_pause(call, outcome)?;
-        let at_least = if has_other { Duration::ZERO } else { asked };
+        if outcome.is_ok() && self.options.attempts > 1 && route.awaits_leader() {
+            return Some(self.retries.lock().election_delay());
+        }
+        let at_least = if route.has_other() { Duration::ZERO } else { asked };
         let pause = self.retries.lock().pause(attempt, &self.options)?;
         Some(at_least.saturating_add(pause))
     }

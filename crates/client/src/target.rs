@@ -27,6 +27,12 @@ pub trait Target: Clone + Send + Sync + 'static {
     #[must_use]
     fn with_deadline(self, deadline: Duration) -> Self;
 
+    /// Number of nodes that calls can go to.
+    #[doc(hidden)]
+    fn known_nodes(&self) -> usize {
+        1
+    }
+
     /// Learns from the answer to a request for units.
     #[doc(hidden)]
     fn learn_answer(&self, _request: &AcquireRequest<'_>, _answer: &AcquireAnswer) {}

@@ -28,7 +28,7 @@ impl SharedView {
     /// The way of a call that is to go to the leader of the shard of `key`, or to any node.
     pub(super) fn plan(&self, key: Option<RequestKey>) -> Plan {
         let nodes = self.lock().plan(key, Instant::now());
-        Plan { view: self.clone(), nodes, tried: 0 }
+        Plan { view: self.clone(), nodes, tried: 0, needs_leader: key.is_some() }
     }
 }
 
@@ -38,6 +38,8 @@ pub(super) struct Plan {
     view: SharedView,
     nodes: Vec<Arc<Url>>,
     tried: usize,
+    /// True for a request that the leader of a shard decides.
+    needs_leader: bool,
 }
 
 impl Route for Plan {
@@ -49,6 +51,10 @@ impl Route for Plan {
 
     fn has_other(&self) -> bool {
         self.tried < self.nodes.len()
+    }
+
+    fn awaits_leader(&self) -> bool {
+        self.needs_leader && self.view.lock().is_electing(Instant::now())
     }
 
     fn observe(&mut self, node: &Arc<Url>, outcome: &Result<Reply, Error>) {

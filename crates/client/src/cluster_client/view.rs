@@ -22,6 +22,8 @@ const SUSPECT_AGE: Duration = Duration::from_millis(500);
 const UNREACHABLE: Duration = Duration::from_secs(5);
 /// Time for which a node is passed over that did not answer in time or did not serve a call, unless it asks for longer.
 const UNSERVED: Duration = Duration::from_secs(1);
+/// Time after the loss of a node for which its shards may have no leader. An election takes 1 to 3 s.
+const ELECTION: Duration = Duration::from_secs(4);
 
 /// Knowledge of a client about a cluster.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(super) struct View {
     is_suspect: bool,
     /// Nodes that are tried last, each until when.
     avoided: BTreeMap<Arc<Url>, Instant>,
+    /// Time since which each unreachable node is down; bounded by the addresses in recent maps.
+    down: BTreeMap<Arc<Url>, Instant>,
     /// Counts the requests, so that each begins with another node.
     turn: usize,
 }
@@ -44,7 +48,7 @@ impl View {
     pub(super) fn new(seeds: Vec<Arc<Url>>) -> Self {
         let map = ShardMap::of_seeds(&seeds);
         let (memory, avoided) = (ShardMemory::default(), BTreeMap::new());
-        Self { seeds, map, memory, asked: None, is_suspect: true, avoided, turn: 0 }
+        Self { seeds, map, memory, asked: None, is_suspect: true, avoided, down: BTreeMap::new(), turn: 0 }
     }
 
     /// All nodes in the order in which to try them: the leader of the request's shard if it is known, the others in turn,
@@ -69,6 +73,16 @@ impl View {
         leader
     }
 
+    /// Number of live nodes in the map.
+    pub(super) fn known_nodes(&self) -> usize {
+        self.map.nodes.len().max(1)
+    }
+
+    /// True if a node went down so recently that its shards may have no leader yet.
+    pub(super) fn is_electing(&self, now: Instant) -> bool {
+        self.down.values().any(|since| now < *since + ELECTION)
+    }
+
     fn is_avoided(&self, node: &Arc<Url>, now: Instant) -> bool {
         self.avoided.get(node).is_some_and(|until| now < *until)
     }
@@ -91,6 +105,8 @@ impl View {
             self.map = ShardMap::new(answer, &self.seeds);
         }
         self.avoided.retain(|_, until| now < *until);
+        let ShardMap { nodes, spare, .. } = &self.map;
+        self.down.retain(|node, since| nodes.contains(node) || spare.contains(node) || now < *since + ELECTION);
     }
 
     /// Remembers that such a request went to `shard`.
@@ -105,8 +121,14 @@ impl View {
             Ok(reply) if reply.status == StatusCode::SERVICE_UNAVAILABLE => {
                 self.avoid(node, now + reply.retry_after.clamp(UNSERVED, UNREACHABLE));
             }
-            Ok(_) => drop(self.avoided.remove(node)),
-            Err(Error::Connect { .. }) => self.avoid(node, now + UNREACHABLE),
+            Ok(_) => {
+                self.avoided.remove(node);
+                self.down.remove(node);
+            }
+            Err(Error::Connect { .. }) => {
+                self.down.entry(Arc::clone(node)).or_insert(now);
+                self.avoid(node, now + UNREACHABLE);
+            }
             Err(Error::Deadline { .. }) => self.avoid(node, now + UNSERVED),
             // The node may have restarted as another, or the request may have killed it: the view is asked for anew first.
             Err(Error::Interrupted { .. }) => self.is_suspect = true,
