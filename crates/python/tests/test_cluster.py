@@ -15,7 +15,7 @@ from applications import django_, fastapi, flask_
 from processes import PATIENCE, Node, running, start_cluster, wait_until
 
 from tollgate import AsyncClient, Client, Unavailable
-from tollgate._gate import TIMEOUT
+from tollgate._gate import TIMEOUT, BlockingGate
 from tollgate.models import AcquireAnswer
 
 #: Longest time that a call may take. An election needs about two seconds of it.
@@ -104,3 +104,35 @@ def test_applications_answer_under_load_while_a_node_is_killed(nodes: Sequence[N
         answers = [answer for user in users for answer in user.result()]
     assert {answer.status_code for answer in answers} == {200}
     assert max(answer.elapsed.total_seconds() for answer in answers) < TIMEOUT + SLACK
+
+
+def test_a_quota_holds_through_an_election_and_an_outage(
+    nodes: Sequence[Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    urls = [node.url for node in nodes]
+    with Client(urls, timeout=DEADLINE) as operator:
+        wait_until("every shard is led", lambda: operator.cluster().ready)
+        operator.put_limit("quota", match={"endpoint": "users/_number"}, rate=20, per="1d")
+        operator.put_limit("strict", match={"endpoint": "strict", "org": "7"}, rate=20, per="1d", on_unavailable="deny")
+        token = operator.create_token("shop", ["acquire"], prefixes=["app"], labels={"org": 7}).token
+        monkeypatch.setenv("TOLLGATE_TOKEN", token or "")
+        gate = BlockingGate[None](lambda _: {}, urls, None)
+
+        with fastapi(url=urls) as url, httpx.Client(trust_env=False, timeout=PATIENCE) as http:
+
+            def admitted(rounds: int) -> int:
+                """Requests through an async and a blocking middleware, which share no state."""
+                return sum(
+                    http.get(f"{url}/users/1").is_success + bool(gate.decide(None, "GET", lambda _: "users/_number"))
+                    for _ in range(rounds)
+                )
+
+            assert admitted(5) == 10
+            wait_until("the limits are read", lambda: gate._client._exchange._decider._fallback.limits.is_loaded)
+            nodes[leader(operator, "users/_number") - 1].kill()
+            assert admitted(15) <= 10
+
+            for node in nodes:
+                node.kill()
+            assert admitted(5) == 0
+            assert not gate.decide(None, "GET", lambda _: "strict")

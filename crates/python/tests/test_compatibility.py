@@ -13,6 +13,8 @@ import pytest
 SOURCES = Path(__file__).parents[1] / "src"
 FIXTURES = Path(__file__).parents[3] / "tests/fixtures"
 ARCHIVE = "python-sources.tar.xz"
+#: Parameter types, each with a narrower type that it also accepts. `Mapping` is covariant in its values.
+ALSO_ACCEPTS = {"Mapping[str, str | int | bool] | None": "Mapping[str, str] | None"}
 
 
 def unpack(commit: str, folder: Path) -> Path:
@@ -44,7 +46,9 @@ def statements(parent: griffe.Object | griffe.Alias, path: str) -> Iterator[str]
         if isinstance(target, griffe.Function):
             keyword = "async def" if "async" in target.labels else "def"
             yield f"{keyword} {path}.{name} -> {written(target.returns)}"
-            yield from (f"{path}.{name}({one.name}: {written(one.annotation)})" for one in target.parameters)
+            for one in target.parameters:
+                kind = written(one.annotation)
+                yield from (f"{path}.{name}({one.name}: {each})" for each in (kind, ALSO_ACCEPTS.get(kind, kind)))
         elif isinstance(target, griffe.Attribute) and target.annotation is not None:
             yield f"{path}.{name}: {written(target.annotation)}"
         elif isinstance(target, (griffe.Module, griffe.Class)):

@@ -157,6 +157,9 @@ OTHER = {"endpoint": "search", "labels": {"user": "43", "ip": "2001:db8::2"}}
         ({"rate": 1, "per": "1d", "shadow": True}, [USER, USER], [True, True]),
         ({"rate": 9, "per": "1d", "on_unavailable": "deny"}, [USER], [False]),
         ({"rate": 1, "per": "1d", "on_unavailable": "allow"}, [USER, USER], [True, True]),
+        ({"rate": 0, "on_unavailable": "allow"}, [USER], [False]),
+        ({"algorithm": "concurrency", "rate": 0}, [USER], [False]),
+        ({"algorithm": "concurrency", "burst_limit": 1, "on_unavailable": "deny"}, [USER], [False]),
         ({"requests_per_minute": 0}, [USER], [False]),
         ({"algorithm": "concurrency", "rate": 1}, [USER, USER], [True, True]),
     ],
@@ -175,7 +178,7 @@ def test_a_request_that_waits_as_told_passes_and_not_before() -> None:
     assert [local.acquire(USER, 0).remaining for _ in range(2)] == [1, 0]
     denied = local.acquire(USER, 0.25)
     assert (denied.allowed, denied.degraded, denied.retry_after_ms) == (False, True, 750)
-    assert denied.headers == {"ratelimit-policy": '"it";q=2;w=2', "ratelimit": '"it";r=0;t=2'}
+    assert denied.headers == {"ratelimit-policy": '"it";q=2;w=2', "ratelimit": '"it";r=0;t=1'}
     assert not local.acquire(USER, 0.99)
     assert local.acquire(USER, 1.0)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import logging
+from typing import Any
 
 import applications
 import httpx
@@ -12,7 +13,9 @@ from applications import Serve
 from processes import PATIENCE, free_port
 
 from tollgate import Client
+from tollgate._gate import BlockingGate
 from tollgate.fastapi import limit
+from tollgate.models import AcquireRequest
 
 frameworks = pytest.mark.parametrize("serve", applications.ALL, ids=lambda serve: serve.__name__.strip("_"))
 _prefixes = (f"shop-{number}" for number in itertools.count())
@@ -104,3 +107,20 @@ def test_limits_can_be_written_in_the_application(serve: Serve, endpoint: str) -
 def test_a_limit_with_an_unknown_field_is_an_error_at_once() -> None:
     with pytest.raises(TypeError, match="requests_a_minute"):
         limit({"requests_a_minute": 60})
+
+
+def test_a_rejected_call_is_denied_even_if_the_fallback_allows() -> None:
+    with applications.flask_(timeout=PATIENCE, fallback="allow", prefix="not a prefix") as url:
+        response = get(url, "/users/1", "ann")
+    assert (response.status_code, response.headers["retry-after"]) == (503, "1")
+
+
+def test_integer_and_boolean_labels_are_their_json_text(client: Client, endpoint: str) -> None:
+    client.put_limit(endpoint, match={"endpoint": endpoint, "paid": "true"}, by=["user", "paid"], rate=9, per="1d")
+    labels: dict[str, Any] = {"user": 42, "paid": True}
+    assert BlockingGate[None](lambda _: labels, None, client, fallback="deny").decide(None, "GET", lambda _: endpoint)
+    client.acquire(endpoint, labels=labels)
+    client.acquire(endpoint, labels={"user": "42", "paid": "true"})
+    client.acquire_many([AcquireRequest(endpoint, labels=labels)])
+    client.acquire_batch(endpoint, count=1, labels=labels)
+    assert client.bucket(endpoint, labels=labels).remaining == 4

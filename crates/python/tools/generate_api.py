@@ -146,6 +146,9 @@ ELSEWHERE = {("GET", "/v1/batches/{batch}/events"), ("POST", "/v1/pipeline")}
 #: Answers with a truth value and the RateLimit headers.
 DECISIONS = {"AcquireAnswer"}
 
+#: Type of a `labels` argument. `Call` converts the values to text.
+LABELS = "Mapping[str, Union[str, int, bool]]"
+
 HEADER = '''"""{title}
 
 Written by `tools/generate_api.py` from the OpenAPI document of a node: change it there.
@@ -282,7 +285,7 @@ def calls(schemas: Schemas, document: dict[str, Any]) -> str:
         title="The calls of the HTTP API, as values: `Client` and `AsyncClient` have a method for each."
     )
     imports = (
-        "from collections.abc import Mapping, Sequence\nfrom typing import Any, Optional\n\n"
+        "from collections.abc import Mapping, Sequence\nfrom typing import Any, Optional, Union\n\n"
         f"from tollgate._call import Call, path, present\nfrom tollgate.models import {', '.join(names)}\n\n\n"
     )
     return head + imports + "\n\n\n".join(signature + body for signature, body in functions) + "\n"
@@ -304,7 +307,7 @@ class Parameter:
 
 
 def parameter(schemas: Schemas, name: str, schema: dict[str, Any], required: bool, description: str) -> Parameter:
-    annotation = schemas.annotation(schema, "Sequence", "Mapping")
+    annotation = LABELS if name == "labels" else schemas.annotation(schema, "Sequence", "Mapping")
     annotation = re.sub(r"^Optional\[(.*)\]$", r"\1", annotation)
     return Parameter(identifier(name), annotation, required, description)
 
@@ -320,7 +323,7 @@ def function(schemas: Schemas, operation: Operation, document: dict[str, Any]) -
             (in_path if each["in"] == "path" else in_query).append(made)
     in_body, body = content(schemas, described, {each.name for each in in_path})
     if operation.labels:
-        in_query.append(Parameter("labels", "Mapping[str, str]", False, "Values of labels."))
+        in_query.append(Parameter("labels", LABELS, False, "Values of labels."))
     keys = (
         [Parameter("idempotency_key", "str", False, "Key by which a node recognises a retry.")]
         if operation.keyed

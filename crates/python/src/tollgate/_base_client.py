@@ -12,9 +12,8 @@ from random import Random
 from typing import Optional, Union
 
 from tollgate._blocking import BlockingDriver
-from tollgate._call import Call
+from tollgate._call import Call, Policy
 from tollgate._exchange import Exchange
-from tollgate._fallback import Policy
 from tollgate._settings import settings, tls_context
 from tollgate._slices import Slices, boot_time
 from tollgate.errors import TollgateError
@@ -34,6 +33,7 @@ class BaseClient:
         timeout: float = 5.0,
         attempts: int = 3,
         fallback: Optional[Policy] = None,
+        failover_timeout: Optional[float] = None,
         breaker_threshold: int = 5,
         breaker_interval: float = 1.0,
         discover: bool = True,
@@ -51,10 +51,12 @@ class BaseClient:
             timeout: Deadline of a call in seconds, retries included. Queueing time that the call asks for (`wait_ms`)
                 is added. No call takes longer, whatever the nodes do.
             attempts: Maximum number of attempts of a call. It is retried only if it surely was not carried out, or if
-                it is idempotent. Skipping a node that cannot be reached is not an attempt.
-            fallback: What decides while no node answers: `"local"` counts in this process by
-                the limits as last known, `"allow"` lets everything pass, `"deny"` nothing. Such answers are `degraded`.
-                Default: none, and `Unavailable` is raised.
+                it is idempotent. Skipping a node that cannot be reached is not an attempt, and neither is waiting for
+                an election.
+            fallback: What decides during an outage: `"local"` continues in this process from the last known limits and
+                usage, `"allow"` allows all requests, `"deny"` none. Such responses are `degraded`. Default: none, and
+                `Unavailable` is raised.
+            failover_timeout: Replaces `timeout` for a decision with a fallback while the cluster elects a leader.
             breaker_threshold: Number of consecutive calls without an answer after which the fallback decides without
                 waiting for the nodes.
             breaker_interval: Seconds between the calls that probe the nodes while the circuit breaker is open.
@@ -67,7 +69,7 @@ class BaseClient:
         Nodes are reached directly: variables such as HTTP_PROXY are not looked at.
         """
         breaker = breaker_threshold, breaker_interval
-        self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover)
+        self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover, failover_timeout)
         self._tls = ssl_context or tls_context(self._settings.urls, ca_file)
         self._uses_slices = slices
         self._start()

@@ -13,7 +13,8 @@ from typing import TypeVar, cast
 import httpx
 
 from tollgate._deadline_transport import DeadlineTransport
-from tollgate._exchange import Attempt, Outcome, Pause, Reply, Step, failure, is_event_stream
+from tollgate._exchange import failure, is_event_stream
+from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE
 
 T = TypeVar("T")

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, Optional, TypeVar
+from typing import Any, Generic, Literal, Optional, TypeVar
 from urllib.parse import quote
 
+from tollgate._labels import with_text_labels
+
 T = TypeVar("T")
+
+#: How requests are decided during an outage: by the last known limits and usage, or all allowed, or all denied.
+Policy = Literal["local", "allow", "deny"]
 
 #: Maximum queueing time of a request, in milliseconds.
 MAX_WAIT_MS = 600_000
@@ -40,6 +45,11 @@ class Call(Generic[T]):
     attempts: Optional[int] = None
     #: Status other than 2xx whose body is an answer, too.
     also: Optional[int] = None
+    #: Policy of the middleware that makes the call. It covers rejections, and outages if the client has no fallback.
+    fallback: Optional[Policy] = None
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "body", with_text_labels(self.body))
 
     @property
     def allowance_ms(self) -> int:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Optional
 
 from tollgate._address import reachable
+from tollgate._failover import ELECTION
 from tollgate.errors import ConnectionFailed, ConnectionLost, DeadlineExceeded, NotServed, TollgateError
 from tollgate.models import ClusterAnswer
 
@@ -61,7 +62,17 @@ class ClusterView:
         self._asked: Optional[float] = None
         self._is_suspect = True
         self._avoided: dict[str, float] = {}
+        #: Time since which each unreachable node is down; bounded by the addresses in recent maps.
+        self._down: dict[str, float] = {}
         self._turn = 0
+
+    def has_several_nodes(self) -> bool:
+        """True if the map has more than one live node."""
+        return len(self._map.nodes) > 1
+
+    def is_electing(self, now: float) -> bool:
+        """True if a node went down so recently that its shards may have no leader yet."""
+        return any(now - since < ELECTION for since in self._down.values())
 
     def plan(self, key: Optional[Hashable], now: float) -> list[str]:
         """All nodes in the order in which to try them.
@@ -106,6 +117,8 @@ class ClusterView:
         if cluster.ready:
             self._map = ShardMap.of(cluster, self._seeds)
         self._avoided = {node: until for node, until in self._avoided.items() if now < until}
+        known = (*self._map.nodes, *self._map.spare)
+        self._down = {node: since for node, since in self._down.items() if node in known or now - since < ELECTION}
 
     def accept_current_map(self) -> None:
         """Keeps the map until its normal refresh."""
@@ -121,7 +134,9 @@ class ClusterView:
         """Updates the state of a node by the outcome of an attempt; `error` is None if it answered."""
         if error is None:
             self._avoided.pop(node, None)
+            self._down.pop(node, None)
         elif isinstance(error, ConnectionFailed):
+            self._down.setdefault(node, now)
             self._avoid(node, now + UNREACHABLE)
         elif isinstance(error, DeadlineExceeded):
             self._avoid(node, now + UNSERVED)

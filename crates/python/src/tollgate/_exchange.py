@@ -6,6 +6,7 @@ answer. `Client` and `AsyncClient` only execute these steps, one blocking, the o
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from collections.abc import Generator, Hashable, Mapping
@@ -18,11 +19,14 @@ import httpcore
 import httpx
 
 from tollgate import calls
-from tollgate._call import Call
+from tollgate._call import Call, Policy
 from tollgate._cluster_view import ClusterView
-from tollgate._fallback import Fallback, Policy
+from tollgate._decider import Decider
+from tollgate._failover import RETRY_DELAY, BadGateway
+from tollgate._fallback import is_decision
 from tollgate._json import dumps, loads
 from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
+from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
 from tollgate.errors import (
     ConnectionFailed,
     ConnectionLost,
@@ -35,6 +39,7 @@ from tollgate.errors import (
 )
 from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, LimitList
 
+logger = logging.getLogger("tollgate")
 T = TypeVar("T")
 
 #: Connect timeout in seconds, after which another node is tried: a machine that is down does not refuse connections.
@@ -52,6 +57,8 @@ class Settings:
     urls: tuple[str, ...]
     #: Deadline of a call in seconds, retries included, without its `allowance_ms`.
     timeout: float
+    #: Deadline of a decision with a fallback during an election; at least `timeout`.
+    failover_timeout: float
     backoff: Backoff
     fallback: Optional[Policy]
     #: Consecutive calls without an answer after which the fallback decides at once.
@@ -61,45 +68,6 @@ class Settings:
     #: False to use no other addresses than `urls`.
     discovers: bool
     headers: Mapping[str, str] = field(repr=False)
-
-
-@dataclass(frozen=True)
-class Attempt:
-    """Step: send a request to a node. The outcome is a `Reply`, or an error made by `failure`."""
-
-    node: str
-    method: str
-    url: str
-    headers: Mapping[str, str] = field(repr=False)
-    content: Optional[bytes]
-    #: Deadline of the connection, by the exchange's clock.
-    connect_until: float
-    #: Deadline of the complete reply, by the exchange's clock.
-    until: float
-    #: True if the reply is a stream of server-sent events.
-    is_stream: bool = False
-
-
-@dataclass(frozen=True)
-class Pause:
-    """Step: sleep."""
-
-    seconds: float
-
-
-@dataclass(frozen=True)
-class Reply:
-    """An HTTP response, complete unless it is a stream."""
-
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-    #: The open response, if it is a stream of server-sent events as asked for.
-    stream: Optional[httpx.Response] = None
-
-
-Step = Union[Attempt, Pause]
-Outcome = Union[Reply, TollgateError, None]
 
 
 def failure(node: str, error: httpx.HTTPError) -> TollgateError:
@@ -139,8 +107,10 @@ class Exchange:
         self._clock = clock
         self._view = ClusterView(settings.urls)
         self._budget = RetryBudget(random)
-        self._breaker = CircuitBreaker(settings.breaker_threshold, settings.breaker_interval)
-        self._fallback = Fallback(settings.fallback) if settings.fallback else None
+        self._random = random
+        breaker = CircuitBreaker(settings.breaker_threshold, settings.breaker_interval)
+        self._decider = Decider(breaker, settings.failover_timeout, clock, random)
+        self._may_read_limits = True
         # Reentrant, because a signal handler may run in the thread that holds it.
         self._lock = threading.RLock()
 
@@ -149,14 +119,14 @@ class Exchange:
         """Deadline of a call in seconds."""
         return self._settings.timeout
 
-    def due_refreshes(self) -> list[Call[Any]]:
-        """Calls that refresh the view of the cluster, to be made in the background if it is time."""
+    def due_refreshes(self, call: Call[Any]) -> list[Call[Any]]:
+        """Calls that refresh the view of the cluster, to be made in the background of this call."""
         with self._lock:
             is_due = self._view.take_refresh(self._clock())
         refreshes: list[Call[Any]] = []
         if is_due and self._settings.discovers:
             refreshes.append(calls.cluster())
-        if is_due and self._settings.fallback == "local":
+        if self._policy(call) == "local" and self._decider.take_refresh():
             refreshes.append(calls.limits())
         return refreshes
 
@@ -164,74 +134,70 @@ class Exchange:
         """Makes a call, with retries until its deadline, or lets the fallback decide.
 
         Raises:
-            Refused: A node refused the call.
-            Unavailable: No node answered, and no fallback stands in.
+            Refused: A node rejected the call.
+            Unavailable: No node responded, and there is no fallback.
         """
-        fallback = self._fallback if self._fallback and self._fallback.stands_in_for(call) else None
-        if fallback and not self._admits():
-            return self._fall_back(fallback, call)
-        try:
-            answer = yield from self._ask(call)
-        except TollgateError as error:
-            is_answered = not isinstance(error, Unavailable)
-            self._observe(is_answered=is_answered)
-            if is_answered or not fallback:
-                raise
-            return self._fall_back(fallback, call)
-        self._observe(is_answered=True)
-        self._learn(call, answer)
-        return answer
+        policy = self._policy(call)
+        return self._decider.decide(self, call, policy) if policy else self.ask(call, self._clock())
 
     def refresh(self, call: Call[Any]) -> Generator[Step, Outcome, None]:
         """Makes one of the `due_refreshes`. If it fails, the view stays as it is until a later request tries again."""
         try:
             yield from self.run(call)
-        except Refused:
-            # The token has no scope `read`, so there is no reason to try again soon.
-            with self._lock:
-                self._view.accept_current_map()
-        except TollgateError:
+        except Unavailable:
             pass
+        except Refused as error:
+            # The token lacks a permission, so an early retry would not help.
+            if call.answer is LimitList:
+                self._decider.refreshed(None)
+                if self._may_read_limits:
+                    self._may_read_limits = False
+                    logger.warning("cannot read the limits for the local fallback: %s", str(error))
+            else:
+                with self._lock:
+                    self._view.accept_current_map()
 
-    def _admits(self) -> bool:
-        with self._lock:
-            return self._breaker.admits(self._clock())
+    def has_several_nodes(self) -> bool:
+        """True if another node can take over from one that fails."""
+        return self._view.has_several_nodes()
 
-    def _observe(self, *, is_answered: bool) -> None:
-        with self._lock:
-            self._breaker.observe(is_answered, self._clock())
-
-    def _fall_back(self, fallback: Fallback, call: Call[T]) -> T:
-        with self._lock:
-            return fallback.answer(call, self._clock())
+    def _policy(self, call: Call[Any]) -> Optional[Policy]:
+        return (self._settings.fallback or call.fallback) if is_decision(call) else None
 
     def _learn(self, call: Call[Any], answer: object) -> None:
+        self._decider.reached()
+        if isinstance(answer, LimitList):
+            self._decider.refreshed(answer)
         with self._lock:
             if isinstance(answer, ClusterAnswer) and self._settings.discovers:
                 self._view.learn_map(answer, self._clock())
-            elif isinstance(answer, LimitList) and self._fallback:
-                self._fallback.limits.learn(answer.limits)
             elif isinstance(answer, AcquireAnswer) and answer.limits:
                 self._view.learn_shard(_key(call), answer.limits[0].shard)
 
-    def _ask(self, call: Call[T]) -> Generator[Step, Outcome, T]:
+    def ask(self, call: Call[T], began: float) -> Generator[Step, Outcome, T]:
+        """Makes a call without the fallback. `began` is the time at which it was first sent."""
         content = call.lines if call.body is None else dumps(call.body)
         allowance = call.allowance_ms / 1000 + len(content or b"") / UPLOAD_RATE
-        until = self._clock() + self._settings.timeout + allowance
+        until = min(self._clock() + self._settings.timeout, began + self._settings.failover_timeout) + allowance
         with self._lock:
             self._budget.earn()
             nodes = self._view.plan(_key(call) if call.decides else None, self._clock())
 
         attempt = tried = 1
+        unserved: Optional[NotServed] = None
         while True:
             node = nodes[(tried - 1) % len(nodes)]
             answer = self._read(call, node, (yield self._attempt(call, content, node, until)))
             if not isinstance(answer, TollgateError):
+                self._learn(call, answer)
                 return answer
+            unserved = answer if isinstance(answer, NotServed) else unserved
 
             # Nothing was sent, so the next node can be tried at once, without using up an attempt.
             has_other = tried < len(nodes)
             if not (isinstance(answer, ConnectionFailed) and has_other):
+                # A 503 shows that the cluster is reachable, even if the last node tried is not.
+                answer = unserved if unserved and isinstance(answer, ConnectionFailed) else answer
                 pause = self._pause(call, answer, attempt, has_other)
                 # There is no point in waiting for a retry after the deadline.
                 if pause is None or self._clock() + pause >= until:
@@ -265,9 +231,12 @@ class Exchange:
         # If the connection broke, the request may have been charged. After a timeout there is no time left.
         if was_sent and not (isinstance(error, ConnectionLost) and call.may_retry):
             return None
+        backoff = replace(self._settings.backoff, attempts=call.attempts or self._settings.backoff.attempts)
+        awaits_leader = isinstance(error, NotServed) and is_decision(call) and backoff.attempts > 1
         with self._lock:
-            backoff = self._settings.backoff
-            pause = self._budget.pause(attempt, replace(backoff, attempts=call.attempts or backoff.attempts))
+            if awaits_leader and self._view.is_electing(self._clock()):
+                return self._random.uniform(RETRY_DELAY / 2, RETRY_DELAY)
+            pause = self._budget.pause(attempt, backoff)
         asked = error.retry_after if isinstance(error, NotServed) and not has_other else 0.0
         return None if pause is None else asked + pause
 
@@ -318,4 +287,5 @@ def _refusal(node: str, reply: Reply) -> TollgateError:
 
 
 def _unexpected(node: str, reply: Reply, problem: Exception) -> TollgateError:
-    return UnexpectedAnswer(f"the answer of {node}, with status {reply.status}, is not one of Tollgate's: {problem}")
+    kind = BadGateway if reply.status in (502, 503, 504) else UnexpectedAnswer
+    return kind(f"the answer of {node}, with status {reply.status}, is not one of Tollgate's: {problem}")

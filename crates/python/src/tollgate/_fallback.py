@@ -1,51 +1,75 @@
-"""Decisions while no node answers."""
+"""Decides calls that the cluster did not decide."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping
-from typing import Any, Callable, Literal, TypeVar, cast
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Callable, Literal, TypeVar, Union, cast
 
-from tollgate._call import Call
-from tollgate._json import dumps
-from tollgate._local_limits import LocalLimits
-from tollgate.models import AcquireAnswer, AcquireBatchAnswer, AcquireManyAnswer, AcquireResult
+from tollgate._call import Call, Policy, present
+from tollgate._local_limits import LocalLimits, Observation
+from tollgate._local_response import undecided
+from tollgate._matching import Request, cost_in
+from tollgate.models import (
+    AcquireAnswer,
+    AcquireBatchAnswer,
+    AcquireManyAnswer,
+    AcquireRequest,
+    AcquireResult,
+    LimitAnswer,
+)
 
 T = TypeVar("T")
 
-#: Decisions while no node answers: by the last known limits, counted in this process, or allow all, or deny all.
-Policy = Literal["local", "allow", "deny"]
+#: A policy, or `"election"`: deny every request that a limit would have to count.
+Mode = Union[Policy, Literal["election"]]
+
+
+def is_decision(call: Call[Any]) -> bool:
+    """True if the call requests a decision. Other calls have no fallback."""
+    return call.answer in (AcquireAnswer, AcquireManyAnswer, AcquireBatchAnswer)
 
 
 class Fallback:
-    """Makes decisions in place of the nodes, marked as `degraded`."""
+    """Follows the decisions of the cluster, and continues them as `degraded` ones."""
 
-    def __init__(self, policy: Policy) -> None:
-        self._policy = policy
-        #: The last known limits.
+    def __init__(self) -> None:
+        #: The last known limits and usage.
         self.limits = LocalLimits()
-        self._answers: dict[type, Callable[[Any, float], object]] = {
+
+    def observe(self, call: Call[T], answer: T, sent: float, now: float) -> None:
+        """Records a decision of the cluster."""
+        body = call.body or {}
+        if isinstance(answer, AcquireAnswer):
+            self.limits.observe(Observation(body, _states(body, answer), sent, now))
+        elif isinstance(answer, AcquireManyAnswer):
+            for request, result in zip(_requests(body), answer.results):
+                if result.limits is not None:
+                    self.limits.observe(Observation(request, _states(request, result), sent, now))
+        elif isinstance(answer, AcquireBatchAnswer):
+            costs = {unit: cost * answer.granted for unit, cost in body.get("costs", {}).items()}
+            total = {**body, "cost": sum(_item_costs(body)[: answer.granted]), "costs": costs}
+            self.limits.observe_batch(total, answer.retry_after_ms if answer.reason == "rate_limited" else None, now)
+
+    def answer(self, call: Call[T], mode: Mode, now: float) -> T:
+        """Decides a call in place of the cluster."""
+        deciders: dict[type, Callable[[Request, Mode, float], object]] = {
             AcquireAnswer: self._decide,
             AcquireManyAnswer: self._decide_many,
             AcquireBatchAnswer: self._decide_batch,
         }
+        return cast(T, deciders[call.answer](call.body or {}, mode, now))
 
-    def stands_in_for(self, call: Call[Any]) -> bool:
-        """True if the call asks for a decision. There is no fallback for others."""
-        return call.answer in self._answers
-
-    def answer(self, call: Call[T], now: float) -> T:
-        """Answers a call that asks for a decision."""
-        return cast(T, self._answers[call.answer](json.loads(dumps(call.body)), now))
-
-    def _decide(self, request: Mapping[str, Any], now: float) -> AcquireAnswer:
-        if self._policy == "local":
+    def _decide(self, request: Request, mode: Mode, now: float) -> AcquireAnswer:
+        if mode == "local":
             return self.limits.acquire(request, now)
-        is_allowed = self._policy == "allow"
-        return AcquireAnswer(allowed=is_allowed, degraded=True, limits=[], remaining=None, reset_after_ms=0)
+        if mode == "election":
+            known = self.limits.acquire(request, now, is_dry_run=True)
+            return undecided(is_allowed=False) if known and known.limits else known
+        return undecided(is_allowed=mode == "allow")
 
-    def _decide_many(self, body: Mapping[str, Any], now: float) -> AcquireManyAnswer:
-        answers = [self._decide(request, now) for request in body["requests"]]
+    def _decide_many(self, body: Request, mode: Mode, now: float) -> AcquireManyAnswer:
+        answers = [self._decide(request, mode, now) for request in _requests(body)]
         results = [
             AcquireResult(
                 status=200 if answer else 429,
@@ -59,14 +83,43 @@ class Fallback:
         ]
         return AcquireManyAnswer(results=results)
 
-    def _decide_batch(self, body: Mapping[str, Any], now: float) -> AcquireBatchAnswer:
-        items = body.get("items") or list(range(body.get("count", 0)))
-        costs = body.get("item_costs", 1)
-        each = costs if isinstance(costs, list) else [costs] * len(items)
-        common = {name: body[name] for name in ("endpoint", "prefix", "labels", "costs") if name in body}
-        granted = 0
-        while granted < len(items) and self._decide({**common, "cost": each[granted]}, now):
+    def _decide_batch(self, body: Request, mode: Mode, now: float) -> AcquireBatchAnswer:
+        granted, retry_after_ms = 0, None
+        for cost in _item_costs(body):
+            answer = self._decide({**body, "cost": cost}, mode, now)
+            if not answer:
+                retry_after_ms = answer.retry_after_ms
+                break
             granted += 1
         return AcquireBatchAnswer(
-            allowed_items=items[:granted], batch_size=max(granted, 1), granted=granted, queue_length=0
+            allowed_items=list(_items(body))[:granted],
+            batch_size=max(granted, 1),
+            granted=granted,
+            queue_length=0,
+            retry_after_ms=retry_after_ms,
         )
+
+
+def _states(request: Request, answer: Union[AcquireAnswer, AcquireResult]) -> list[LimitAnswer]:
+    """The bucket states in a response. `remaining` includes the units of a slice, which the fallback must not reuse."""
+    states = answer.limits or []
+    if answer.slice is None:
+        return states
+    sliced = answer.slice.requests
+    return [
+        replace(state, remaining=max(state.remaining - sliced * (cost_in(request, state.unit) or 0), 0))
+        for state in states
+    ]
+
+
+def _requests(body: Request) -> list[Request]:
+    return [present(vars(each) if isinstance(each, AcquireRequest) else each) for each in body["requests"]]
+
+
+def _items(body: Request) -> Sequence[Any]:
+    return body.get("items") or range(body.get("count", 0))
+
+
+def _item_costs(body: Request) -> list[int]:
+    costs, count = body.get("item_costs", 1), len(_items(body))
+    return list(costs)[:count] if isinstance(costs, Sequence) else [costs] * count

@@ -9,13 +9,15 @@ import logging
 import math
 import re
 from collections.abc import Awaitable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any, Callable, Generic, Optional, TypeVar, Union
 
 from tollgate import calls
-from tollgate._call import Call
-from tollgate._fallback import Policy
+from tollgate._call import Call, Policy
+from tollgate._failover import ELECTION
+from tollgate._labels import label_text
+from tollgate._local_response import undecided
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
 from tollgate.models import AcquireAnswer, LimitDocument
@@ -29,8 +31,13 @@ Labels = Optional[Mapping[str, object]]
 #: Requests per minute, or the fields of a limit without `name` and `match`.
 Figures = Union[int, Mapping[str, Any]]
 
+
+class _DefaultTimeout(float):
+    """Marks the default timeout, which an election extends. A timeout that the application sets is never exceeded."""
+
+
 #: Default deadline of a decision, in seconds.
-TIMEOUT = 1.0
+TIMEOUT: float = _DefaultTimeout(1.0)
 #: Endpoint of requests without a matching route. They share one, so that a scanner cannot create one per path.
 UNMATCHED = "unmatched"
 #: Valid characters of a label value.
@@ -83,30 +90,35 @@ class Gate:
         names = (f"{method} {endpoint}", endpoint, method, "*")
         limit = next((self._limits[name] for name in names if name in self._limits), None)
         texts = {"method": method, **{name: _value(value) for name, value in labels.items()}}
-        return calls.acquire(endpoint, labels=texts, limit=limit, prefix=self._prefix)
+        return replace(calls.acquire(endpoint, labels=texts, limit=limit, prefix=self._prefix), fallback=self._fallback)
 
-    def failed(self, error: Exception) -> AcquireAnswer:
-        """Applies the failure policy: `identify` raised, or Tollgate refused the call."""
+    def client_options(self, timeout: float) -> dict[str, Any]:
+        """Arguments for the client that a middleware creates."""
+        failover_timeout = timeout + ELECTION if isinstance(timeout, _DefaultTimeout) else None
+        return {"timeout": timeout, "failover_timeout": failover_timeout, "fallback": self._fallback}
+
+    def failed(self, error: Exception, *, is_identified: bool) -> AcquireAnswer:
+        """Handles an error. One in `identify` follows the policy; a rejected call is denied, as a ban may apply."""
+        is_allowed = not is_identified and self._fallback != "deny"
         if type(error) not in self._logged:
             self._logged.add(type(error))
-            outcome = "denied" if self._fallback == "deny" else "allowed"
+            outcome = "allowed" if is_allowed else "denied"
             logger.error(
                 "request %s without a decision; further errors of this kind are not logged", outcome, exc_info=error
             )
-        is_allowed = self._fallback != "deny"
-        return AcquireAnswer(allowed=is_allowed, degraded=True, limits=[], remaining=None, reset_after_ms=0)
+        return undecided(is_allowed=is_allowed)
 
     def denial(self, answer: Optional[AcquireAnswer]) -> Optional[Denial]:
         """The response to a denied request; None if it may pass or is not limited."""
         if answer is None or answer or self._shadow:
             return None
-        if answer.degraded and not answer.limits:
-            return _problem(503, "about:blank", "Service Unavailable", "The rate limiter cannot be reached.", {})
-        violated = [limit.name for limit in answer.limits if not limit.allowed]
-        detail = f"The request was denied by {', '.join(violated)}."
         headers = dict(answer.headers)
         if answer.retry_after_ms is not None:
             headers.setdefault("retry-after", str(math.ceil(answer.retry_after_ms / 1000)))
+        if answer.degraded and not answer.limits:
+            return _problem(503, "about:blank", "Service Unavailable", "The rate limiter cannot be reached.", headers)
+        violated = [limit.name for limit in answer.limits if not limit.allowed]
+        detail = f"The request was denied by {', '.join(violated)}."
         kind = "https://iana.org/assignments/http-problem-types#quota-exceeded"
         return _problem(429, kind, "Quota exceeded", detail, headers, **{"violated-policies": violated})
 
@@ -124,19 +136,21 @@ class AsyncGate(Gate, Generic[R]):
     ) -> None:
         super().__init__(**options)
         self._identify = identify
-        self._client = client or AsyncClient(url, timeout=timeout, fallback=self._fallback)
+        self._client = client or AsyncClient(url, **self.client_options(timeout))
 
     async def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
         """The decision; None for a request that is not limited."""
+        call = None
         try:
             labels = self._identify(request)
             if inspect.isawaitable(labels):
                 labels = await labels
             if labels is None:
                 return None
-            return await self._client.send(self.call(method, endpoint(request), labels))
+            call = self.call(method, endpoint(request), labels)
+            return await self._client.send(call)
         except Exception as error:  # noqa: BLE001 - the application must go on
-            return self.failed(error)
+            return self.failed(error, is_identified=call is not None)
 
 
 class BlockingGate(Gate, Generic[R]):
@@ -152,15 +166,19 @@ class BlockingGate(Gate, Generic[R]):
     ) -> None:
         super().__init__(**options)
         self._identify = identify
-        self._client = client or Client(url, timeout=timeout, fallback=self._fallback)
+        self._client = client or Client(url, **self.client_options(timeout))
 
     def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
         """The decision; None for a request that is not limited."""
+        call = None
         try:
             labels = self._identify(request)
-            return None if labels is None else self._client.send(self.call(method, endpoint(request), labels))
+            if labels is None:
+                return None
+            call = self.call(method, endpoint(request), labels)
+            return self._client.send(call)
         except Exception as error:  # noqa: BLE001 - the application must go on
-            return self.failed(error)
+            return self.failed(error, is_identified=call is not None)
 
 
 def _problem(status: int, kind: str, title: str, detail: str, headers: Mapping[str, str], **others: object) -> Denial:
@@ -178,7 +196,7 @@ def _value(value: object) -> str:
     Values that the API rejects are replaced by their digest. Otherwise a client could evade its limit with a name that
     is too long.
     """
-    text = str(value)
+    text = str(label_text(value) if isinstance(value, bool) else value)
     encoded = text.encode("utf-8", "surrogatepass")
     is_taken = len(encoded) <= MAX_VALUE and VALUE.fullmatch(text) and text.isprintable()
     return text if is_taken else hashlib.sha256(encoded).hexdigest()

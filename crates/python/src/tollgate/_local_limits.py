@@ -1,192 +1,170 @@
-"""Local rate limiter, used while no node answers."""
+"""Local rate limiter that resumes from the cluster's last responses."""
 
 from __future__ import annotations
 
-import ipaddress
-import math
-from collections.abc import Hashable, Mapping, Sequence
-from dataclasses import dataclass
-from fnmatch import fnmatchcase
-from typing import Any, NamedTuple, Optional, Union
+from collections import OrderedDict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, Optional, TypeVar
 
-from tollgate._json import dumps
+from tollgate._local_bucket import Bucket, Refill
+from tollgate._local_response import UNAVAILABLE_RETRY, Ruling, response
+from tollgate._matching import Request, bucket_key, cost_in, inline_key, inline_limit, matches, request_key
 from tollgate.models import AcquireAnswer, LimitAnswer, LimitDocument
 
-#: Seconds in the units of a period. A month counts as its shortest, so that nothing is admitted that it would not
-#: admit.
-UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo": 28 * 86_400}
-#: Maximum number of buckets. Beyond it, full buckets are evicted first, then the oldest.
+T = TypeVar("T")
+
+#: Maximum number of buckets, about 300 bytes each. Beyond it, the least recently used one is evicted.
 MAX_BUCKETS = 100_000
+#: Maximum number of responses that name limits without a known definition; evicted in the same way.
+MAX_UNLISTED = 10_000
+#: Seconds between refreshes of the limit definitions.
+REFRESH_INTERVAL = 10.0
+#: Start of the names of inline limits in responses.
+INLINE = "request/"
 
 
-@dataclass(frozen=True)
-class Pace:
-    """Parameters of the generic cell rate algorithm (GCRA, ITU-T I.371)."""
+class Observation(NamedTuple):
+    """Bucket states that a node reported for a request."""
 
-    #: Seconds per unit.
-    interval: float
-    #: Maximum number of units at once.
-    burst: int
+    request: Request
+    states: Sequence[LimitAnswer]
+    sent: float
+    received: float
 
-    @classmethod
-    def of(cls, limit: LimitDocument) -> Optional[Pace]:
-        """Parameters of a limit; None if its rate is 0."""
-        rate = limit.rate if limit.requests_per_minute is None else limit.requests_per_minute
-        if not rate:
-            return None
-        period = 60.0 if limit.per is None else _seconds(limit.per)
-        return cls(interval=period / rate, burst=limit.burst_limit or rate)
+
+class _Match(NamedTuple):
+    """A limit that applies to a request, and its bucket."""
+
+    name: str
+    limit: LimitDocument
+    key: int
+    refill: Refill
 
 
 class LocalLimits:
-    """The last known limits, counted by each process for itself.
+    """The last known limits and usage, which each process continues to count by itself.
 
-    It admits what one node alone would: with `n` processes up to `n` times a limit, until a node answers again. Windows
-    count as token buckets of the same size; permits of `concurrency` are not counted, because nothing would release
-    them.
+    A sliding window counts as a fixed one. Permits of `concurrency` are not charged: nothing would release them.
     """
 
     def __init__(self) -> None:
-        self._limits: list[LimitDocument] = []
-        #: Time at which each bucket is full again.
-        self._full_at: dict[Hashable, float] = {}
+        #: True once the limit definitions have been read.
+        self.is_loaded = False
+        self._limits: dict[str, LimitDocument] = {}
+        self._buckets: OrderedDict[int, Bucket] = OrderedDict()
+        self._unlisted: OrderedDict[int, Observation] = OrderedDict()
 
-    def learn(self, limits: Sequence[LimitDocument]) -> None:
-        """Replaces the limits by those of the cluster."""
-        self._limits = [limit for limit in limits if limit.algorithm != "concurrency" and not limit.shadow]
+    def learn(self, limits: Sequence[LimitDocument], now: float = 0.0) -> None:
+        """Replaces the limit definitions, and applies the responses that arrived before them."""
+        self._limits = {limit.name or "": limit for limit in limits}
+        self.is_loaded = True
 
-    def acquire(self, request: Mapping[str, Any], now: float) -> AcquireAnswer:
+        unlisted, self._unlisted = self._unlisted, OrderedDict()
+        for seen in unlisted.values():
+            # A limit that is still missing was deleted, unless it is newer than this list.
+            is_recent = now - seen.received < REFRESH_INTERVAL
+            self.observe(seen._replace(states=[each for each in seen.states if is_recent or each.name in self._limits]))
+
+    def observe(self, seen: Observation) -> None:
+        """Records the bucket states in a response."""
+        request, unlisted = seen.request, []
+        for state in (state for state in seen.states if not state.shadow):
+            match = self._inline(request) if state.name.startswith(INLINE) else self._listed(state.name, request)
+            if match is None:
+                match = _inferred(state, request)
+                unlisted.append(state)
+
+            bucket = Bucket.reported(state, match.refill, cost_in(request, state.unit) or 0, seen.received)
+            known = self._bucket(match, seen.received)
+            # Responses to concurrent requests arrive in any order, so the highest usage wins.
+            if match.refill.capacity and (seen.sent >= known.observed_at or bucket.used >= known.used):
+                _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+
+        if unlisted:
+            _store(self._unlisted, request_key(request), seen._replace(states=unlisted), MAX_UNLISTED)
+        elif self._unlisted:
+            self._unlisted.pop(request_key(request), None)
+
+    def observe_batch(self, request: Request, retry_after_ms: Optional[int], now: float) -> None:
+        """Charges the total cost of a granted batch, whose response has no bucket states.
+
+        `retry_after_ms` is set if a limit denied further items. The limit with the fewest units left is taken for it.
+        """
+        states = []
+        for match, cost in self._matching(request, is_inline_only=False):
+            bucket = self._bucket(match, now)
+            bucket = bucket.take(match.refill, max(min(cost, match.refill.capacity - bucket.used), 0), now)
+            _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+            states.append((match.refill.capacity - bucket.used, match))
+        if states and retry_after_ms:
+            _, match = min(states, key=lambda state: state[0])
+            _store(self._buckets, match.key, Bucket(match.refill.capacity, now + retry_after_ms / 1000), MAX_BUCKETS)
+
+    def acquire(
+        self, request: Request, now: float, *, is_dry_run: bool = False, is_inline_only: bool = False
+    ) -> AcquireAnswer:
         """Decides a request. All matching limits are charged, or none."""
-        labels = {"endpoint": request["endpoint"], **(request.get("labels") or {})}
-        matching = [
-            (key, limit, cost, self._full_at.get(key, now))
-            for limit, key in self._matching(request, labels)
-            if (cost := _cost(request, limit.unit or "requests")) is not None
-        ]
-        decided = [_decide(limit, cost, full_at, now) for _, limit, cost, full_at in matching]
-        if all(each.answer.allowed for each in decided):
-            self._full_at.update((key, each.full_at) for (key, *_), each in zip(matching, decided))
-            self._forget(now)
-            return _summary(decided, is_allowed=True)
+        matching = list(self._matching(request, is_inline_only=is_inline_only))
+        rulings = [self._rule(match, cost, now) for match, cost in matching]
+        if is_dry_run or any(ruling.wait for ruling in rulings):
+            return response(rulings, now)
 
-        # Nothing is charged, so the limits that allowed the request report their current state.
-        untouched = [_decide(limit, 0, full_at, now) for _, limit, _, full_at in matching]
-        pairs = zip(decided, untouched)
-        return _summary([left if taken.answer.allowed else taken for taken, left in pairs], is_allowed=False)
+        for index, (match, cost) in enumerate(matching):
+            if match.limit.algorithm != "concurrency":
+                bucket = rulings[index].bucket.take(match.refill, cost, now)
+                rulings[index] = rulings[index]._replace(bucket=bucket)
+                _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+        return response(rulings, now)
 
-    def _matching(self, request: Mapping[str, Any], labels: Mapping[str, str]) -> list[tuple[LimitDocument, Hashable]]:
-        prefix = request.get("prefix", "app")
-        found: list[tuple[LimitDocument, Hashable]] = [
-            (limit, (limit.name, prefix, *(_grouped(labels, label) for label in limit.by or ())))
-            for limit in self._limits
-            if limit.prefix in (None, prefix) and _matches(limit, labels)
-        ]
-        own = request.get("limit")
-        if own:
-            found.append((LimitDocument(**own), (dumps(own), prefix, *sorted(labels.items()))))
-        return found
+    def _rule(self, match: _Match, cost: int, now: float) -> Ruling:
+        name, limit, _, refill = match
+        if limit.on_unavailable == "deny" and refill.capacity:
+            return Ruling(name, refill, Bucket(refill.capacity, now + UNAVAILABLE_RETRY), UNAVAILABLE_RETRY)
+        bucket = self._bucket(match, now)
+        # A peek (cost 0) is decided like a request for one unit.
+        return Ruling(name, refill, bucket, bucket.wait(refill, max(cost, 1), now))
 
-    def _forget(self, now: float) -> None:
-        if len(self._full_at) > MAX_BUCKETS:
-            self._full_at = {key: full_at for key, full_at in self._full_at.items() if full_at > now}
-        for key in list(self._full_at)[: max(len(self._full_at) - MAX_BUCKETS, 0)]:
-            del self._full_at[key]
+    def _bucket(self, match: _Match, now: float) -> Bucket:
+        if match.key not in self._buckets:
+            return Bucket()
+        self._buckets.move_to_end(match.key)
+        return self._buckets[match.key].at(match.refill, now)
 
+    def _matching(self, request: Request, *, is_inline_only: bool) -> Iterator[tuple[_Match, int]]:
+        """The limits that can deny a request, each with the cost in its unit."""
+        found: list[Optional[_Match]] = []
+        if not is_inline_only:
+            found += [self._listed(name, request) for name, limit in self._limits.items() if matches(limit, request)]
+            if seen := self._unlisted.get(request_key(request)):
+                found += [_inferred(state, request) for state in seen.states]
 
-class _Decided(NamedTuple):
-    """Decision of one limit on a request."""
+        for match in filter(None, [*found, self._inline(request)]):
+            cost = cost_in(request, match.limit.unit)
+            # As on a node, a ban holds whatever its `on_unavailable` is.
+            is_waived = match.limit.on_unavailable == "allow" and match.refill.capacity
+            if cost is not None and not match.limit.shadow and not is_waived:
+                yield match, cost
 
-    answer: LimitAnswer
-    #: Time at which the bucket is full again.
-    full_at: float
-    #: Seconds until an empty bucket is full.
-    window: float
+    def _listed(self, name: str, request: Request) -> Optional[_Match]:
+        limit = self._limits.get(name)
+        return None if limit is None else _Match(name, limit, bucket_key(limit, request), Refill.of(limit))
 
-
-def _decide(limit: LimitDocument, cost: int, full_at: float, now: float) -> _Decided:
-    name, pace = limit.name or "request/limit", Pace.of(limit)
-    if pace is None or limit.on_unavailable == "deny":
-        answer = LimitAnswer(name=name, allowed=False, limit=0, remaining=0, reset_after_ms=0, shard=0)
-        return _Decided(answer, full_at, 0)
-    if limit.on_unavailable == "allow":
-        cost, full_at = 0, now
-
-    full_at = max(full_at, now)
-    window = pace.interval * pace.burst
-    # A peek (cost 0) is answered like a request of one unit, and charges nothing.
-    wait = full_at + pace.interval * max(cost, 1) - window - now
-    is_allowed = wait <= 1e-9
-    after = full_at + pace.interval * cost if is_allowed else full_at
-    answer = LimitAnswer(
-        name=name,
-        allowed=is_allowed,
-        limit=pace.burst,
-        remaining=math.floor((window - (after - now)) / pace.interval + 1e-9),
-        reset_after_ms=math.ceil((after - now) * 1000),
-        retry_after_ms=0 if is_allowed else math.ceil(wait * 1000),
-        shard=0,
-    )
-    return _Decided(answer, after, window)
+    @staticmethod
+    def _inline(request: Request) -> Optional[_Match]:
+        limit = inline_limit(request)
+        if limit is None:
+            return None
+        return _Match(INLINE + (limit.name or "limit"), limit, inline_key(limit, request), Refill.of(limit))
 
 
-def _summary(decided: list[_Decided], *, is_allowed: bool) -> AcquireAnswer:
-    """Builds the answer of the most restrictive limit, as a node does."""
-    answers = [each.answer for each in decided]
-    if not answers:
-        return AcquireAnswer(allowed=True, degraded=True, limits=[], remaining=None, reset_after_ms=0, retry_after_ms=0)
-    strictest = min(answers, key=lambda answer: (answer.allowed, answer.remaining))
-    policies = [f'"{each.answer.name}";q={each.answer.limit};w={math.ceil(each.window)}' for each in decided]
-    states = [f'"{answer.name}";r={answer.remaining};t={math.ceil(answer.reset_after_ms / 1000)}' for answer in answers]
-    return AcquireAnswer(
-        allowed=is_allowed,
-        degraded=True,
-        limits=answers,
-        remaining=strictest.remaining,
-        reset_after_ms=strictest.reset_after_ms,
-        retry_after_ms=strictest.retry_after_ms,
-        headers={"ratelimit-policy": ", ".join(policies), "ratelimit": ", ".join(states)},
-    )
+def _inferred(state: LimitAnswer, request: Request) -> _Match:
+    """A limit that is known only from a response. It applies to requests with the same endpoint and labels."""
+    key = hash((state.name, request_key(request)))
+    return _Match(state.name, LimitDocument(unit=state.unit), key, Refill.inferred(state))
 
 
-def _cost(request: Mapping[str, Any], unit: str) -> Optional[int]:
-    """Cost of a request in a unit; None if it has no cost in this unit."""
-    costs = request.get("costs") or {}
-    default = request.get("cost", 1) if unit == "requests" else None
-    cost = costs.get(unit, default)
-    return None if cost is None else int(cost)
-
-
-def _matches(limit: LimitDocument, labels: Mapping[str, str]) -> bool:
-    return all(
-        _fits(labels.get(label), patterns) or _fits(_grouped(labels, label), patterns)
-        for label, patterns in (limit.match or {}).items()
-    )
-
-
-def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
-    several = [patterns] if isinstance(patterns, str) else patterns
-    # Only `*` is a wildcard here, while `fnmatch` has others, too.
-    escaped = (pattern.replace("[", "[[]").replace("?", "[?]") for pattern in several)
-    return value is not None and any(fnmatchcase(value, pattern) for pattern in escaped)
-
-
-def _grouped(labels: Mapping[str, str], label: str) -> Optional[str]:
-    """Value of a label in `by`; `ip` is normalised, and `ip/64` groups addresses by network."""
-    name, _, bits = label.partition("/")
-    value = labels.get(name)
-    if name != "ip" or value is None:
-        return value
-    try:
-        address = ipaddress.ip_address(value.strip("[]"))
-    except ValueError:
-        return value
-    address = getattr(address, "ipv4_mapped", None) or address
-    length = min(int(bits or 128), address.max_prefixlen)
-    return str(ipaddress.ip_network((address, length), strict=False).network_address)
-
-
-def _seconds(period: Union[str, int]) -> float:
-    if isinstance(period, int):
-        return period
-    figure = period.rstrip("abcdefghijklmnopqrstuvwxyz")
-    return int(figure) * UNITS[period[len(figure) :]]
+def _store(table: OrderedDict[int, T], key: int, value: T, bound: int) -> None:
+    table[key] = value
+    table.move_to_end(key)
+    if len(table) > bound:
+        table.popitem(last=False)

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import Optional, Union, get_args
 
 from tollgate._address import parse_urls
+from tollgate._call import Policy
 from tollgate._exchange import Settings
-from tollgate._fallback import Policy
 from tollgate._retries import Backoff
 
 #: Longest pause before the first repeat, in seconds. Three attempts with 50 and 100 ms reach across a restart of the
@@ -25,6 +25,7 @@ def settings(
     fallback: Optional[Policy],
     breaker: tuple[int, float],
     discover: bool,
+    failover_timeout: Optional[float],
 ) -> Settings:
     """Checks the arguments of a client, and reads TOLLGATE_URL and TOLLGATE_TOKEN where there are none.
 
@@ -34,6 +35,8 @@ def settings(
     """
     if not timeout > 0:
         raise ValueError(f"timeout: must be more than 0 seconds, not {timeout!r}")
+    if failover_timeout is not None and not failover_timeout >= timeout:
+        raise ValueError(f"failover_timeout: must be at least `timeout`, not {failover_timeout!r}")
     if attempts < 1:
         raise ValueError(f"attempts: must be 1 or more, not {attempts!r}")
     if fallback not in (None, *get_args(Policy)):
@@ -41,6 +44,7 @@ def settings(
     return Settings(
         urls=parse_urls(url or os.environ.get("TOLLGATE_URL")),
         timeout=timeout,
+        failover_timeout=failover_timeout or timeout,
         backoff=Backoff(attempts, FIRST_BACKOFF),
         fallback=fallback,
         breaker_threshold=breaker[0],

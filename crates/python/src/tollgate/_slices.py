@@ -19,7 +19,8 @@ from typing import Any, Callable, Optional, TypeVar, cast
 
 from tollgate import calls
 from tollgate._call import Call
-from tollgate._exchange import Exchange, Outcome, Step
+from tollgate._exchange import Exchange
+from tollgate._steps import Outcome, Step
 from tollgate.models import AcquireAnswer, LimitDocument, SettleAnswer, SliceAnswer
 
 T = TypeVar("T")

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Awaitable, Mapping, MutableMapping, Sequence
 from typing import Any, Callable, Optional, Union
 
-from tollgate._fallback import Policy
+from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, UNMATCHED, AsyncGate, Denial, Figures, Labels, endpoint_of
 from tollgate.async_client import AsyncClient
 from tollgate.models import AcquireAnswer
@@ -63,7 +63,7 @@ class RateLimitMiddleware:
             fallback: Policy while Tollgate is unavailable: `"local"` applies the last known limits in this process,
                 `"allow"` allows all requests, `"deny"` answers with 503. If `identify` raises, requests are allowed
                 unless this is `"deny"`.
-            timeout: Deadline of a decision in seconds, after which `fallback` applies.
+            timeout: Deadline of a decision in seconds. Default: 1, or 5 while the cluster elects a leader.
             client: Client to use instead of a new one.
         """
         self._app = app

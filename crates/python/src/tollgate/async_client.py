@@ -17,8 +17,9 @@ from tollgate import calls
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._blocking import KEPT_CONNECTIONS, KEPT_FOR
 from tollgate._call import Call
-from tollgate._exchange import Attempt, Outcome, Pause, Reply, Step, deadline_exceeded, failure, is_event_stream
+from tollgate._exchange import deadline_exceeded, failure, is_event_stream
 from tollgate._reservation import Reserved, warn_unsettled
+from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
 from tollgate.models import AcquireAnswer, BatchProgress
@@ -164,7 +165,7 @@ class AsyncClient(BaseClient):
     async def send(self, call: Call[T]) -> T:
         """Makes any of the `calls`; the methods below do nothing else."""
         exchange = self._own_exchange()
-        for refresh in exchange.due_refreshes():
+        for refresh in exchange.due_refreshes(call):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)

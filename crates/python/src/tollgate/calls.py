@@ -6,7 +6,7 @@ Written by `tools/generate_api.py` from the OpenAPI document of a node: change i
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Optional
+from typing import Any, Optional, Union
 
 from tollgate._call import Call, path, present
 from tollgate.models import (
@@ -90,7 +90,7 @@ def acquire(
     *,
     cost: Optional[int] = None,
     costs: Optional[Mapping[str, int]] = None,
-    labels: Optional[Mapping[str, str]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     limit: Optional[LimitDocument] = None,
     prefix: Optional[str] = None,
     slice: Optional[int] = None,
@@ -152,7 +152,7 @@ def acquire_batch(
     item_costs: Optional[ItemCosts] = None,
     items: Optional[Sequence[Any]] = None,
     keys: Optional[Sequence[str]] = None,
-    labels: Optional[Mapping[str, str]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     max_retries: Optional[int] = None,
     max_wait_ms: Optional[int] = None,
     prefix: Optional[str] = None,
@@ -246,7 +246,7 @@ def reserve(
     *,
     cost: Optional[int] = None,
     costs: Optional[Mapping[str, int]] = None,
-    labels: Optional[Mapping[str, str]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     limit: Optional[LimitDocument] = None,
     prefix: Optional[str] = None,
     ttl_ms: Optional[int] = None,
@@ -422,7 +422,7 @@ def delete_limit(name: str) -> Call[None]:
 
 
 def bucket(
-    limit: str, *, prefix: Optional[str] = None, labels: Optional[Mapping[str, str]] = None
+    limit: str, *, prefix: Optional[str] = None, labels: Optional[Mapping[str, Union[str, int, bool]]] = None
 ) -> Call[BucketAnswer]:
     """State of one bucket. Labels that the limit counts by and the query lacks are absent, as in a request that lacks
     them.
@@ -441,7 +441,9 @@ def bucket(
     )
 
 
-def reset_bucket(limit: str, *, prefix: Optional[str] = None, labels: Optional[Mapping[str, str]] = None) -> Call[None]:
+def reset_bucket(
+    limit: str, *, prefix: Optional[str] = None, labels: Optional[Mapping[str, Union[str, int, bool]]] = None
+) -> Call[None]:
     """Makes one bucket whole.
 
     Args:
@@ -635,7 +637,7 @@ def alerts() -> Call[AlertsAnswer]:
     return Call("GET", "/v1/alerts", AlertsAnswer, idempotent=True)
 
 
-def explain_alert(rule: str, *, labels: Optional[Mapping[str, str]] = None) -> Call[ExplainAnswer]:
+def explain_alert(rule: str, *, labels: Optional[Mapping[str, Union[str, int, bool]]] = None) -> Call[ExplainAnswer]:
     """When an alert of a rule fires and who is told: which thresholds, timers, route and silences. `rule` names the
     rule, and all other parameters are labels that the alert has.
 
@@ -727,7 +729,7 @@ def create_token(
     name: str,
     scopes: Sequence[TokenScope],
     *,
-    labels: Optional[Mapping[str, str]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     prefixes: Optional[Sequence[str]] = None,
     ttl_ms: Optional[int] = None,
 ) -> Call[TokenAnswer]:
@@ -1479,7 +1481,7 @@ def import_redis(
     dry_run: Optional[bool] = None,
     fix_tz: Optional[bool] = None,
     keys: Optional[Sequence[str]] = None,
-    labels: Optional[Mapping[str, str]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     prefix: Optional[str] = None,
 ) -> Call[RedisImportAnswer]:
     """Charges what older limiters have counted in Redis to the buckets of the same requests. Whatever is charged
@@ -1511,7 +1513,7 @@ def health() -> Call[Health]:
 
 
 def ready() -> Call[bool]:
-    """True if every shard has a leader and the limits are loaded."""
+    """True if every shard has a leader, the limits are loaded, and the disk has not failed."""
     return Call("GET", "/ready", bool, idempotent=True, also=503)
 
 

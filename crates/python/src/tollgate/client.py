@@ -87,7 +87,7 @@ class Client(BaseClient):
     def send(self, call: Call[T]) -> T:
         """Makes any of the `calls`; the methods below do nothing else."""
         exchange = self._own_exchange()
-        for refresh in exchange.due_refreshes():
+        for refresh in exchange.due_refreshes(call):
             steps = exchange.refresh(refresh)
             thread = threading.Thread(target=self._blocking.finish, args=(steps,), name="tollgate-refresh", daemon=True)
             # A process that ends, or has too many threads, makes do with what the client knows.

@@ -13,7 +13,7 @@ from typing import Any, Callable, Optional, Union
 
 from fastapi import HTTPException, Request, Response
 
-from tollgate._fallback import Policy
+from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, AsyncGate, Figures, Labels
 from tollgate.asgi import route_endpoint
 from tollgate.async_client import AsyncClient
@@ -45,7 +45,7 @@ def limit(
         prefix: Namespace of the requests.
         shadow: True to count requests without denying any.
         fallback: Policy while Tollgate is unavailable, as in `tollgate.asgi.RateLimitMiddleware`.
-        timeout: Deadline of a decision in seconds, after which `fallback` applies.
+        timeout: Deadline of a decision in seconds. Default: 1, or 5 while the cluster elects a leader.
         client: Client to use instead of a new one.
     """
     limits = None if figures is None else {"*": figures}

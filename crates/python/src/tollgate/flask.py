@@ -13,7 +13,7 @@ from typing import Callable, Optional, Union
 
 import flask
 
-from tollgate._fallback import Policy
+from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, UNMATCHED, BlockingGate, Figures, Labels, endpoint_of
 from tollgate.client import Client
 

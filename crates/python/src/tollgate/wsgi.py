@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from tollgate._fallback import Policy
+from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, BlockingGate, Figures, Labels
 from tollgate.client import Client
 

@@ -1,0 +1,34 @@
+"""Logs when a fallback starts and ends."""
+
+from __future__ import annotations
+
+import logging
+import math
+
+from tollgate._failover import QUIET
+
+logger = logging.getLogger("tollgate")
+
+
+class FallbackLog:
+    """Logs each transition once. A fallback that restarts immediately ends only after a quiet period."""
+
+    def __init__(self) -> None:
+        self._decisions = 0
+        self._is_flapping = False
+        self._last_used = -math.inf
+
+    def used(self, policy: str, reason: object, now: float) -> None:
+        """Records a decision of the fallback."""
+        if not self._decisions:
+            self._is_flapping = now - self._last_used < QUIET
+            logger.warning("Tollgate fallback started (%s): %s", policy, str(reason))
+        self._decisions += 1
+        self._last_used = now
+
+    def recovered(self, now: float) -> None:
+        """Records a decision of the cluster."""
+        if self._decisions and not (self._is_flapping and now - self._last_used < QUIET):
+            # The same level as the start, so that no log shows one without the other.
+            logger.warning("Tollgate fallback ended after %d decisions", self._decisions)
+            self._decisions = 0

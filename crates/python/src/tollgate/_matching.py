@@ -1,0 +1,99 @@
+"""Matches requests to limits and buckets, as a node does."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from typing import Any, Optional, Union
+
+from tollgate._json import dumps
+from tollgate.models import LimitDocument
+
+#: The fields of a request for a decision.
+Request = Mapping[str, Any]
+
+#: Seconds per period unit. A month counts as its longest, so that it never refills early.
+UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo": 31 * 86_400}
+
+
+def matches(limit: LimitDocument, request: Request) -> bool:
+    """True if a configured limit applies to the prefix and labels of a request."""
+    return limit.prefix in (None, _prefix(request)) and all(
+        _fits(_grouped(request, label), patterns) for label, patterns in (limit.match or {}).items()
+    )
+
+
+def cost_in(request: Request, unit: Optional[str]) -> Optional[int]:
+    """Cost of a request in a unit; None if it has no cost in this unit."""
+    unit = unit or "requests"
+    cost = (request.get("costs") or {}).get(unit, request.get("cost", 1) if unit == "requests" else None)
+    return None if cost is None else int(cost)
+
+
+def inline_limit(request: Request) -> Optional[LimitDocument]:
+    """The limit that a request carries."""
+    limit = request.get("limit")
+    return LimitDocument(**limit) if isinstance(limit, Mapping) else limit
+
+
+def bucket_key(limit: LimitDocument, request: Request) -> int:
+    """Key of the bucket of a configured limit. Keys are hashes, so their size does not depend on the labels."""
+    return hash((limit.name, _prefix(request), *(_grouped(request, label) for label in limit.by or ())))
+
+
+def inline_key(limit: LimitDocument, request: Request) -> int:
+    """Key of the bucket of an inline limit. Every field except rate and burst is part of it."""
+    by = sorted(limit.by or ())
+    identity = {
+        **vars(limit),
+        **dict.fromkeys(("rate", "requests_per_minute", "burst_limit")),
+        "algorithm": limit.algorithm or "token_bucket",
+        "by": by,
+        "consistency": limit.consistency or "exact",
+        "on_unavailable": limit.on_unavailable or "local",
+        "per": period(limit),
+        "unit": limit.unit or "requests",
+    }
+    labels = ((label, _grouped(request, label)) for label in by or sorted(request.get("labels") or ()))
+    fields = dumps([None if value is False else value for value in identity.values()])
+    return hash((fields, _prefix(request), request["endpoint"], *labels))
+
+
+def request_key(request: Request) -> int:
+    """Key shared by requests with the same prefix, endpoint and labels."""
+    return hash((_prefix(request), request["endpoint"], *sorted((request.get("labels") or {}).items())))
+
+
+def period(limit: LimitDocument) -> float:
+    """Seconds that the rate of a limit refers to."""
+    if not isinstance(limit.per, str):
+        return float(limit.per or 60)
+    count = limit.per.rstrip("abcdefghijklmnopqrstuvwxyz")
+    return float(count) * UNITS[limit.per[len(count) :] or "s"]
+
+
+def _prefix(request: Request) -> str:
+    return str(request.get("prefix", "app"))
+
+
+def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
+    several = [patterns] if isinstance(patterns, str) else patterns
+    # Only `*` is a wildcard here, while `fnmatch` has others, too.
+    escaped = (pattern.replace("[", "[[]").replace("?", "[?]") for pattern in several)
+    return value is not None and any(fnmatchcase(value, pattern) for pattern in escaped)
+
+
+def _grouped(request: Request, label: str) -> Optional[str]:
+    """Value of a label in `by`; `ip` is normalised, and `ip/64` groups addresses by network."""
+    name, _, bits = label.partition("/")
+    value: Optional[str] = request["endpoint"] if name == "endpoint" else (request.get("labels") or {}).get(name)
+    if name != "ip" or value is None:
+        return value
+    try:
+        address = ipaddress.ip_address(value.strip("[]"))
+    except ValueError:
+        return value
+    address = getattr(address, "ipv4_mapped", None) or address
+    length = min(int(bits or 128), address.max_prefixlen)
+    return str(ipaddress.ip_network((address, length), strict=False).network_address)
