@@ -9,6 +9,7 @@ mod axum_service;
 #[path = "../../crates/client/examples/blocking.rs"]
 #[allow(dead_code, reason = "as above")]
 mod blocking;
+mod failover;
 mod pipeline;
 mod slices;
 

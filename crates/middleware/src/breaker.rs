@@ -19,15 +19,6 @@ pub(crate) struct Breaker {
     next_probe: Option<Instant>,
 }
 
-/// Change of a [`Breaker`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Transition {
-    /// The nodes count as away from now on.
-    Opened,
-    /// They answer again.
-    Closed,
-}
-
 impl Breaker {
     fn is_open(&self) -> bool {
         self.unanswered >= THRESHOLD
@@ -43,15 +34,9 @@ impl Breaker {
     }
 
     /// Records whether a request was answered.
-    pub(crate) fn observe(&mut self, is_answered: bool, now: Instant) -> Option<Transition> {
-        let was_open = self.is_open();
+    pub(crate) fn observe(&mut self, is_answered: bool, now: Instant) {
         self.unanswered = if is_answered { 0 } else { self.unanswered.saturating_add(1) };
         self.next_probe = Some(now + PROBE_INTERVAL);
-        match (was_open, self.is_open()) {
-            (false, true) => Some(Transition::Opened),
-            (true, false) => Some(Transition::Closed),
-            (true, true) | (false, false) => None,
-        }
     }
 }
 
@@ -65,14 +50,15 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         for unanswered in 1..THRESHOLD {
             assert!(breaker.admits(at(0)), "after {unanswered} requests without an answer");
-            assert_eq!(breaker.observe(false, at(0)), None);
+            breaker.observe(false, at(0));
         }
-        assert_eq!(breaker.observe(false, at(0)), Some(Transition::Opened));
+        breaker.observe(false, at(0));
 
         let admitted: Vec<u64> = (0..3_000).filter(|ms| breaker.admits(at(*ms))).collect();
         assert_eq!(admitted, [1_000, 2_000]);
-        assert_eq!(breaker.observe(false, at(3_000)), None, "it stays open");
-        assert_eq!(breaker.observe(true, at(4_000)), Some(Transition::Closed));
+        breaker.observe(false, at(3_000));
+        assert!(!breaker.admits(at(3_000)), "it stays open");
+        breaker.observe(true, at(4_000));
         assert!((0..100).all(|_| breaker.admits(at(4_000))));
     }
 
@@ -80,7 +66,8 @@ mod tests {
     fn an_answer_in_between_keeps_the_breaker_closed() {
         let (mut breaker, now) = (Breaker::default(), Instant::now());
         for request in 0..100 {
-            assert_eq!(breaker.observe(request % 4 == 0, now), None, "request {request}");
+            breaker.observe(request % 4 == 0, now);
+            assert!(breaker.admits(now), "request {request}");
         }
     }
 }

@@ -3,8 +3,8 @@
 /// Fallback for requests that no node of Tollgate decides in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fallback {
-    /// This process, by the limits as last known: `n` processes admit up to `n` times a limit. The client's token needs the scope `read`.
-    /// As long as no limits are known, all requests are allowed.
+    /// This process continues from the last known limits and usage, so `n` processes admit up to `n` times what was left.
+    /// A process that has never reached the cluster applies only its inline limits.
     #[default]
     Local,
     /// All requests are allowed.

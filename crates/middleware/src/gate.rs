@@ -9,19 +9,17 @@ use futures::future::BoxFuture;
 use http::HeaderMap;
 use http::header::RETRY_AFTER;
 use http::request::Parts;
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
-use tollgate_api::{AcquireAnswer, AcquireRequest, DEFAULT_PREFIX};
-use tollgate_client::{Api, Error, Target};
+use tollgate_api::{AcquireRequest, DEFAULT_PREFIX};
+use tollgate_client::{Api, Target};
 use tollgate_limiter::Pattern;
 
 use crate::Fallback;
-use crate::breaker::{Breaker, Transition};
+use crate::decider::{Decider, Terms, Verdict};
 use crate::endpoint::route_template;
+use crate::failover::ELECTION;
 use crate::identity::{BoxError, Labels};
 use crate::inline_limits::InlineLimits;
-use crate::known_limits::KnownLimits;
-use crate::nodes::Nodes;
 use crate::response::Denial;
 
 /// Default deadline of a decision.
@@ -33,7 +31,7 @@ type Identify = dyn Fn(&Parts) -> BoxFuture<'static, Result<Option<Labels>, BoxE
 /// Options of a layer, and what its services share.
 #[derive(Clone)]
 pub(crate) struct Gate {
-    nodes: Arc<dyn Nodes>,
+    decider: Arc<Decider>,
     identify: Arc<Identify>,
     pub(crate) endpoint: Arc<dyn Fn(&Parts) -> String + Send + Sync>,
     excluded: Vec<Pattern>,
@@ -42,8 +40,8 @@ pub(crate) struct Gate {
     pub(crate) is_shadow: bool,
     pub(crate) fallback: Fallback,
     pub(crate) deadline: Duration,
-    breaker: Arc<Mutex<Breaker>>,
-    known: Arc<KnownLimits>,
+    /// Time by which an election extends the deadline.
+    pub(crate) election_wait: Duration,
     logged: Arc<Logged>,
 }
 
@@ -60,7 +58,7 @@ impl Gate {
         identify: impl Fn(&Parts) -> BoxFuture<'static, Result<Option<Labels>, BoxError>> + Send + Sync + 'static,
     ) -> Self {
         Self {
-            nodes: Arc::new(client),
+            decider: Arc::new(Decider::new(Arc::new(client))),
             identify: Arc::new(identify),
             endpoint: Arc::new(route_template),
             excluded: Vec::new(),
@@ -69,8 +67,7 @@ impl Gate {
             is_shadow: false,
             fallback: Fallback::default(),
             deadline: DEADLINE,
-            breaker: Arc::default(),
-            known: Arc::new(KnownLimits::new()),
+            election_wait: ELECTION,
             logged: Arc::default(),
         }
     }
@@ -80,7 +77,7 @@ impl Gate {
     }
 
     /// Decides whether a request may pass; if so, with headers for its response.
-    pub(crate) async fn admit(&self, request: &Parts) -> Result<HeaderMap, Denial> {
+    pub(crate) async fn admit(&self, request: &Parts) -> Verdict {
         if self.excluded.iter().any(|path| path.matches(request.uri.path())) {
             return Ok(HeaderMap::new());
         }
@@ -90,19 +87,23 @@ impl Gate {
         }
     }
 
-    async fn decide(&self, request: &Parts) -> Result<HeaderMap, Denial> {
+    async fn decide(&self, request: &Parts) -> Verdict {
         let until = Instant::now() + self.deadline;
         let identity = timeout_at(until, (self.identify)(request)).await;
         let labels = match identity.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(Some(labels)) => labels,
             Ok(None) => return Ok(HeaderMap::new()),
-            Err(error) => return self.undecided(&self.logged.identify, format_args!("`identify` failed: {error}")),
+            Err(error) => {
+                let is_denied = self.fallback == Fallback::Deny;
+                return undecided(&self.logged.identify, is_denied, format_args!("`identify` failed: {error}"));
+            }
         };
 
-        if self.fallback == Fallback::Local {
-            self.known.refresh_if_due(&self.nodes);
-        }
-        self.ask(&self.question(request, labels), until).await
+        let terms =
+            Terms { fallback: self.fallback, timeout: until - Instant::now(), until: until + self.election_wait };
+        let decided = self.decider.decide(&self.question(request, labels), terms).await;
+        // A rejected call is denied under every fallback, because a ban may apply to it.
+        decided.unwrap_or_else(|error| undecided(&self.logged.refusal, true, error))
     }
 
     /// The request for a decision.
@@ -117,53 +118,15 @@ impl Gate {
             ..AcquireRequest::new(endpoint)
         }
     }
+}
 
-    /// Has the nodes decide, or the fallback if they do not answer.
-    async fn ask(&self, request: &AcquireRequest<'_>, until: Instant) -> Result<HeaderMap, Denial> {
-        let now = Instant::now();
-        if !self.breaker.lock().admits(now) {
-            return self.fall_back(request);
-        }
-
-        let decided = self.nodes.acquire(request, until.saturating_duration_since(now)).await;
-        let is_answered = !matches!(&decided, Err(error) if is_unavailable(error));
-        self.observe(is_answered);
-        match decided {
-            Ok((answer, headers)) => verdict(answer, headers),
-            Err(error) if is_answered => self.undecided(&self.logged.refusal, error),
-            Err(_) => self.fall_back(request),
-        }
+/// Logs the first error of its kind, and returns the verdict for a request that nothing decided.
+fn undecided(is_logged: &AtomicBool, is_denied: bool, reason: impl Display) -> Verdict {
+    if !is_logged.swap(true, Ordering::Relaxed) {
+        let outcome = if is_denied { "denied" } else { "allowed" };
+        tracing::error!(%reason, "request {outcome} without a decision; further errors of this kind are not logged");
     }
-
-    fn observe(&self, is_answered: bool) {
-        let transition = self.breaker.lock().observe(is_answered, Instant::now());
-        match transition {
-            Some(Transition::Opened) => tracing::warn!(fallback = ?self.fallback, "Tollgate does not answer"),
-            Some(Transition::Closed) => tracing::info!("Tollgate answers again"),
-            None => {}
-        }
-    }
-
-    fn fall_back(&self, request: &AcquireRequest<'_>) -> Result<HeaderMap, Denial> {
-        match self.fallback {
-            Fallback::Local => {
-                let (answer, headers) = self.known.decide(request);
-                verdict(answer, headers)
-            }
-            Fallback::Allow => Ok(HeaderMap::new()),
-            Fallback::Deny => Err(Denial::Undecided),
-        }
-    }
-
-    /// The verdict on a request that nothing can decide.
-    fn undecided(&self, is_logged: &AtomicBool, reason: impl Display) -> Result<HeaderMap, Denial> {
-        let is_denied = self.fallback == Fallback::Deny;
-        if !is_logged.swap(true, Ordering::Relaxed) {
-            let outcome = if is_denied { "denied" } else { "allowed" };
-            tracing::error!(%reason, "request {outcome} without a decision; further errors of this kind are not logged");
-        }
-        if is_denied { Err(Denial::Undecided) } else { Ok(HeaderMap::new()) }
-    }
+    if is_denied { Err(Denial::Undecided) } else { Ok(HeaderMap::new()) }
 }
 
 impl Denial {
@@ -176,18 +139,5 @@ impl Denial {
             }
             Self::Undecided => HeaderMap::new(),
         }
-    }
-}
-
-fn verdict(answer: AcquireAnswer, headers: HeaderMap) -> Result<HeaderMap, Denial> {
-    if answer.allowed { Ok(headers) } else { Err(Denial::QuotaExceeded(Box::new(answer), headers)) }
-}
-
-/// True if no node has answered, which is what a fallback is for. A page of a proxy is no answer, either.
-fn is_unavailable(error: &Error) -> bool {
-    match error {
-        Error::Connect { .. } | Error::Interrupted { .. } | Error::Deadline { .. } | Error::Garbled { .. } => true,
-        Error::Refused(problem) => problem.status >= 500,
-        Error::InvalidUrl { .. } | Error::Setup { .. } | Error::InvalidName { .. } | Error::CannotBlock { .. } => false,
     }
 }

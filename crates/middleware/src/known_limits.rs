@@ -1,6 +1,7 @@
 //! The limits of the cluster as last known, kept up to date while nodes answer.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -11,7 +12,7 @@ use tollgate_api::{AcquireAnswer, AcquireRequest};
 use tollgate_client::Error;
 use tollgate_limiter::ClockReading;
 
-use crate::local_limits::LocalLimits;
+use crate::local_limits::{Charge, Coverage, LocalLimits, RoundTrip};
 use crate::nodes::Nodes;
 
 /// Age at which the limits are asked for again.
@@ -25,6 +26,7 @@ const MAX_BUCKETS: u64 = 100_000;
 /// Limits by which this process decides while no node answers.
 pub(crate) struct KnownLimits {
     limits: Mutex<LocalLimits>,
+    is_loaded: AtomicBool,
     /// Time of the next refresh; `None` before the first one.
     next_refresh: Mutex<Option<Instant>>,
     /// Origin of the monotonic clock that the limits are counted by.
@@ -37,14 +39,32 @@ impl KnownLimits {
         let started = Instant::now();
         Self {
             limits: Mutex::new(LocalLimits::new(MAX_BUCKETS, clocks(started))),
+            is_loaded: AtomicBool::new(false),
             next_refresh: Mutex::new(None),
             started,
         }
     }
 
+    /// True once the limit definitions have been read.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
+    }
+
+    /// Records the cluster's response to a request that was sent at `sent`.
+    pub(crate) fn observe(&self, request: &AcquireRequest<'_>, answer: &AcquireAnswer, sent: Instant) {
+        let mut limits = self.limits.lock();
+        let trip = RoundTrip { sent_ns: nanos(sent - self.started), received_ns: nanos(self.started.elapsed()) };
+        limits.observe(request, &answer.limits, trip);
+    }
+
     /// Decides a request in place of the nodes.
-    pub(crate) fn decide(&self, request: &AcquireRequest<'_>) -> (AcquireAnswer, HeaderMap) {
-        self.limits.lock().decide(request, clocks(self.started))
+    pub(crate) fn decide(
+        &self,
+        request: &AcquireRequest<'_>,
+        coverage: Coverage,
+        charge: Charge,
+    ) -> (AcquireAnswer, HeaderMap) {
+        self.limits.lock().decide(request, coverage, charge, clocks(self.started))
     }
 
     /// Asks for the limits in the background, if it is time. No request waits for it.
@@ -60,9 +80,12 @@ impl KnownLimits {
 
     async fn refresh(&self, nodes: &dyn Nodes) {
         match nodes.limits().await {
-            Ok(list) => self.limits.lock().learn(&list.limits, clocks(self.started)),
-            // The token has no scope `read`, or the node is of another version: to ask again soon would not help.
-            Err(error @ Error::Refused(_)) => {
+            Ok(list) => {
+                self.limits.lock().learn(&list.limits, clocks(self.started));
+                self.is_loaded.store(true, Ordering::Release);
+            }
+            // The token lacks a permission, so an early retry would not help.
+            Err(Error::Refused(error)) if error.status < 500 => {
                 tracing::warn!(%error, "cannot read the limits, which are to apply while Tollgate is unavailable");
             }
             Err(_) => *self.next_refresh.lock() = Some(Instant::now() + RETRY_INTERVAL),
@@ -72,7 +95,11 @@ impl KnownLimits {
 
 fn clocks(started: Instant) -> ClockReading {
     // Both fit for centuries.
-    let mono_ns = i64::try_from(started.elapsed().as_nanos()).unwrap_or(i64::MAX);
+    let mono_ns = nanos(started.elapsed());
     let wall_ns = i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
     ClockReading { mono_ns, wall_ns, boot: 0 }
+}
+
+fn nanos(span: Duration) -> i64 {
+    i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)
 }

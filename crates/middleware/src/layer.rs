@@ -118,17 +118,22 @@ impl RateLimitLayer {
 
     /// Sets what decides while no node answers. Default: [`Fallback::Local`].
     ///
-    /// Requests without a decision for another reason are allowed, unless this is [`Fallback::Deny`]: if `identify` fails, or if a node refuses to
-    /// decide, for example because the client's token lacks a permission. The first such error is logged.
+    /// If `identify` fails, the request is allowed unless this is [`Fallback::Deny`]. If a node rejects the call, for example because the
+    /// token has expired, [`Fallback::Local`] applies the known limits. Without known limits, the request gets a 503.
     #[must_use]
     pub fn fallback(self, fallback: Fallback) -> Self {
         self.with(|gate| gate.fallback = fallback)
     }
 
-    /// Sets the longest time that a request waits for its decision, that of `identify` included. Default: 1 s.
+    /// Sets the longest time that a request waits for its decision, that of `identify` included.
+    ///
+    /// Default: 1 s, or 5 s while the cluster elects a leader. An election does not extend a deadline that is set here.
     #[must_use]
     pub fn deadline(self, deadline: Duration) -> Self {
-        self.with(|gate| gate.deadline = deadline.min(LONGEST_DEADLINE))
+        self.with(|gate| {
+            gate.deadline = deadline.min(LONGEST_DEADLINE);
+            gate.election_wait = Duration::ZERO;
+        })
     }
 
     fn with(mut self, change: impl FnOnce(&mut Gate)) -> Self {

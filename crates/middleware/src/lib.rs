@@ -23,8 +23,11 @@
 #![warn(missing_docs)]
 
 mod breaker;
+mod decider;
 mod endpoint;
+mod failover;
 mod fallback;
+mod fallback_log;
 mod gate;
 mod identity;
 mod inline_limits;

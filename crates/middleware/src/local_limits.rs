@@ -1,44 +1,95 @@
-//! Decisions of this process by the last known limits, while no node answers.
+//! Local rate limiter that resumes from the cluster's last responses.
 
-use std::sync::Arc;
+mod cache;
+mod matching;
+mod ruling;
+mod usage;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
-use tollgate_api::headers::{PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, rate_limit, rate_limit_policy};
+use http::HeaderMap;
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitAnswer, LimitDocument};
-use tollgate_limit_spec::{inline_limit_from_document, limit_from_document};
-use tollgate_limiter::{
-    Algorithm, BucketId, BucketStatus, Budget, ClockReading, Costs, Grouping, Key, LeaderOptions, Limit, LimitId,
-    Limits, Matched, OnUnavailable, Receipt,
-};
+use tollgate_limit_spec::limit_from_document;
+use tollgate_limiter::{BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, OnUnavailable};
 use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
+
+use cache::Cache;
+use matching::{Bucket, inline_limit, label, request_key};
+use ruling::{Ruling, answer, headers};
+use usage::Usage;
 
 /// Settings of a node by default, on which the figures of a decision depend a little.
 const HORIZON_LEAD_NS: i64 = 2_000_000_000;
 const COMMIT_NS: i64 = 1_000_000;
 /// `Retry-After` of limits that deny all requests while the nodes are away.
 const UNAVAILABLE_RETRY_NS: i64 = 1_000_000_000;
+/// Interval at which full buckets are dropped while this process decides.
+const TICK_NS: i64 = 1_000_000_000;
+/// Maximum number of cached responses that name limits without a known definition.
+const MAX_UNLISTED: usize = 10_000;
+/// Age beyond which a response is older than any list of limits that arrives now.
+const UNLISTED_TTL_NS: i64 = 10_000_000_000;
 
-/// The last known limits, counted by this process for itself.
+/// The last known limits and usage, which this process continues to count by itself. Every request costs one unit.
 ///
-/// Permits of `concurrency` are not counted, because nothing would release them.
+/// A request must fit both the shard, which counts local decisions by the exact algorithm, and the usage that the cluster reported.
+/// Permits of `concurrency` are not charged, because nothing would release them.
 pub(crate) struct LocalLimits {
     limits: Limits,
     shard: SoloShard,
+    next_tick_ns: i64,
+    usage: Cache<Usage>,
+    unlisted: Cache<Unlisted>,
+}
+
+/// The limits that a local decision applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// Configured and inline limits.
+    All,
+    /// Only the inline limit.
+    Inline,
+}
+
+/// What an allowed request is charged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Charge {
+    /// Its cost.
+    Cost,
+    /// Nothing: the decision is a dry run.
+    Nothing,
+}
+
+/// Monotonic times of a request and its response.
+#[derive(Clone, Copy)]
+pub(crate) struct RoundTrip {
+    pub(crate) sent_ns: i64,
+    pub(crate) received_ns: i64,
+}
+
+/// The limits in a response whose definitions are unknown.
+struct Unlisted {
+    request: AcquireRequest<'static>,
+    states: Vec<LimitAnswer>,
+    trip: RoundTrip,
 }
 
 impl LocalLimits {
-    /// No limits, with room for so many buckets of about 100 bytes each. What would need another is not limited by it.
+    /// No limits. The shard and the usage cache each hold at most `max_buckets` buckets of about 100 bytes.
     pub(crate) fn new(max_buckets: u64, clocks: ClockReading) -> Self {
         let limits = Limits::default();
         let budget = Budget::new(max_buckets);
         let options = LeaderOptions { horizon_lead_ns: HORIZON_LEAD_NS, commit_ns: COMMIT_NS, budget };
-        Self { shard: SoloShard::new(options, &limits, clocks), limits }
+        Self {
+            shard: SoloShard::new(options, &limits, clocks),
+            limits,
+            next_tick_ns: 0,
+            usage: Cache::new(usize::try_from(max_buckets).unwrap_or(usize::MAX)),
+            unlisted: Cache::new(MAX_UNLISTED),
+        }
     }
 
     /// Takes over the limits of the cluster. What was spent of those that stay, stays spent.
     pub(crate) fn learn(&mut self, documents: &[LimitDocument], clocks: ClockReading) {
         let limits: Vec<Limit> = documents.iter().filter_map(|document| limit_from_document(document).ok()).collect();
-        let limits: Vec<Limit> = limits.into_iter().filter(is_counted).collect();
 
         let is_gone = |name: &str| !limits.iter().any(|limit| limit.name.as_str() == name);
         let gone: Vec<_> = self.limits.iter().map(|(_, limit)| limit.name.clone()).collect();
@@ -53,82 +104,133 @@ impl LocalLimits {
             }
         }
         self.shard.tick(&self.limits, clocks);
+
+        // Apply the responses that arrived before their definitions. A limit that is still missing was deleted, or is newer than the list.
+        let mut unlisted: Vec<Unlisted> = self.unlisted.drain().collect();
+        unlisted.sort_by_key(|seen| seen.trip.received_ns);
+        for Unlisted { request, mut states, trip } in unlisted {
+            let is_recent = clocks.mono_ns - trip.received_ns < UNLISTED_TTL_NS;
+            states.retain(|state| is_recent || self.limits.get(&state.name).is_some());
+            self.observe(&request, &states, trip);
+        }
     }
 
-    /// Decides a request. All limits that it meets are charged, or none.
-    pub(crate) fn decide(&mut self, request: &AcquireRequest<'_>, clocks: ClockReading) -> (AcquireAnswer, HeaderMap) {
-        let label = |name: &str| if name == "endpoint" { Some(&*request.endpoint) } else { request.labels.get(name) };
-        let costs = Costs::of_requests(request.cost);
-        let matching = self.limits.matching(&request.prefix, costs, label).chain(inline_limit(request));
-        let matching: Vec<Matched> = matching.collect();
-        let mut rulings: Vec<Ruling> = matching.into_iter().filter_map(|matched| self.ask(matched, clocks)).collect();
+    /// Records the bucket states in a response.
+    pub(crate) fn observe(&mut self, request: &AcquireRequest<'_>, states: &[LimitAnswer], trip: RoundTrip) {
+        let mut unlisted = Vec::new();
+        for state in states.iter().filter(|state| !state.shadow) {
+            let bucket = Bucket::reported(state, request, &self.limits);
+            match &bucket.matched {
+                None => unlisted.push(state.clone()),
+                // A known ban needs no usage, which would outlast it.
+                Some(matched) if matched.limit.is_ban => continue,
+                Some(_) => {}
+            }
 
+            // Responses to concurrent requests arrive in any order, so the highest usage wins.
+            let usage = Usage::reported(state, bucket.refill, trip.received_ns);
+            let known = self.usage_of(&bucket, trip.received_ns);
+            if trip.sent_ns >= known.observed_at_ns || usage.used >= known.used {
+                self.usage.insert(bucket.key, usage);
+            }
+        }
+
+        if !unlisted.is_empty() {
+            let seen = Unlisted { request: request.clone().into_owned(), states: unlisted, trip };
+            self.unlisted.insert(request_key(request, ""), seen);
+        } else if !self.unlisted.is_empty() {
+            self.unlisted.remove(request_key(request, ""));
+        }
+    }
+
+    /// Decides a request. All matching limits are charged, or none.
+    pub(crate) fn decide(
+        &mut self,
+        request: &AcquireRequest<'_>,
+        coverage: Coverage,
+        charge: Charge,
+        clocks: ClockReading,
+    ) -> (AcquireAnswer, HeaderMap) {
+        if clocks.mono_ns >= self.next_tick_ns {
+            self.next_tick_ns = clocks.mono_ns + TICK_NS;
+            self.shard.tick(&self.limits, clocks);
+        }
+
+        let buckets = self.buckets(request, coverage);
+        let mut rulings: Vec<Ruling> = buckets.into_iter().map(|bucket| self.check(bucket, clocks)).collect();
         let is_allowed = rulings.iter().all(|ruling| ruling.is_allowed);
-        if !is_allowed {
-            self.give_back(&mut rulings, clocks);
+        if is_allowed && charge == Charge::Cost {
+            rulings.iter_mut().for_each(|ruling| self.charge(ruling, clocks));
         }
         (answer(&rulings, is_allowed), headers(&rulings))
     }
 
-    /// The ruling of one limit; `None` if there is no room for another bucket.
-    fn ask(&mut self, matched: Matched, clocks: ClockReading) -> Option<Ruling> {
-        let denied = |status| (false, status, None);
-        let (is_allowed, status, receipt) = if let Some(status) = status_without_nodes(&matched.limit) {
-            denied(status)
-        } else {
-            let request = SoloAcquire { bucket: matched.bucket, cost: matched.cost, inline: matched.inline() };
-            match self.shard.acquire(&self.limits, clocks, [request]).pop()?.outcome {
-                Outcome::Admitted(status, receipt) => (true, status, receipt),
-                Outcome::Denied(status) | Outcome::Contended(status) => denied(status),
-                Outcome::Refused(_)
-                | Outcome::Unavailable
-                | Outcome::Unknown
-                | Outcome::Overdue
-                | Outcome::Overloaded => return None,
+    /// The buckets of the limits that can deny a request.
+    fn buckets(&mut self, request: &AcquireRequest<'_>, coverage: Coverage) -> Vec<Bucket> {
+        let mut buckets = Vec::new();
+        if coverage == Coverage::All {
+            let costs = Costs::of_requests(request.cost);
+            buckets.extend(self.limits.matching(&request.prefix, costs, |name| label(request, name)).map(Bucket::of));
+            if let Some(seen) = self.unlisted.get(request_key(request, "")) {
+                buckets.extend(seen.states.iter().map(|state| Bucket::reported(state, request, &self.limits)));
             }
-        };
-        Some(Ruling { matched, is_allowed, status, receipt })
+        }
+        buckets.extend(inline_limit(request).map(Bucket::of));
+        buckets.retain(|bucket| bucket.matched.as_ref().is_none_or(|matched| is_enforced(&matched.limit)));
+        buckets
     }
 
-    /// Gives back what a denied request has taken of other limits.
-    fn give_back(&mut self, rulings: &mut [Ruling], clocks: ClockReading) {
-        for ruling in rulings {
-            if let Some(receipt) = ruling.receipt.take() {
-                self.shard.give_back(&self.limits, clocks, [receipt]);
-                let status = self.shard.status(&self.limits, clocks, (ruling.matched.bucket, ruling.matched.inline()));
-                ruling.status = status.unwrap_or(ruling.status);
+    fn check(&mut self, bucket: Bucket, clocks: ClockReading) -> Ruling {
+        let denied = bucket.matched.as_ref().and_then(|matched| status_without_nodes(&matched.limit));
+        let status = denied.unwrap_or_else(|| {
+            let reported = self.usage_of(&bucket, clocks.mono_ns).status(bucket.refill, clocks.mono_ns);
+            stricter(reported, self.count(&bucket, 0, clocks))
+        });
+        Ruling { bucket, is_allowed: status.retry_after_ns == 0, status }
+    }
+
+    fn charge(&mut self, ruling: &mut Ruling, clocks: ClockReading) {
+        let (bucket, now_ns) = (&ruling.bucket, clocks.mono_ns);
+        if bucket.matched.as_ref().is_some_and(|matched| matched.limit.algorithm.is_of_permits()) {
+            return;
+        }
+
+        // Once the reported usage has refilled, the shard alone is exact. If the shard is full, the usage counts in its place.
+        let counted = self.count(bucket, 1, clocks);
+        let mut usage = self.usage_of(bucket, now_ns);
+        if usage.used > 0 || counted.is_none() {
+            usage = usage.charged(bucket.refill, now_ns);
+            self.usage.insert(bucket.key, usage);
+        }
+        ruling.status = stricter(usage.status(bucket.refill, now_ns), counted);
+    }
+
+    /// Charges the shard; a cost of 0 only reads. `None` if the shard cannot count the bucket.
+    fn count(&mut self, bucket: &Bucket, cost: u64, clocks: ClockReading) -> Option<BucketStatus> {
+        let matched = bucket.matched.as_ref()?;
+        let request = SoloAcquire { bucket: matched.bucket, cost, inline: matched.inline() };
+        match self.shard.acquire(&self.limits, clocks, [request]).pop()?.outcome {
+            Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
+            Outcome::Refused(_) | Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue | Outcome::Overloaded => {
+                None
             }
         }
     }
+
+    fn usage_of(&mut self, bucket: &Bucket, now_ns: i64) -> Usage {
+        self.usage.get(bucket.key).map_or_else(Usage::default, |usage| usage.at(bucket.refill, now_ns))
+    }
 }
 
-/// Ruling of one limit on a request.
-struct Ruling {
-    matched: Matched,
-    is_allowed: bool,
-    status: BucketStatus,
-    /// Proof of what was taken.
-    receipt: Option<Receipt>,
+/// The status with the longer wait, or else with fewer units left.
+fn stricter(reported: BucketStatus, counted: Option<BucketStatus>) -> BucketStatus {
+    let rank = |status: &BucketStatus| (status.retry_after_ns, std::cmp::Reverse(status.remaining));
+    counted.filter(|counted| rank(counted) >= rank(&reported)).unwrap_or(reported)
 }
 
-/// The inline limit of a request, and the bucket of it: one for each prefix, endpoint and labels.
-fn inline_limit(request: &AcquireRequest<'_>) -> Option<Matched> {
-    let limit = inline_limit_from_document(request.limit.as_deref()?).ok().filter(is_counted)?;
-    let labels = request.labels.iter().filter_map(|(name, value)| {
-        let by =
-            if limit.by.is_empty() { Grouping::new(name) } else { limit.groupings().find(|by| by.label == name)? };
-        Some([name.clone(), by.normalised(value)])
-    });
-    let values = std::iter::once(request.endpoint.clone()).chain(labels.flatten());
-    let key = Key::of_bucket(&request.prefix, &limit.name, values.map(Some));
-    let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);
-    Some(Matched { bucket, limit: Arc::new(limit), cost: request.cost })
-}
-
-/// True for a limit that can deny a request while the nodes are away.
-fn is_counted(limit: &Limit) -> bool {
-    let is_countable = !matches!(limit.algorithm, Algorithm::Concurrency { .. });
-    is_countable && !limit.shadow && limit.on_unavailable != OnUnavailable::Allow
+/// True for a limit that can deny a request locally. As on a node, a ban holds whatever its `on_unavailable` is.
+fn is_enforced(limit: &Limit) -> bool {
+    !limit.shadow && (limit.is_ban || limit.on_unavailable != OnUnavailable::Allow)
 }
 
 /// Status of every bucket of a limit that denies all requests: a ban, or one that does so while its nodes are away.
@@ -136,72 +238,6 @@ fn status_without_nodes(limit: &Limit) -> Option<BucketStatus> {
     let (retry_after_ns, reset_after_ns) = (UNAVAILABLE_RETRY_NS, UNAVAILABLE_RETRY_NS);
     let denied = BucketStatus { limit: limit.algorithm.capacity(), remaining: 0, retry_after_ns, reset_after_ns };
     limit.ban().or_else(|| (limit.on_unavailable == OnUnavailable::Deny).then_some(denied))
-}
-
-/// The answer that a node would give, marked as `degraded`.
-fn answer(rulings: &[Ruling], is_allowed: bool) -> AcquireAnswer {
-    let limits: Vec<LimitAnswer> = rulings.iter().map(limit_answer).collect();
-    // Of the limits that deny the one that denies longest, else the one with the least left.
-    let rank = |limit: &&LimitAnswer| {
-        let wait_ms = if limit.allowed { 0 } else { limit.retry_after_ms.unwrap_or(u64::MAX) };
-        (!limit.allowed, wait_ms, std::cmp::Reverse(limit.remaining))
-    };
-    let decisive = limits.iter().max_by_key(rank);
-    AcquireAnswer {
-        allowed: is_allowed,
-        remaining: decisive.map(|limit| limit.remaining),
-        retry_after_ms: decisive.map_or(Some(0), |limit| limit.retry_after_ms),
-        reset_after_ms: decisive.map_or(0, |limit| limit.reset_after_ms),
-        degraded: true,
-        limits,
-        reservation: None,
-        ttl_ms: None,
-        slice: None,
-    }
-}
-
-fn limit_answer(ruling: &Ruling) -> LimitAnswer {
-    LimitAnswer {
-        name: ruling.matched.limit.name.shared(),
-        unit: None,
-        allowed: ruling.is_allowed,
-        limit: ruling.status.limit,
-        remaining: ruling.status.remaining,
-        retry_after_ms: if ruling.is_allowed { Some(0) } else { retry_after_ms(&ruling.status) },
-        reset_after_ms: millis(ruling.status.reset_after_ns),
-        shard: 0,
-        shadow: false,
-        undecided: false,
-    }
-}
-
-/// The headers that a node would send.
-fn headers(rulings: &[Ruling]) -> HeaderMap {
-    let policies = rulings.iter().map(|ruling| PolicyItem {
-        name: ruling.matched.limit.name.as_str(),
-        quota: ruling.status.limit,
-        unit: None,
-        window_seconds: Some(ruling.matched.limit.algorithm.window_ns().unsigned_abs().div_ceil(1_000_000_000)),
-    });
-    let states = rulings.iter().map(|ruling| StateItem {
-        name: ruling.matched.limit.name.as_str(),
-        remaining: ruling.status.remaining,
-        reset_after_ms: retry_after_ms(&ruling.status).map(|_| millis(ruling.status.reset_after_ns)),
-    });
-    let fields = [(RATE_LIMIT_POLICY, rate_limit_policy(policies)), (RATE_LIMIT, rate_limit(states))];
-    let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-    let fields =
-        fields.filter_map(|(name, value)| Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?)));
-    fields.collect()
-}
-
-/// Time to wait in milliseconds, rounded up; `None` for a ban.
-fn retry_after_ms(status: &BucketStatus) -> Option<u64> {
-    (status.retry_after_ns != BucketStatus::NEVER).then(|| millis(status.retry_after_ns))
-}
-
-fn millis(span_ns: i64) -> u64 {
-    span_ns.max(0).unsigned_abs().div_ceil(1_000_000)
 }
 
 #[cfg(test)]

@@ -16,11 +16,18 @@ pub(crate) trait Nodes: Send + Sync {
         deadline: Duration,
     ) -> BoxFuture<'a, Result<(AcquireAnswer, HeaderMap), Error>>;
 
+    /// Number of nodes that the client can send requests to.
+    fn count(&self) -> usize;
+
     /// The limits in force.
     fn limits(&self) -> BoxFuture<'static, Result<LimitList, Error>>;
 }
 
 impl<T: Target> Nodes for Api<T> {
+    fn count(&self) -> usize {
+        self.known_nodes()
+    }
+
     fn acquire<'a>(
         &self,
         request: &'a AcquireRequest<'a>,

@@ -26,7 +26,7 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 pub(crate) enum Denial {
     /// A limit has no room for it.
     QuotaExceeded(Box<AcquireAnswer>, HeaderMap),
-    /// There is no decision, and [`Fallback::Deny`](crate::Fallback::Deny) is set.
+    /// There is no decision, and the request must not pass without one.
     Undecided,
 }
 

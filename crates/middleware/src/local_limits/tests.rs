@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 
 use super::*;
 
@@ -32,7 +33,7 @@ fn request(endpoint: &'static str, user: &str) -> AcquireRequest<'static> {
 /// Number of the first 50 requests of one user that are allowed at this time.
 fn admitted(local: &mut LocalLimits, user: &str, since_start_ns: i64) -> usize {
     let request = request("users", user);
-    (0..50).filter(|_| local.decide(&request, clocks(since_start_ns)).0.allowed).count()
+    (0..50).filter(|_| local.decide(&request, Coverage::All, Charge::Cost, clocks(since_start_ns)).0.allowed).count()
 }
 
 #[test]
@@ -47,6 +48,9 @@ fn every_algorithm_is_counted_as_a_node_counts_it() {
         (json!({"name":"l","algorithm":"leaky_bucket","rate":5,"per":"1s"}), (1, 1)),
         (json!({"name":"l","algorithm":"concurrency","burst_limit":1}), (50, 50)),
         (json!({"name":"l","rate":0}), (0, 0)),
+        (json!({"name":"l","rate":0,"on_unavailable":"allow"}), (0, 0)),
+        (json!({"name":"l","algorithm":"concurrency","rate":0}), (0, 0)),
+        (json!({"name":"l","algorithm":"concurrency","rate":1,"on_unavailable":"deny"}), (0, 0)),
         (json!({"name":"l","rate":1,"per":"1s","shadow":true}), (50, 50)),
         (json!({"name":"l","rate":1,"per":"1s","on_unavailable":"allow"}), (50, 50)),
         (json!({"name":"l","rate":9,"per":"1s","on_unavailable":"deny"}), (0, 0)),
@@ -75,14 +79,19 @@ fn an_answer_and_its_headers_have_the_form_of_a_nodes() {
     for (allowed, retry_after_ms, states) in
         [(true, 0, r#""few";r=0;t=10, "many";r=99;t=1"#), (false, 10_000, r#""few";r=0;t=10, "many";r=99;t=1"#)]
     {
-        let (answer, headers) = local.decide(&request("users", "42"), clocks(0));
+        let (answer, headers) = local.decide(&request("users", "42"), Coverage::All, Charge::Cost, clocks(0));
         assert_eq!((answer.allowed, answer.retry_after_ms), (allowed, Some(retry_after_ms)));
         assert_eq!((answer.remaining, answer.degraded, answer.limits.len()), (Some(0), true, 2));
         assert_eq!(headers[RATE_LIMIT], states);
         assert_eq!(headers[RATE_LIMIT_POLICY], r#""few";q=1;w=10, "many";q=100;w=10"#);
     }
 
-    let (answer, headers) = LocalLimits::new(MAX_BUCKETS, clocks(0)).decide(&request("users", "42"), clocks(0));
+    let (answer, headers) = LocalLimits::new(MAX_BUCKETS, clocks(0)).decide(
+        &request("users", "42"),
+        Coverage::All,
+        Charge::Cost,
+        clocks(0),
+    );
     assert!(answer.allowed && headers.is_empty(), "no limit is known");
 }
 
@@ -104,14 +113,14 @@ fn limits_that_are_learned_again_keep_what_was_spent() {
 }
 
 #[test]
-fn requests_pass_when_there_is_no_room_for_another_bucket() {
+fn new_callers_are_limited_when_the_shard_is_full() {
     let mut local = local(&[json!({"name":"each","rate":1,"per":"1h","by":["user"]})]);
     for user in 0..=MAX_BUCKETS {
-        let (answer, _) = local.decide(&request("users", &user.to_string()), clocks(0));
+        let (answer, _) = local.decide(&request("users", &user.to_string()), Coverage::All, Charge::Cost, clocks(0));
         assert!(answer.allowed, "user {user}");
     }
     assert_eq!(admitted(&mut local, "0", 0), 0, "who has a bucket is limited");
-    assert_eq!(admitted(&mut local, "another", 0), 50);
+    assert_eq!(admitted(&mut local, "another", 0), 1);
 }
 
 #[test]
@@ -120,12 +129,16 @@ fn an_inline_limit_has_a_bucket_for_each_endpoint_and_caller() {
     let mut admitted = |endpoint, user, limit: Value| {
         let limit = serde_json::from_value(limit).expect("a limit");
         let request = AcquireRequest { limit: Some(Box::new(limit)), ..request(endpoint, user) };
-        (0..50).filter(|_| local.decide(&request, clocks(0)).0.allowed).count()
+        (0..50).filter(|_| local.decide(&request, Coverage::All, Charge::Cost, clocks(0)).0.allowed).count()
     };
     for (endpoint, user, limit, expected) in [
         ("users", "a", json!({"rate":3,"per":"1h"}), 3),
         ("users", "a", json!({"rate":3,"per":"1h"}), 0),
         ("users", "a", json!({"rate":5,"per":"1h"}), 2),
+        ("users", "a", json!({"rate":5,"per":"60m"}), 0),
+        ("users", "a", json!({"rate":5,"per":"1d"}), 5),
+        ("users", "a", json!({"rate":5,"per":"1h","name":"other"}), 5),
+        ("users", "a", json!({"rate":5,"per":"1h","algorithm":"sliding_window"}), 5),
         ("users", "b", json!({"rate":3,"per":"1h"}), 3),
         ("orders", "a", json!({"rate":3,"per":"1h"}), 3),
         ("users", "c", json!({"rate":0}), 0),
@@ -134,4 +147,55 @@ fn an_inline_limit_has_a_bucket_for_each_endpoint_and_caller() {
     ] {
         assert_eq!(admitted(endpoint, user, limit.clone()), expected, "{endpoint} {user} {limit}");
     }
+}
+
+/// Reports that a user has `remaining` of the 10 units of the limit `l`, in response to a request sent just before time 0.
+fn report(local: &mut LocalLimits, user: &str, remaining: u64, (retry_after_ms, reset_after_ms): (Option<u64>, u64)) {
+    let state = json!({"name":"l","allowed":retry_after_ms == Some(0),"limit":10,"remaining":remaining,"shard":0,
+        "retry_after_ms":retry_after_ms,"reset_after_ms":reset_after_ms});
+    let trip = RoundTrip { sent_ns: clocks(-1).mono_ns, received_ns: clocks(0).mono_ns };
+    local.observe(&request("users", user), &[serde_json::from_value(state).expect("a state")], trip);
+}
+
+#[test]
+fn the_fallback_resumes_from_the_reported_usage() {
+    // Admissions after 0, 2 and 30 seconds.
+    for (algorithm, remaining, times, expected) in [
+        ("token_bucket", 3, (Some(0), 7_000), [3, 2, 10]),
+        ("token_bucket", 0, (Some(1_000), 10_000), [0, 2, 10]),
+        ("token_bucket", 0, (Some(30_000), 39_000), [0, 0, 1]),
+        ("token_bucket", 0, (None, 0), [0, 0, 0]),
+        ("fixed_window", 3, (Some(0), 10_000), [3, 0, 10]),
+        ("sliding_window", 0, (Some(5_000), 10_000), [0, 0, 10]),
+        ("concurrency", 0, (Some(5_000), 10_000), [0, 0, 50]),
+    ] {
+        let limits = [json!({"name":"l","algorithm":algorithm,"rate":10,"per":"10s"})];
+        // The response may arrive before the definitions.
+        for mut local in [local(&limits), local(&[])] {
+            report(&mut local, "another", remaining, times);
+            local.learn(&documents(&limits), clocks(0));
+            let found = [0, 2, 30].map(|seconds| admitted(&mut local, "42", seconds * SECOND_NS));
+            assert_eq!(found, expected, "{algorithm} {times:?}");
+        }
+    }
+}
+
+#[test]
+fn the_highest_concurrent_usage_holds_even_without_a_definition() {
+    let mut local = local(&[]);
+    report(&mut local, "42", 2, (Some(0), 8_000));
+    report(&mut local, "42", 5, (Some(0), 5_000));
+    assert_eq!(admitted(&mut local, "42", 0), 2);
+}
+
+#[test]
+fn idle_usage_is_evicted_and_an_active_denial_is_not() {
+    let mut local = local(&[json!({"name":"l","rate":10,"per":"10s","by":["user"]})]);
+    for user in 0..2 * MAX_BUCKETS {
+        report(&mut local, &user.to_string(), 0, (Some(1_000), 10_000));
+        let (answer, headers) = local.decide(&request("users", "0"), Coverage::All, Charge::Cost, clocks(0));
+        assert_eq!(answer.retry_after_ms, Some(1_000));
+        assert_eq!(headers[RATE_LIMIT], r#""l";r=0;t=1"#);
+    }
+    assert_eq!(admitted(&mut local, "1", 0), 10);
 }

@@ -95,6 +95,8 @@ async fn requests_without_a_decision_follow_the_fallback_and_the_first_is_logged
         [("no session store", &broken), ("deadline has elapsed", &stuck), ("lacks the scope", &refused)];
     for (reason, layer) in kinds {
         for (fallback, expected) in FALLBACKS {
+            // A rejected call never passes unchecked.
+            let expected = if reason == "lacks the scope" { 503 } else { expected };
             let (node, log) = (node().await, Log::default());
             let writer = log.clone();
             let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
@@ -109,6 +111,37 @@ async fn requests_without_a_decision_follow_the_fallback_and_the_first_is_logged
             assert!(matches!(lines[..], [line] if line.contains(reason)), "{reason}, {fallback:?}: {text}");
         }
     }
+}
+
+#[tokio::test]
+async fn the_start_and_the_end_of_a_fallback_are_logged_once() {
+    let log = Log::default();
+    let writer = log.clone();
+    let _logged =
+        tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(move || writer.clone()).finish());
+
+    let (failed, decided) = (Answer::text(500, ""), answer(200, &decision(true)));
+    let node = Scripted::start([failed.clone(), failed, decided.clone(), decided]).await;
+    let service = application(layer(&node.url, Fallback::Allow).deadline(Duration::from_secs(60)));
+    for expected in [[1, 0], [1, 0], [1, 1], [1, 1]] {
+        send(&service, request("GET /")).await;
+        let text = String::from_utf8(log.0.lock().expect("nothing panics").clone()).expect("text");
+        assert_eq!(["fallback started", "fallback ended"].map(|line| text.matches(line).count()), expected, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn all_limits_hold_when_the_cluster_has_no_capacity_for_an_inline_limit() {
+    let full = || answer(409, &json!({"title":"Conflict","status":409,"field":"limit"}));
+    let node =
+        Scripted::start([full(), answer(429, &decision(false)), full(), answer(200, &decision(true)), full()]).await;
+    let layer = layer(&node.url, Fallback::Allow).deadline(Duration::from_secs(60));
+    let service = application(layer.requests_per_minute("*", 1));
+    for expected in [429, 200, 429] {
+        assert_eq!(send(&service, request("GET /")).await.status.as_u16(), expected);
+    }
+    let carries_limit: Vec<bool> = node.seen().iter().map(|call| call.contains("requests_per_minute")).collect();
+    assert_eq!(carries_limit, [true, false, true, false, true]);
 }
 
 /// A node at `address` whose only limit gives each user two requests an hour; it lives as long as the runtime.

@@ -1,0 +1,166 @@
+//! Gets a decision for a request: from the cluster if possible, otherwise from the fallback.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use tollgate_api::{AcquireAnswer, AcquireRequest};
+use tollgate_client::Error;
+
+use crate::Fallback;
+use crate::breaker::Breaker;
+use crate::failover::{Action, Failover, FailureSeries, RETRY_DELAY};
+use crate::fallback_log::FallbackLog;
+use crate::known_limits::KnownLimits;
+use crate::local_limits::{Charge, Coverage};
+use crate::nodes::Nodes;
+use crate::response::Denial;
+
+/// The response headers of an allowed request, or its denial.
+pub(crate) type Verdict = Result<HeaderMap, Denial>;
+
+/// The client, the fallback, and the state that determines which of them decides.
+pub(crate) struct Decider {
+    nodes: Arc<dyn Nodes>,
+    known: Arc<KnownLimits>,
+    health: Mutex<Health>,
+}
+
+#[derive(Default)]
+struct Health {
+    breaker: Breaker,
+    failures: FailureSeries,
+    log: FallbackLog,
+}
+
+/// How long one request waits, and what decides it afterwards.
+#[derive(Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) fallback: Fallback,
+    /// Timeout of one call to the cluster.
+    pub(crate) timeout: Duration,
+    /// Deadline of all calls, which are retried during an election.
+    pub(crate) until: Instant,
+}
+
+impl Decider {
+    pub(crate) fn new(nodes: Arc<dyn Nodes>) -> Self {
+        Self { nodes, known: Arc::new(KnownLimits::new()), health: Mutex::default() }
+    }
+
+    /// Decides a request.
+    ///
+    /// # Errors
+    /// A node rejected the call, and no local limits can decide instead.
+    pub(crate) async fn decide(&self, request: &AcquireRequest<'_>, terms: Terms) -> Result<Verdict, Error> {
+        let fallback = terms.fallback;
+        if fallback == Fallback::Local {
+            self.known.refresh_if_due(&self.nodes);
+        }
+        if !self.health.lock().breaker.admits(Instant::now()) {
+            return Ok(self.fall_back(request, fallback, &"the circuit breaker is open"));
+        }
+
+        match self.ask(request, terms).await {
+            Err(Error::Refused(problem))
+                if problem.status == 409 && request.limit.is_some() && fallback != Fallback::Deny =>
+            {
+                self.health.lock().log.used(Fallback::Local, &problem, Instant::now());
+                self.split(request, terms).await
+            }
+            Err(error) if self.has_local_limits(fallback) => Ok(self.fall_back(request, fallback, &error)),
+            decided => decided,
+        }
+    }
+
+    /// Calls the cluster, retries during an election, and applies the fallback during an outage. Fails on a rejection.
+    async fn ask(&self, request: &AcquireRequest<'_>, terms: Terms) -> Result<Verdict, Error> {
+        let mut failover = None;
+        loop {
+            let sent = Instant::now();
+            let error = match self.nodes.acquire(request, terms.timeout.min(terms.until - sent)).await {
+                Ok((answer, headers)) => {
+                    self.succeeded();
+                    if terms.fallback == Fallback::Local {
+                        self.known.observe(request, &answer, sent);
+                    }
+                    return Ok(verdict((answer, headers)));
+                }
+                Err(error) if is_unavailable(&error) => error,
+                Err(error) => {
+                    self.health.lock().breaker.observe(true, Instant::now());
+                    return Err(error);
+                }
+            };
+
+            let failover = failover.get_or_insert_with(|| Failover::new(self.nodes.count()));
+            match self.failed(&error, failover.after(&error, Instant::now() + RETRY_DELAY < terms.until)) {
+                Action::Retry => sleep(RETRY_DELAY).await,
+                Action::GiveUp if self.has_local_limits(terms.fallback) => return Ok(self.without_counting(request)),
+                Action::GiveUp | Action::FallBack => return Ok(self.fall_back(request, terms.fallback, &error)),
+            }
+        }
+    }
+
+    /// Enforces an inline limit locally because the cluster has no capacity for it. The cluster decides the rest.
+    async fn split(&self, request: &AcquireRequest<'_>, terms: Terms) -> Result<Verdict, Error> {
+        let inline = |charge| verdict(self.known.decide(request, Coverage::Inline, charge));
+        if let Err(denial) = inline(Charge::Nothing) {
+            return Ok(Err(denial));
+        }
+        let rest = self.ask(&AcquireRequest { limit: None, ..request.clone() }, terms).await?;
+        Ok(rest.and_then(|headers| inline(Charge::Cost).map(|_| headers)))
+    }
+
+    fn succeeded(&self) {
+        let (mut health, now) = (self.health.lock(), Instant::now());
+        health.breaker.observe(true, now);
+        health.failures.succeed(now);
+        health.log.recovered(now);
+    }
+
+    /// Records a failure. Returns `action`, unless the failures have lasted too long for an election.
+    fn failed(&self, error: &Error, action: Action) -> Action {
+        let (mut health, now) = (self.health.lock(), Instant::now());
+        if health.failures.fail(error, now) && action != Action::FallBack {
+            return action;
+        }
+        health.breaker.observe(false, now);
+        Action::FallBack
+    }
+
+    fn has_local_limits(&self, fallback: Fallback) -> bool {
+        fallback == Fallback::Local && self.known.is_loaded()
+    }
+
+    /// Admits a request only if no limit would have to count it.
+    fn without_counting(&self, request: &AcquireRequest<'_>) -> Verdict {
+        let (answer, headers) = self.known.decide(request, Coverage::All, Charge::Nothing);
+        if answer.allowed && !answer.limits.is_empty() { Err(Denial::Undecided) } else { verdict((answer, headers)) }
+    }
+
+    fn fall_back(&self, request: &AcquireRequest<'_>, fallback: Fallback, reason: &dyn Display) -> Verdict {
+        self.health.lock().log.used(fallback, reason, Instant::now());
+        match fallback {
+            Fallback::Local => verdict(self.known.decide(request, Coverage::All, Charge::Cost)),
+            Fallback::Allow => Ok(HeaderMap::new()),
+            Fallback::Deny => Err(Denial::Undecided),
+        }
+    }
+}
+
+fn verdict((answer, headers): (AcquireAnswer, HeaderMap)) -> Verdict {
+    if answer.allowed { Ok(headers) } else { Err(Denial::QuotaExceeded(Box::new(answer), headers)) }
+}
+
+/// True if no node served the call. An error page of a proxy counts, too.
+fn is_unavailable(error: &Error) -> bool {
+    match error {
+        Error::Connect { .. } | Error::Interrupted { .. } | Error::Deadline { .. } | Error::Garbled { .. } => true,
+        Error::Refused(problem) => problem.status >= 500,
+        Error::InvalidUrl { .. } | Error::Setup { .. } | Error::InvalidName { .. } | Error::CannotBlock { .. } => false,
+    }
+}

@@ -1,0 +1,41 @@
+//! Logs when a fallback starts and ends.
+
+use std::fmt::Display;
+
+use tokio::time::Instant;
+
+use crate::Fallback;
+use crate::failover::QUIET;
+
+/// Logs each transition once. A fallback that restarts immediately ends only after a quiet period.
+#[derive(Debug, Default)]
+pub(crate) struct FallbackLog {
+    decisions: u64,
+    is_flapping: bool,
+    last_used: Option<Instant>,
+}
+
+impl FallbackLog {
+    /// Records a decision of the fallback.
+    pub(crate) fn used(&mut self, fallback: Fallback, reason: &dyn Display, now: Instant) {
+        if self.decisions == 0 {
+            self.is_flapping = self.is_recent(now);
+            tracing::warn!(?fallback, %reason, "Tollgate fallback started");
+        }
+        self.decisions += 1;
+        self.last_used = Some(now);
+    }
+
+    /// Records a decision of the cluster.
+    pub(crate) fn recovered(&mut self, now: Instant) {
+        if self.decisions > 0 && !(self.is_flapping && self.is_recent(now)) {
+            // The same level as the start, so that no log shows one without the other.
+            tracing::warn!(decisions = self.decisions, "Tollgate fallback ended");
+            self.decisions = 0;
+        }
+    }
+
+    fn is_recent(&self, now: Instant) -> bool {
+        self.last_used.is_some_and(|used| now - used < QUIET)
+    }
+}
