@@ -8,7 +8,7 @@ import pytest
 from processes import Node
 
 from tollgate import AsyncClient, Client, RateLimitExceeded, Refused
-from tollgate.models import AcquireRequest, JobMessage
+from tollgate.models import AcquireRequest, JobMessage, LimitDocument
 
 
 def test_a_denied_answer_is_false_and_says_when_to_retry(client: Client, endpoint: str) -> None:
@@ -58,6 +58,22 @@ def test_a_permit_is_given_back_at_the_end_of_its_block(client: Client, endpoint
     for _ in range(3):
         with client.reserve(endpoint):
             assert not client.reserve(endpoint)
+
+
+def test_a_permit_can_be_renewed_until_its_block_ends(client: Client, endpoint: str) -> None:
+    client.put_limit(endpoint, match={"endpoint": endpoint}, algorithm="concurrency", rate=1, ttl="1h")
+    with client.reserve(endpoint) as reservation:
+        reservation.renew()
+        assert not client.reserve(endpoint)
+    with pytest.raises(Refused, match="released"):
+        reservation.renew()
+
+
+def test_several_inline_limits_are_charged_together_and_listed_by_window(client: Client, endpoint: str) -> None:
+    limits = [LimitDocument(rate=10 - days, per=f"{days}d") for days in range(8, 0, -1)]
+    answers = [client.acquire(endpoint, limits=limits) for _ in range(4)]
+    assert [bool(answer) for answer in answers] == [True, True, False, False]
+    assert [limit.remaining for limit in answers[-1].limits] == [7, 6, 5, 4, 3, 2, 1, 0]
 
 
 def test_many_requests_are_decided_independently(client: Client, endpoint: str) -> None:

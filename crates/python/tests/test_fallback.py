@@ -230,3 +230,12 @@ def test_retry_after_is_the_longest_wait_in_the_header() -> None:
     assert denial is not None
     assert denial.headers["ratelimit"] == '"1m";r=0;t=30, "1h";r=0;t=1800, "1d";r=1;t=1800'
     assert denial.headers["retry-after"] == "1800"
+
+
+def test_the_fallback_continues_each_of_several_inline_limits() -> None:
+    hourly, daily = LimitDocument(rate=10, per="1h"), LimitDocument(rate=10, per="1d")
+    states = [state(7, name="request/limit"), state(3, name="request/limit")]
+    scene, both = Scene().learn(), calls.acquire("search", limits=[daily, hourly])
+    scene.run(both, decided(states[1], limits=states))
+    assert scene.admitted(both) == 3
+    assert scene.admitted(calls.acquire("search", limit=hourly)) == 4

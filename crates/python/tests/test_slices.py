@@ -75,7 +75,7 @@ def test_what_remains_of_a_large_bucket_is_rounded_down() -> None:
 
 
 def test_slices_are_sized_by_the_request_rate() -> None:
-    bucket = Bucket(None, 0.0)
+    bucket = Bucket(None, (), 0.0)
     assert not any(bucket.miss(second) for second in range(10)), "rare requests ask for none"
     assert [bucket.miss(10.0) for _ in range(6)] == [0, 0, 0, 5, 0, 0], "one request at a time asks"
     bucket.count = 1000
@@ -85,7 +85,7 @@ def test_slices_are_sized_by_the_request_rate() -> None:
 
 
 def test_slices_that_arrive_too_late_are_seldom_asked_for() -> None:
-    bucket, asked = Bucket(None, 0.0), 0
+    bucket, asked = Bucket(None, (), 0.0), 0
     for now in (number / 40 for number in range(400)):
         if bucket.miss(now):
             bucket.granted(a_slice(4, ttl_ms=0), now)

@@ -8,6 +8,7 @@ A new call of the API needs a line in `OPERATIONS`; a new field needs nothing bu
 
 from __future__ import annotations
 
+import ast
 import json
 import keyword
 import re
@@ -54,6 +55,7 @@ OPERATIONS = [
     Operation("POST", "/v1/report", "report"),
     Operation("POST", "/v1/reserve", "reserve", decides=True),
     Operation("POST", "/v1/settle", "settle"),
+    Operation("POST", "/v1/renew", "renew", idempotent=True),
     Operation("GET", "/v1/limits", "limits"),
     Operation("GET", "/v1/limits/{name}", "limit"),
     Operation("PUT", "/v1/limits/{name}", "put_limit"),
@@ -200,8 +202,11 @@ class Schemas:
             return f"Literal[{', '.join(json.dumps(value) for value in schema['enum'])}]"
         kind = schema.get("type")
         if isinstance(kind, list):
-            inner = next(name for name in kind if name != "null")
-            return f"Optional[{self.annotation({**schema, 'type': inner}, sequence, mapping)}]"
+            # Of several types, the first is the canonical one.
+            inner = self.annotation(
+                {**schema, "type": next(name for name in kind if name != "null")}, sequence, mapping
+            )
+            return f"Optional[{inner}]" if "null" in kind else inner
         if kind == "array":
             return f"{sequence}[{self.annotation(schema.get('items', {}), sequence, mapping)}]"
         if kind == "object":
@@ -231,16 +236,30 @@ def comment(text: str, indent: str) -> str:
     return "\n".join(f"{indent}#: {line}".rstrip() for line in lines)
 
 
+def field_positions() -> dict[str, dict[str, int]]:
+    """The position of each field in the present models. Programs may pass fields by position, so new ones go last."""
+    module = ast.parse((PACKAGE / "models.py").read_text())
+    return {
+        each.name: {ast.unparse(line.target): line.lineno for line in each.body if isinstance(line, ast.AnnAssign)}
+        for each in module.body
+        if isinstance(each, ast.ClassDef)
+    }
+
+
 def models(schemas: Schemas) -> str:
     """The text of `models.py`."""
     aliases, classes = [], []
+    positions = field_positions()
     for name, schema in sorted(schemas.schemas.items()):
         fields = schemas.fields(schema)
         description = schema.get("description", name)
         if fields is None:
             aliases.append(f"{comment(description, '')}\n{name} = {schemas.annotation(schema)}\n")
         else:
-            classes.append(model(schemas, name, description, fields))
+            known = positions.get(name, {})
+            ranks = {key: known.get(identifier(key), sys.maxsize) for key in fields}
+            ordered = {key: fields[key] for key in sorted(ranks, key=ranks.__getitem__)}
+            classes.append(model(schemas, name, description, ordered))
     head = HEADER.format(title="What the HTTP API takes and answers.")
     imports = (
         "from collections.abc import Mapping\nfrom dataclasses import dataclass, field\n"

@@ -14,6 +14,7 @@ from tollgate._failover import RETRY_DELAY, Action, Failover, FailureSeries
 from tollgate._fallback import Fallback, Mode
 from tollgate._fallback_log import FallbackLog
 from tollgate._local_limits import REFRESH_INTERVAL
+from tollgate._matching import inline_limits
 from tollgate._retries import CircuitBreaker
 from tollgate._steps import Outcome, Pause, Step
 from tollgate.errors import Refused, Unavailable
@@ -89,7 +90,7 @@ class Decider:
             self.reached()
             if call.fallback in (None, "deny"):
                 raise
-            if error.status == 409 and "limit" in (call.body or {}):
+            if error.status == 409 and inline_limits(call.body or {}):
                 with self._lock:
                     self._log.used("inline limit", error, self._clock())
                 return (yield from self._split(cluster, call, policy, began))
@@ -123,7 +124,7 @@ class Decider:
             return cast(T, local)
 
         # A slice would admit further requests without the inline limit.
-        rest = {name: value for name, value in request.items() if name not in ("limit", "slice")}
+        rest = {name: value for name, value in request.items() if name not in ("limit", "limits", "slice")}
         answer = yield from self._ask(cluster, replace(call, body=rest), policy, began)
         with self._lock:
             local = limits.acquire(request, self._clock(), is_dry_run=not answer, is_inline_only=True)

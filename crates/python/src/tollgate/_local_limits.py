@@ -8,7 +8,7 @@ from typing import NamedTuple, Optional, TypeVar
 
 from tollgate._local_bucket import Bucket, Refill
 from tollgate._local_response import UNAVAILABLE_RETRY, Ruling, response
-from tollgate._matching import Request, bucket_key, cost_in, inline_key, inline_limit, matches, request_key
+from tollgate._matching import Request, bucket_key, cost_in, inline_key, inline_limits, matches, request_key
 from tollgate.models import AcquireAnswer, LimitAnswer, LimitDocument
 
 T = TypeVar("T")
@@ -68,8 +68,12 @@ class LocalLimits:
     def observe(self, seen: Observation) -> None:
         """Records the bucket states in a response."""
         request, unlisted = seen.request, []
+        # A node lists inline limits of one name by the time in which they refill.
+        inline = sorted(self._inline(request), key=lambda match: match.refill.delay(match.refill.capacity))
         for state in (state for state in seen.states if not state.shadow):
-            match = self._inline(request) if state.name.startswith(INLINE) else self._listed(state.name, request)
+            match = (
+                _pop_described(inline, state) if state.name.startswith(INLINE) else self._listed(state.name, request)
+            )
             if match is None:
                 match = _inferred(state, request)
                 unlisted.append(state)
@@ -138,7 +142,7 @@ class LocalLimits:
             if seen := self._unlisted.get(request_key(request)):
                 found += [_inferred(state, request) for state in seen.states]
 
-        for match in filter(None, [*found, self._inline(request)]):
+        for match in filter(None, [*found, *self._inline(request)]):
             cost = cost_in(request, match.limit.unit)
             # As on a node, a ban holds whatever its `on_unavailable` is.
             is_waived = match.limit.on_unavailable == "allow" and match.refill.capacity
@@ -150,11 +154,21 @@ class LocalLimits:
         return None if limit is None else _Match(name, limit, bucket_key(limit, request), Refill.of(limit))
 
     @staticmethod
-    def _inline(request: Request) -> Optional[_Match]:
-        limit = inline_limit(request)
-        if limit is None:
-            return None
-        return _Match(INLINE + (limit.name or "limit"), limit, inline_key(limit, request), Refill.of(limit))
+    def _inline(request: Request) -> Iterator[_Match]:
+        """The inline limits that can deny a request."""
+        for limit in inline_limits(request):
+            if not limit.shadow and cost_in(request, limit.unit) is not None:
+                yield _Match(INLINE + (limit.name or "limit"), limit, inline_key(limit, request), Refill.of(limit))
+
+
+def _pop_described(inline: list[_Match], state: LimitAnswer) -> Optional[_Match]:
+    """Removes and returns the inline limit that a state describes: the first of its name, unit and capacity."""
+    named = [match for match in inline if match.name == state.name]
+    of_unit = [match for match in named if (match.limit.unit or "requests") == (state.unit or "requests")]
+    found = min(of_unit, key=lambda match: match.refill.capacity != state.limit, default=None)
+    if found is not None:
+        inline.remove(found)
+    return found
 
 
 def _inferred(state: LimitAnswer, request: Request) -> _Match:

@@ -31,10 +31,10 @@ def cost_in(request: Request, unit: Optional[str]) -> Optional[int]:
     return None if cost is None else int(cost)
 
 
-def inline_limit(request: Request) -> Optional[LimitDocument]:
-    """The limit that a request carries."""
-    limit = request.get("limit")
-    return LimitDocument(**limit) if isinstance(limit, Mapping) else limit
+def inline_limits(request: Request) -> list[LimitDocument]:
+    """The limits that a request carries."""
+    limits = [request.get("limit"), *(request.get("limits") or ())]
+    return [LimitDocument(**limit) if isinstance(limit, Mapping) else limit for limit in limits if limit is not None]
 
 
 def bucket_key(limit: LimitDocument, request: Request) -> int:

@@ -13,7 +13,7 @@ import functools
 import itertools
 import threading
 import time
-from collections.abc import Generator, Hashable, Mapping
+from collections.abc import Generator, Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Callable, Optional, TypeVar, cast
 
@@ -98,8 +98,9 @@ class Slice:
 class Bucket:
     """Rate and current slice of requests that take the same units from the same buckets."""
 
-    def __init__(self, limit: Optional[LimitDocument], now: float) -> None:
+    def __init__(self, limit: Optional[LimitDocument], limits: Sequence[LimitDocument], now: float) -> None:
         self.limit = limit
+        self.limits = tuple(limits)
         self.slice: Optional[Slice] = None
         #: Requests since `_counted_from`.
         self.count = 0
@@ -164,6 +165,7 @@ class Slices:
         costs: Optional[Mapping[str, int]] = None,
         labels: Optional[Mapping[str, str]] = None,
         limit: Optional[LimitDocument] = None,
+        limits: Optional[Sequence[LimitDocument]] = None,
         prefix: Optional[str] = None,
         slice: Optional[int] = None,  # noqa: A002 - as in `calls.acquire`
         wait_ms: Optional[int] = None,  # noqa: ARG002 - nobody waits for units that are here
@@ -174,6 +176,8 @@ class Slices:
         except (TypeError, AttributeError):
             return None
         if bucket is None or bucket.slice is None or slice or (bucket.limit is not limit and bucket.limit != limit):
+            return None
+        if (limits or bucket.limits) and bucket.limits != tuple(limits or ()):
             return None
         answer = bucket.slice.take(self._clock())
         if answer is not None:
@@ -226,7 +230,7 @@ class Slices:
             bucket = self._buckets.get(key)
         except (TypeError, AttributeError):
             return None
-        if bucket is not None and bucket.limit == get("limit"):
+        if bucket is not None and bucket.limit == get("limit") and bucket.limits == tuple(get("limits") or ()):
             return bucket
 
         if len(self._buckets) >= MAX_BUCKETS and now >= self._evicts_from:
@@ -234,7 +238,7 @@ class Slices:
             self._buckets = {key: kept for key, kept in self._buckets.copy().items() if not kept.is_idle(now)}
         if len(self._buckets) >= MAX_BUCKETS:
             return None
-        bucket = self._buckets[key] = Bucket(get("limit"), now)
+        bucket = self._buckets[key] = Bucket(get("limit"), get("limits") or (), now)
         return bucket
 
     def _watch(self, granted: Slice) -> None:

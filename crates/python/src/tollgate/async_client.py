@@ -248,6 +248,7 @@ class AsyncClient(BaseClient):
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)
     settle = _method(calls.settle)
+    renew = _method(calls.renew)
     limits = _method(calls.limits)
     limit = _method(calls.limit)
     put_limit = _method(calls.put_limit)
@@ -351,6 +352,11 @@ class AsyncReservation(Reserved):
     async def _reserve(self) -> AsyncReservation:
         self.answer = await self._client.send(self._call)
         return self
+
+    async def renew(self) -> None:
+        """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
+        if self.answer.reservation is not None and not self.answer.degraded:
+            await self._client.send(calls.renew(self.answer.reservation))
 
     async def __aenter__(self) -> AsyncReservation:
         await self

@@ -58,6 +58,7 @@ from tollgate.models import (
     QueueQuota,
     RedisImportAnswer,
     RedriveAnswer,
+    RenewAnswer,
     ReportAnswer,
     RestoreAnswer,
     ResultList,
@@ -92,6 +93,7 @@ def acquire(
     costs: Optional[Mapping[str, int]] = None,
     labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     limit: Optional[LimitDocument] = None,
+    limits: Optional[Sequence[LimitDocument]] = None,
     prefix: Optional[str] = None,
     slice: Optional[int] = None,
     wait_ms: Optional[int] = None,
@@ -103,11 +105,14 @@ def acquire(
         cost: Cost in requests, the unit of limits that name none; 0 takes nothing and only looks. The
             same as `costs.requests`.
         costs: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
-        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
-        limit: Inline limit, applied beside the configured ones: any fields of a limit but `name`,
-            `prefix`, `match`, `adaptive` and `shared_strict`. There is one bucket for each prefix,
-            endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the
-            figures keeps what was spent.
+        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers
+            and booleans stand for their text.
+        limit: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`,
+            `match`, `adaptive` and `shared_strict`. It has one bucket for each prefix, endpoint and
+            labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ
+            in anything else, such as `per` or the optional `name`, have separate buckets.
+        limits: Up to 16 further inline limits, each written like `limit`. The request takes from all of
+            its limits or from none.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
         slice: Number of further requests like this one that the client wants to decide by itself, up to
             1,000,000. If this one is allowed and all its limits have `slices`, the answer may hold a
@@ -125,6 +130,7 @@ def acquire(
                 "endpoint": endpoint,
                 "labels": labels,
                 "limit": limit,
+                "limits": limits,
                 "prefix": prefix,
                 "slice": slice,
                 "wait_ms": wait_ms,
@@ -171,7 +177,8 @@ def acquire_batch(
             `count`.
         keys: A key for each item. Items of one key are granted in their order, and one that does not fit
             holds up no other key. Default: all items are granted in their order.
-        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
+        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers
+            and booleans stand for their text.
         max_retries: Number of times that units are asked for again within that time, 0 to 1,000.
         max_wait_ms: Longest time to wait for units, in milliseconds, 0 to 600,000 (ten minutes); 0
             answers immediately.
@@ -248,6 +255,7 @@ def reserve(
     costs: Optional[Mapping[str, int]] = None,
     labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     limit: Optional[LimitDocument] = None,
+    limits: Optional[Sequence[LimitDocument]] = None,
     prefix: Optional[str] = None,
     ttl_ms: Optional[int] = None,
     wait_ms: Optional[int] = None,
@@ -260,14 +268,18 @@ def reserve(
         cost: Cost in requests, the unit of limits that name none; what is really spent is told by
             settling. The same as `costs.requests`.
         costs: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
-        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
-        limit: Inline limit, applied beside the configured ones: any fields of a limit but `name`,
-            `prefix`, `match`, `adaptive` and `shared_strict`. There is one bucket for each prefix,
-            endpoint and labels (those of `by`, if given), kind of algorithm and unit. A change of the
-            figures keeps what was spent.
+        labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers
+            and booleans stand for their text.
+        limit: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`,
+            `match`, `adaptive` and `shared_strict`. It has one bucket for each prefix, endpoint and
+            labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ
+            in anything else, such as `per` or the optional `name`, have separate buckets.
+        limits: Up to 16 further inline limits, each written like `limit`. The request takes from all of
+            its limits or from none.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
         ttl_ms: Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default:
-            the shortest `ttl` of its limits.
+            the shortest `ttl` of its limits. It does not apply to permits, which last for their own
+            limit's `ttl`.
         wait_ms: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     """
     return Call(
@@ -281,6 +293,7 @@ def reserve(
                 "endpoint": endpoint,
                 "labels": labels,
                 "limit": limit,
+                "limits": limits,
                 "prefix": prefix,
                 "ttl_ms": ttl_ms,
                 "wait_ms": wait_ms,
@@ -308,6 +321,16 @@ def settle(
         SettleAnswer,
         body=present({"actual": actual, "actuals": actuals, "reservation": reservation}),
     )
+
+
+def renew(reservation: str) -> Call[RenewAnswer]:
+    """Restarts the `ttl` of each concurrency permit of a reservation. The reservation can be settled as long as it
+    holds a permit.
+
+    Args:
+        reservation: The `reservation` of a request that matched a concurrency limit.
+    """
+    return Call("POST", "/v1/renew", RenewAnswer, body=present({"reservation": reservation}), idempotent=True)
 
 
 def limits() -> Call[LimitList]:
@@ -739,7 +762,8 @@ def create_token(
         name: Names its purpose or its owner, for people: 1 to 128 bytes.
         scopes: Parts of the API that it opens, one at least.
         labels: Labels that its requests have, whatever they say themselves.
-        prefixes: Prefixes of the requests that it may make; none for all.
+        prefixes: Prefixes of the requests that it may make; `*` for any. Default: `app` for a token with
+            labels, otherwise any.
         ttl_ms: Lifetime in milliseconds, 1 at least; without it, the token is good until it is revoked.
     """
     return Call(

@@ -127,6 +127,7 @@ class Client(BaseClient):
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)
     settle = _method(calls.settle)
+    renew = _method(calls.renew)
     limits = _method(calls.limits)
     limit = _method(calls.limit)
     put_limit = _method(calls.put_limit)
@@ -225,6 +226,11 @@ class Reservation(Reserved):
         super().__init__(call)
         self._client = client
         self.answer = client.send(call)
+
+    def renew(self) -> None:
+        """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
+        if self.answer.reservation is not None and not self.answer.degraded:
+            self._client.send(calls.renew(self.answer.reservation))
 
     def __enter__(self) -> Reservation:
         self._check()

@@ -173,7 +173,8 @@ class AcquireBatchRequest:
     #: A key for each item. Items of one key are granted in their order, and one that does not fit holds up no other
     #: key. Default: all items are granted in their order.
     keys: Optional[list[str]] = None
-    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
+    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand
+    #: for their text.
     labels: Optional[dict[str, str]] = None
     #: Number of times that units are asked for again within that time, 0 to 1,000.
     max_retries: Optional[int] = None
@@ -215,11 +216,13 @@ class AcquireRequest:
     cost: Optional[int] = None
     #: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
     costs: Optional[dict[str, int]] = None
-    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
+    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand
+    #: for their text.
     labels: Optional[dict[str, str]] = None
-    #: Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`,
-    #: `adaptive` and `shared_strict`. There is one bucket for each prefix, endpoint and labels (those of `by`, if
-    #: given), kind of algorithm and unit. A change of the figures keeps what was spent.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and
+    #: `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if given). A changed
+    #: rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the optional `name`, have
+    #: separate buckets.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None
@@ -229,6 +232,9 @@ class AcquireRequest:
     slice: Optional[int] = None
     #: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     wait_ms: Optional[int] = None
+    #: Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from
+    #: none.
+    limits: Optional[list[LimitDocument]] = None
 
 
 @dataclass(frozen=True)
@@ -1509,6 +1515,24 @@ class RedriveRequest:
 
 
 @dataclass(frozen=True)
+class RenewAnswer:
+    """The response to `POST /v1/renew`."""
+
+    #: The reservation, unchanged.
+    reservation: str
+    #: Time until its first permit expires, in milliseconds.
+    ttl_ms: int
+
+
+@dataclass(frozen=True)
+class RenewRequest:
+    """The body of `POST /v1/renew`."""
+
+    #: The `reservation` of a request that matched a concurrency limit.
+    reservation: str
+
+
+@dataclass(frozen=True)
 class ReportAnswer:
     """The answer to `POST /v1/report`."""
 
@@ -1561,19 +1585,24 @@ class ReserveRequest:
     cost: Optional[int] = None
     #: Figures by unit, such as `{"tokens": 1200, "requests": 1}`.
     costs: Optional[dict[str, int]] = None
-    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8.
+    #: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand
+    #: for their text.
     labels: Optional[dict[str, str]] = None
-    #: Inline limit, applied beside the configured ones: any fields of a limit but `name`, `prefix`, `match`,
-    #: `adaptive` and `shared_strict`. There is one bucket for each prefix, endpoint and labels (those of `by`, if
-    #: given), kind of algorithm and unit. A change of the figures keeps what was spent.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and
+    #: `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if given). A changed
+    #: rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the optional `name`, have
+    #: separate buckets.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None
     #: Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default: the shortest `ttl` of
-    #: its limits.
+    #: its limits. It does not apply to permits, which last for their own limit's `ttl`.
     ttl_ms: Optional[int] = None
     #: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
     wait_ms: Optional[int] = None
+    #: Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from
+    #: none.
+    limits: Optional[list[LimitDocument]] = None
 
 
 @dataclass(frozen=True)
@@ -1902,7 +1931,7 @@ class TokenRequest:
     scopes: list[TokenScope]
     #: Labels that its requests have, whatever they say themselves.
     labels: Optional[dict[str, str]] = None
-    #: Prefixes of the requests that it may make; none for all.
+    #: Prefixes of the requests that it may make; `*` for any. Default: `app` for a token with labels, otherwise any.
     prefixes: Optional[list[str]] = None
     #: Lifetime in milliseconds, 1 at least; without it, the token is good until it is revoked.
     ttl_ms: Optional[int] = None
