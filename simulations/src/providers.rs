@@ -219,6 +219,7 @@ impl Providers {
                 labels: &labels,
                 costs: costs(),
                 inline: &[],
+                tenant: None,
                 patience: Duration::ZERO,
                 reserve,
             };

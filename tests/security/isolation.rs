@@ -1,11 +1,14 @@
 //! Two tenants on one node: nothing that one sends to any route may reveal, spend or deny what is the other's.
 
+use std::time::Duration;
+
 use fastrand::Rng;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tollgate_test_support::http::{Answer, client};
 use tollgate_test_support::llm::{nodes_with, set};
 use tollgate_test_support::provider::Provider;
+use tollgate_test_support::wait::until;
 
 /// Appears in the victim's data, and in nothing that its neighbour sends.
 const SECRET: &str = "confidential";
@@ -219,4 +222,53 @@ async fn tokens_with_one_name_share_no_responses_and_labels_imply_the_default_pr
         assert_eq!(provider.counted().await.answered, calls);
         assert_eq!(tenant.post("/v1/acquire", json!({"prefix": "invented", "endpoint": "e"})).await.status, status);
     }
+}
+
+/// The administrator and two tenants of a node with one small bound.
+async fn crowded(bound: (&str, &str)) -> (impl Sized + use<>, [Caller; 3]) {
+    let (cluster, urls) = nodes_with(1, &[bound]).await;
+    let admin = admin_of(&urls[0], &Provider::start(&[])).await;
+    let greedy = admin.tenant("greedy", json!({"labels": {"team": "a"}})).await;
+    let modest = admin.tenant("modest", json!({"labels": {"team": "b"}})).await;
+    (cluster, [admin, greedy, modest])
+}
+
+/// Creates buckets until the node rejects one, and returns their number.
+async fn fill(tenant: &Caller) -> usize {
+    for user in 0..5_000 {
+        if tenant.post("/v1/acquire", json!({"endpoint": "e", "labels": {"user": user}})).await.status != 200 {
+            return user;
+        }
+    }
+    panic!("the node is never full");
+}
+
+#[tokio::test]
+async fn a_tenant_that_fills_the_node_leaves_buckets_for_others() {
+    for (bound, algorithm) in
+        [(("TOLLGATE_MAX_BUCKETS", "160"), "token_bucket"), (("TOLLGATE_MAX_MEMORY", "64KiB"), "fixed_window")]
+    {
+        let (_cluster, [admin, greedy, modest]) = crowded(bound).await;
+        let limit = json!({"by": ["team", "user"], "algorithm": algorithm, "rate": 5, "per": "365d"});
+        let memory = async || admin.get("/health").await["components"]["memory"]["status"].take();
+
+        assert_eq!(admin.send(Method::PUT, "/v1/limits/l", &limit).await.status, 201);
+        let (many, few) = (fill(&greedy).await, fill(&modest).await);
+        assert!(many >= 120 && few >= 5, "{bound:?}: {many} and {few}");
+        assert_eq!(memory().await, "degraded");
+        admin.send(Method::DELETE, "/v1/limits/l", &Value::Null).await;
+        until("the buckets are free", Duration::from_secs(30), async || memory().await != "degraded").await;
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_that_fills_the_node_with_settlements_leaves_reservations_for_others() {
+    let (_cluster, [_, greedy, modest]) = crowded(("TOLLGATE_MAX_MEMORY", "64KiB")).await;
+    let mut settled = 0;
+    while let Some(reservation) = greedy.post("/v1/reserve", json!({"endpoint": "e"})).await.body.get("reservation") {
+        assert_eq!(greedy.post("/v1/settle", json!({"reservation": reservation, "actual": 1})).await.status, 200);
+        settled += 1;
+        assert!(settled < 5_000, "the node is never full");
+    }
+    assert_eq!(modest.post("/v1/reserve", json!({"endpoint": "e"})).await.status, 200);
 }

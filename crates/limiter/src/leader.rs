@@ -12,6 +12,7 @@ mod permitted;
 mod receipt_ends;
 mod resets;
 mod reshaping;
+mod shares;
 mod spending;
 mod window_uses;
 mod windowed;
@@ -20,14 +21,15 @@ use std::collections::BTreeMap;
 use std::hint::black_box;
 
 pub use budget::Budget;
+pub use context::AcquireOrigin;
 pub use options::LeaderOptions;
 
 use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
 use crate::{
-    AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, Key, LimitId, LimitSpec, PermitId,
-    Planted, Receipt, Refusal, SettleError, Settled, Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt,
-    Stamp, State,
+    AcquireInput, Algorithm, BucketId, Command, Consistency, Decision, Grants, LimitId, LimitSpec, PermitId, Planted,
+    Receipt, Refusal, SettleError, Settled, Settlement, SettlementId, SettlementRecord, ShardTime, SpentAt, Stamp,
+    State,
 };
 use bucket::Bucket;
 use budget::Holding;
@@ -36,6 +38,7 @@ use inline_limits::{InlineLimits, Prepared};
 use pending_grants::{Committed, PendingGrants};
 use resets::{MAX_RESETS, Resets};
 use reshaping::{Reshaping, Spent, spent_beyond_horizon};
+use shares::Owners;
 use spending::{Lowered, Spending};
 
 /// The longest time of a commit by which grants are sized, in nanoseconds. A slower one delays its requests, but must not reserve
@@ -108,6 +111,8 @@ pub struct Leader {
     counting: Steps,
     forgetting: Steps,
     inline_limits: InlineLimits,
+    /// The owners of rationed buckets.
+    owners: Owners,
 }
 
 impl Leader {
@@ -115,6 +120,7 @@ impl Leader {
     pub fn new(leadership: u64, options: LeaderOptions) -> Self {
         Self {
             leadership,
+            owners: Owners::new(options.budget.clone()),
             options,
             has_begun: false,
             limits: BTreeMap::new(),
@@ -183,20 +189,20 @@ impl Leader {
 
     /// Decides one request at `now`.
     pub fn decide(&mut self, state: &State, now: ShardTime, ask: &AcquireInput) -> Decision {
-        self.decide_inheriting(state, now, ask, None)
+        self.decide_from(state, now, ask, AcquireOrigin::default())
     }
 
-    /// Like [`Leader::decide`]. A new bucket of an inline limit starts with the usage under its `base` key.
-    pub fn decide_inheriting(
+    /// Like [`Leader::decide`], for a request with a base key or a tenant.
+    pub fn decide_from(
         &mut self,
         state: &State,
         now: ShardTime,
         ask: &AcquireInput,
-        base: Option<Key>,
+        origin: AcquireOrigin,
     ) -> Decision {
         let mut looked_at = None;
         if let Some(algorithm) = ask.inline {
-            match self.prepare_inline(state, now, ask, algorithm, base) {
+            match self.prepare_inline(state, now, ask, algorithm, origin.base) {
                 Prepared::Ready => {}
                 Prepared::Wait => return Decision::Wait(None),
                 Prepared::Deny(status) => return Decision::Denied(status),
@@ -225,7 +231,8 @@ impl Leader {
         let mut context = DecisionContext {
             now,
             ask,
-            base,
+            origin,
+            owners: &mut self.owners,
             horizon: ask.bucket.limit.covered(state.horizon()),
             leadership: self.leadership,
             options: &self.options,
@@ -626,6 +633,12 @@ impl Leader {
         if self.reshaping.is_none() {
             self.resets.forget(now);
             self.sweep_inline(state, now);
+            self.owners.sweep(|BucketId { limit, key }| {
+                let limit = self.inline_limits.table_of(key).unwrap_or(limit);
+                state.limit(limit).is_some_and(|granted| granted.is_live(key, now))
+                    || self.limits.get(&limit).is_some_and(|spending| spending.has_spent(key, now))
+                    || self.wanted.is_asked(BucketId::new(limit, key))
+            });
         }
         let in_state = state.limits().map(|(_, limit)| limit.heap_bytes()).sum();
         let in_leader: usize = self.limits.values().map(Spending::heap_bytes).sum();

@@ -63,6 +63,7 @@ impl Remote {
                     labels,
                     costs,
                     inline: &[],
+                    tenant: None,
                     patience: Duration::ZERO,
                     reserve: None,
                 })

@@ -121,6 +121,7 @@ impl Stage {
                 labels: &[],
                 costs,
                 inline: &inline,
+                tenant: None,
                 patience,
                 reserve: None,
             })

@@ -80,6 +80,7 @@ impl Batches {
         let options = AcquireOptions {
             hold_wait,
             ttl_ns: Some(limit.reservation_ttl_ns),
+            tenant: request.tenant,
             ..AcquireOptions::new(limits.version())
         };
         (is_plain && is_immediate && may_fit).then_some(Direct { options, matched, shard, is_recalled: false })

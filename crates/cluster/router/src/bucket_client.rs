@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_limiter::{BucketId, BucketStatus, Matched, Receipt, Refusal, ShardTime};
+use tollgate_limiter::{AcquireOrigin, BucketId, BucketStatus, Matched, Receipt, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
@@ -35,8 +35,9 @@ pub struct AcquireOptions {
     pub reserve: Option<ReserveOptions>,
     /// Lifetime of the reservation; `None` where nothing is taken.
     pub ttl_ns: Option<i64>,
-    /// A member runs version 0.2.0, which knows no base keys.
+    /// A member runs version 0.2.0, which knows neither base keys nor tenants.
     pub has_older_peer: bool,
+    pub tenant: Option<TenantId>,
 }
 
 impl AcquireOptions {
@@ -52,6 +53,7 @@ impl AcquireOptions {
             reserve: None,
             ttl_ns: None,
             has_older_peer: false,
+            tenant: None,
         }
     }
 
@@ -75,9 +77,11 @@ impl AcquireOptions {
             inline,
             usable_ns,
         };
-        match matched.base_key().filter(|_| !self.has_older_peer) {
-            Some(base) => ShardRequest::AcquireInline(acquire, base),
-            None => ShardRequest::Acquire(acquire),
+        let origin = AcquireOrigin { base: matched.base_key(), tenant: self.tenant };
+        if self.has_older_peer || origin == AcquireOrigin::default() {
+            ShardRequest::Acquire(acquire)
+        } else {
+            ShardRequest::AcquireFrom(acquire, origin)
         }
     }
 

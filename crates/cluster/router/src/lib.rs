@@ -16,6 +16,7 @@ pub mod refunds;
 pub mod renewer;
 pub mod request;
 pub mod reservation;
+mod reservation_shares;
 pub mod returning;
 pub mod router;
 pub mod settler;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_limiter::{
-    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Planted,
+    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Planted, TenantId,
 };
 use tollgate_peers::span::nanos;
 
@@ -25,6 +25,8 @@ pub struct Request<'a> {
     pub costs: Costs<'a>,
     /// Its inline limits, beside those of the cluster. No two may have the same bucket.
     pub inline: &'a [Arc<Limit>],
+    /// The tenant whose share of bounded tables it uses; `None` for an unbound caller.
+    pub tenant: Option<TenantId>,
     /// Longest time that the request may queue for its turn.
     pub patience: Duration,
     /// Options of a reservation that is settled later; `None` for units that are spent for good. Permits are to be settled in any case.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Key, LimitName, Limits, Matched, Receipt, Unit};
@@ -34,6 +35,7 @@ use crate::refunds::Refunds;
 use crate::renewer::{RenewError, Renewer};
 use crate::request::{Request, ReserveOptions, ttl_ns};
 use crate::reservation::{Part, Reservation, UnitsSpent};
+use crate::reservation_shares::ReservationShares;
 use crate::settler::{SettleReservationError, Settled, Settler};
 use crate::shard_client::ShardClient;
 use crate::time_slice::{TimeSlice, join_in_turns};
@@ -66,6 +68,7 @@ pub struct RouterArgs {
     pub denials: Arc<DenialCache>,
     pub local_fallback: LocalFallback,
     pub journal: Journal,
+    pub max_memory: u64,
     pub unreturned: Arc<Unreturned>,
     /// Nodes that share a limit whose shard cannot be reached.
     pub nodes: Arc<AtomicU64>,
@@ -87,6 +90,7 @@ pub struct Router {
     all_or_none: Arc<AllOrNone>,
     batches: Batches,
     renewer: Renewer,
+    reservation_shares: Mutex<ReservationShares>,
     census: Arc<Census>,
     /// The node stops: requests no longer wait for their turn.
     stopping: watch::Sender<bool>,
@@ -162,6 +166,7 @@ impl Router {
             census,
             renewer,
             stopping,
+            reservation_shares: Mutex::new(ReservationShares::new(args.max_memory)),
         }
     }
 
@@ -248,7 +253,21 @@ impl Router {
         if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
             verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
         }
+        let is_settled_later = || request.reserve.is_some() || verdict.permit_ttl().is_some();
+        if let Some(tenant) =
+            request.tenant.filter(|_| !self.census.may_reserve() && verdict.allowed && is_settled_later())
+        {
+            let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
+            self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
+        }
         Ok(verdict)
+    }
+
+    /// Returns whether there is memory for the settlement of a reservation of so many limits.
+    fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
+        let clock = &self.shards.environment.clock;
+        let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
+        self.census.may_reserve() || request.tenant.is_some_and(has_share)
     }
 
     /// Decides a request by the limits that it meets.
@@ -271,7 +290,7 @@ impl Router {
         check_capacity(&matched)?;
         let takes_permit =
             |matched: &Matched| matched.cost > 0 && matched.limit.algorithm.is_of_permits() && !matched.limit.shadow;
-        if !self.census.may_reserve() && (reserve.is_some() || matched.iter().any(takes_permit)) {
+        if (reserve.is_some() || matched.iter().any(takes_permit)) && !self.may_reserve(request, matched.len()) {
             return Err(AcquireError::NoRoom);
         }
 
@@ -293,7 +312,8 @@ impl Router {
             "a request meets one bucket twice"
         );
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
-        let options = AcquireOptions { reserve, ttl_ns, has_older_peer, ..AcquireOptions::new(version) };
+        let options =
+            AcquireOptions { reserve, ttl_ns, has_older_peer, tenant: request.tenant, ..AcquireOptions::new(version) };
         match matched.pop() {
             None => Ok(self.verdict([], reserve)),
             Some(only) if matched.is_empty() => {

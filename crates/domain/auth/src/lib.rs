@@ -17,5 +17,5 @@ pub use anonymous::AnonymousAccess;
 pub use credential::{Credential, TokenKey};
 pub use failures::FailedAttempts;
 pub use scope::{Scope, Scopes};
-pub use token::{Tenant, Token};
+pub use token::Token;
 pub use tokens::{MAX_TOKENS, Rejection, Tokens};

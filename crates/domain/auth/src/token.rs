@@ -27,10 +27,6 @@ pub struct Token {
     hash: [u8; 32],
 }
 
-/// Identifies a tenant: all tokens with the same prefixes and labels. The default stands for all unbound callers.
-#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Tenant(pub u128);
-
 impl Token {
     /// A token that is good for everything that `scopes` open, for ever, and is known by this credential.
     pub fn new(name: String, scopes: Scopes, created_ms: i64, credential: &Credential<'_>, key: &TokenKey) -> Self {
@@ -52,19 +48,6 @@ impl Token {
     /// A text that no other token has. It reveals nothing about the secret.
     pub fn fingerprint(&self) -> String {
         blake3::hash(&self.hash).to_string()
-    }
-
-    /// The tenant that this token belongs to.
-    pub fn tenant(&self) -> Tenant {
-        if !self.is_bound() {
-            return Tenant::default();
-        }
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&self.prefixes.len().to_le_bytes());
-        for text in self.prefixes.iter().chain(self.labels.iter().flat_map(|(name, value)| [name, value])) {
-            hasher.update(&text.len().to_le_bytes()).update(text.as_bytes());
-        }
-        Tenant(u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes")))
     }
 
     /// True if it sees or takes only a part: certain prefixes or labels.

@@ -1,6 +1,6 @@
 //! A leader during one step.
 
-use tollgate_limiter::{AcquireInput, ClockReading, Decision, Key, Leader, Limits, ShardTime, State};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, ClockReading, Decision, Leader, Limits, ShardTime, State};
 
 /// Everything outside a shard that one of its steps looks at.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ impl<'a> Leading<'a> {
     }
 
     /// Decides a question by what is granted.
-    pub(crate) fn decide(&mut self, ask: &AcquireInput, base: Option<Key>) -> Decision {
-        self.leader.decide_inheriting(self.context.state, self.now, ask, base)
+    pub(crate) fn decide(&mut self, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
+        self.leader.decide_from(self.context.state, self.now, ask, origin)
     }
 }

@@ -509,8 +509,8 @@ impl<W: Waiter> Shard<W> {
         let now = leading.now;
         match (call.request, call.waiter) {
             (ShardRequest::Acquire(acquire), Some(waiter)) => self.decide(leading, Pending::new(acquire, waiter, now)),
-            (ShardRequest::AcquireInline(acquire, base), Some(waiter)) => {
-                self.decide(leading, Pending { base: Some(base), ..Pending::new(acquire, waiter, now) });
+            (ShardRequest::AcquireFrom(acquire, origin), Some(waiter)) => {
+                self.decide(leading, Pending { origin, ..Pending::new(acquire, waiter, now) });
             }
             (ShardRequest::Departed(bucket, requester), _) => {
                 drop(self.take_departed(leading, bucket, |pending| pending.is_of_departed(requester)));
@@ -542,7 +542,7 @@ impl<W: Waiter> Shard<W> {
             (ShardRequest::Reset(bucket, request), Some(waiter)) => self.reset(leading, bucket, request, waiter),
             (
                 request @ (ShardRequest::Acquire(_)
-                | ShardRequest::AcquireInline(..)
+                | ShardRequest::AcquireFrom(..)
                 | ShardRequest::Renew(..)
                 | ShardRequest::StillWaits(_)
                 | ShardRequest::Settle(_)
@@ -674,7 +674,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         let before = pending.acquire.hold.and_then(|_| pending.status_before(leading, place));
-        let decision = leading.decide(&pending.ask(place.units), pending.base);
+        let decision = leading.decide(&pending.ask(place.units), pending.origin);
         if matches!(decision, Decision::Denied(_)) && pending.acquire.patience_ns > 0 {
             self.longest_queue = self.longest_queue.max(place.requests + 1);
         }

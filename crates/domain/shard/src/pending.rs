@@ -4,7 +4,7 @@ use crate::leading::Leading;
 use crate::queues::{MAX_QUEUED, Place};
 use crate::request::{Acquire, Requester};
 use crate::waiter::Waiter;
-use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Decision, Key, PermitId, ShardTime};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, Decision, PermitId, ShardTime};
 
 /// Ticks of a second each without a heartbeat of the asking node after which a waiting request is dropped. Heartbeats come twice a second.
 const MAX_SILENT_TICKS: u32 = 3;
@@ -13,8 +13,7 @@ const MAX_SILENT_TICKS: u32 = 3;
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
     pub(crate) acquire: Acquire,
-    /// The base key of an inline limit's bucket.
-    pub(crate) base: Option<Key>,
+    pub(crate) origin: AcquireOrigin,
     pub(crate) waiter: W,
     /// The permit that was asked for on its behalf.
     pub(crate) permit: Option<PermitId>,
@@ -37,7 +36,7 @@ impl<W: Waiter> Pending<W> {
         let patient_until = now.plus(acquire.patience_ns);
         Self {
             acquire,
-            base: None,
+            origin: AcquireOrigin::default(),
             waiter,
             permit: None,
             patient_until,
@@ -57,7 +56,7 @@ impl<W: Waiter> Pending<W> {
     /// Status of its bucket without what it asks for, as one that lets the request pass.
     pub(crate) fn status_before(&self, leading: &mut Leading<'_>, place: Place) -> Option<BucketStatus> {
         let look = AcquireInput { cost: 0, permit: None, ..self.ask(place.units) };
-        let status = match leading.decide(&look, self.base) {
+        let status = match leading.decide(&look, self.origin) {
             Decision::Admitted(status, _) | Decision::Denied(status) => BucketStatus { retry_after_ns: 0, ..status },
             Decision::Refused(_) | Decision::Wait(_) => return None,
         };

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::HoldId;
 use tollgate_limiter::{
-    Algorithm, BucketId, BucketStatus, Consistency, Key, Receipt, Refusal, SettleError, Settled, Settlement,
+    AcquireOrigin, Algorithm, BucketId, BucketStatus, Consistency, Receipt, Refusal, SettleError, Settled, Settlement,
     SettlementRecord, ShardTime,
 };
 
@@ -32,8 +32,8 @@ pub enum ShardRequest {
     Return(Receipt, Option<HoldId>),
     /// Make a bucket whole, once for each request, which the number tells apart: [`ShardResponse::Done`].
     Reset(BucketId, u128),
-    /// An [`ShardRequest::Acquire`] for an inline limit, with the base key of its bucket. Version 0.2.0 cannot decode it.
-    AcquireInline(Acquire, Key),
+    /// An [`ShardRequest::Acquire`] for an inline limit or a tenant. Version 0.2.0 cannot decode it.
+    AcquireFrom(Acquire, AcquireOrigin),
     /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
     Renew(Receipt, i64),
 }
@@ -55,7 +55,7 @@ impl ShardRequest {
     /// The bucket from which units are asked for.
     pub fn acquired(&self) -> Option<BucketId> {
         match self {
-            Self::Acquire(acquire) | Self::AcquireInline(acquire, _) => Some(acquire.bucket),
+            Self::Acquire(acquire) | Self::AcquireFrom(acquire, _) => Some(acquire.bucket),
             Self::Departed(..)
             | Self::StillWaits(_)
             | Self::GiveBack(_)
@@ -72,7 +72,7 @@ impl ShardRequest {
     /// not answered.
     pub fn unprocessed(&self, answer: Answer) -> Option<ShardResponse> {
         match self {
-            Self::Acquire(_) | Self::AcquireInline(..) | Self::StillWaits(_) => Some(ShardResponse::Acquired(answer)),
+            Self::Acquire(_) | Self::AcquireFrom(..) | Self::StillWaits(_) => Some(ShardResponse::Acquired(answer)),
             Self::Departed(..) | Self::GiveBack(_) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),

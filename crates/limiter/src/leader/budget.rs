@@ -1,11 +1,12 @@
 //! The caps on the buckets of a node: in number, and in bytes.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::permits::Permit;
 use crate::window::{SliceGrants, WindowUse};
-use crate::{Algorithm, SettlementRecord, ShardTime, Table};
+use crate::{Algorithm, SettlementRecord, ShardTime, Table, TenantId};
 
 /// Counts what all shards that a node leads hold against its caps. Clones are the same.
 ///
@@ -22,6 +23,8 @@ struct Counts {
     buckets: AtomicU64,
     bucket_bytes: AtomicU64,
     settlement_bytes: AtomicU64,
+    /// The number of rationed buckets of each tenant that has any.
+    shares: Mutex<BTreeMap<TenantId, u64>>,
 }
 
 /// The part of a budget that one leader holds.
@@ -61,20 +64,54 @@ impl Budget {
 
     /// True if new buckets or new reservations are refused.
     pub fn is_full(&self) -> bool {
-        !self.has_room() || !self.has_room_for_settlement()
+        let largest_share = self.shares().values().copied().max().unwrap_or(0);
+        !self.has_room_beside(largest_share) || !self.has_room_for_settlement()
     }
 
-    /// True if less than an eighth of any cap is left.
+    /// Returns whether less than an eighth of any cap is left, or a tenant has used up its share.
     pub fn is_nearly_full(&self) -> bool {
         let is_near = |held: u64, cap: u64| held >= cap - cap / 8;
         is_near(self.held(), self.0.max_buckets)
             || is_near(self.bytes(), self.0.max_bytes)
+            || self.is_rationed() && self.is_full()
             || is_near(self.0.settlement_bytes.load(Ordering::Relaxed), self.0.max_bytes / 2)
     }
 
-    /// True if another bucket may be held.
-    pub(super) fn has_room(&self) -> bool {
-        self.held() < self.0.max_buckets && self.bytes() < self.0.max_bytes
+    /// Returns whether a request of this tenant may create a bucket.
+    pub(super) fn has_room(&self, tenant: Option<TenantId>) -> bool {
+        let share = tenant.filter(|_| self.is_rationed()).and_then(|tenant| self.shares().get(&tenant).copied());
+        self.has_room_beside(share.unwrap_or(0))
+    }
+
+    /// Returns whether more than `share` buckets of average size are free.
+    fn has_room_beside(&self, share: u64) -> bool {
+        let held = self.held();
+        let is_within = |buckets, bytes| held + buckets < self.0.max_buckets && self.bytes() + bytes < self.0.max_bytes;
+        if share == 0 || !self.is_rationed() {
+            return is_within(0, 0);
+        }
+        is_within(share, self.0.bucket_bytes.load(Ordering::Relaxed) / held.max(1) * share)
+    }
+
+    /// Returns whether at most a quarter of the buckets or bytes is free.
+    pub(super) fn is_rationed(&self) -> bool {
+        self.held() >= self.0.max_buckets / 4 * 3 || self.bytes() >= self.0.max_bytes / 4 * 3
+    }
+
+    pub(super) fn claim_share(&self, tenant: TenantId) {
+        *self.shares().entry(tenant).or_default() += 1;
+    }
+
+    pub(super) fn release_share(&self, tenant: TenantId) {
+        let mut shares = self.shares();
+        match shares.get_mut(&tenant) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(shares.remove(&tenant)),
+        }
+    }
+
+    fn shares(&self) -> MutexGuard<'_, BTreeMap<TenantId, u64>> {
+        self.0.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// True while settlements take less than half of the bytes. None is ever refused, so beyond that nothing more is to be reserved.

@@ -1,17 +1,29 @@
 //! Everything that one decision looks at.
 
+use serde::{Deserialize, Serialize};
+
 use super::budget::Holding;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
+use super::shares::Owners;
 use crate::state::LimitState;
-use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt};
+use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt, TenantId};
+
+/// Optional facts about a request, beside its [`AcquireInput`].
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct AcquireOrigin {
+    /// The base key of an inline limit's bucket. A new bucket starts with the usage under that key, and its permits count, too.
+    pub base: Option<Key>,
+    /// The tenant whose share a new bucket uses.
+    pub tenant: Option<TenantId>,
+}
 
 /// All that one decision looks at.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) ask: &'a AcquireInput,
-    /// The base key of an inline limit's bucket. Permits under that key count, too.
-    pub(super) base: Option<Key>,
+    pub(super) origin: AcquireOrigin,
+    pub(super) owners: &'a mut Owners,
     pub(super) horizon: ShardTime,
     pub(super) leadership: u64,
     pub(super) options: &'a LeaderOptions,
@@ -33,12 +45,15 @@ impl DecisionContext<'_> {
 
     /// True if there is room for the bucket, if nothing is known of it yet.
     pub(super) fn has_room(&self, is_new: bool) -> bool {
-        !is_new || self.wanted.is_wanted(self.ask.bucket) || self.options.budget.has_room()
+        !is_new || self.wanted.is_wanted(self.ask.bucket) || self.options.budget.has_room(self.origin.tenant)
     }
 
     /// Counts a bucket that nothing was known of.
     pub(super) fn claim_room(&mut self) {
         let budget = &self.options.budget;
+        if let Some(tenant) = self.origin.tenant {
+            self.owners.claim(tenant, self.ask.bucket);
+        }
         let more = self.holding.with_buckets(1, budget.bucket_bytes(&self.granted.algorithm));
         budget.replace(self.holding, more);
     }

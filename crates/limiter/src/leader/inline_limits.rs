@@ -36,6 +36,13 @@ pub(super) struct InlineLimits {
     holders: Table<Holder>,
 }
 
+impl InlineLimits {
+    /// The inline limit whose table holds the bucket with this key.
+    pub(super) fn table_of(&self, key: Key) -> Option<LimitId> {
+        self.holders.get(key).map(|holder| holder.limit)
+    }
+}
+
 /// The limit in whose table a bucket stands.
 #[derive(Clone, Copy, Debug, Default)]
 struct Holder {

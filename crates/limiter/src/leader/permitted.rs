@@ -30,7 +30,7 @@ impl DecisionContext<'_> {
         }
 
         if taken == 0 {
-            if !self.options.budget.has_room() {
+            if !self.options.budget.has_room(self.origin.tenant) {
                 return Decision::Refused(Refusal::NoRoom);
             }
 
@@ -46,7 +46,7 @@ impl DecisionContext<'_> {
     /// The committed permits of the bucket, and those from before an upgrade.
     fn counted_permits(&self) -> Cow<'_, [Permit]> {
         let own = self.granted.permits(self.ask.bucket.key);
-        match self.base.map(|base| self.granted.permits(base)) {
+        match self.origin.base.map(|base| self.granted.permits(base)) {
             None | Some([]) => own.into(),
             Some(inherited) => [own, inherited].concat().into(),
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
-use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Tenant, Token};
-use tollgate_limiter::{Grouping, Limit, Pattern};
+use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
+use tollgate_limiter::{Grouping, Limit, Pattern, TenantId};
 use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
@@ -99,9 +99,9 @@ impl Grant {
         }
     }
 
-    /// The tenant whose share of bounded tables the request uses.
-    pub fn tenant(&self) -> Tenant {
-        self.token.as_deref().map(Token::tenant).unwrap_or_default()
+    /// The tenant whose share of bounded tables the request uses: all tokens with the same binding. `None` if unbound.
+    pub fn tenant(&self) -> Option<TenantId> {
+        self.token.as_ref().filter(|token| token.is_bound()).map(|token| TenantId::of((&token.prefixes, &token.labels)))
     }
 
     /// The labels that the token sets.

@@ -54,6 +54,7 @@ impl Gateway {
             labels: &request.labels,
             costs: Costs::of_requests(1),
             inline: &[],
+            tenant: None,
             patience: Duration::ZERO,
             reserve: None,
         };

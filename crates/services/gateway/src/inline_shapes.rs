@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_auth::Tenant;
-use tollgate_limiter::LimitId;
+use tollgate_limiter::{LimitId, TenantId};
 
 /// Shapes that a tenant can always have, however many the others use.
 const GUARANTEED: usize = 100;
@@ -18,7 +17,7 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct InlineShapes {
     capacity: usize,
     total: usize,
-    expiries: BTreeMap<Tenant, BTreeMap<LimitId, Instant>>,
+    expiries: BTreeMap<Option<TenantId>, BTreeMap<LimitId, Instant>>,
     evicted: Option<Instant>,
 }
 
@@ -28,7 +27,7 @@ impl InlineShapes {
     }
 
     /// Records that a tenant needs a shape for `lifetime`. Returns false if the tenant has no capacity for another shape.
-    pub(crate) fn admit(&mut self, tenant: Tenant, shape: LimitId, lifetime: Duration, now: Instant) -> bool {
+    pub(crate) fn admit(&mut self, tenant: Option<TenantId>, shape: LimitId, lifetime: Duration, now: Instant) -> bool {
         if let Some(expiry) = self.expiries.get_mut(&tenant).and_then(|shapes| shapes.get_mut(&shape)) {
             *expiry = (now + lifetime).max(*expiry);
             return true;
@@ -63,7 +62,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn admitted(table: &mut InlineShapes, tenant: u128, shapes: std::ops::Range<u64>, now: Instant) -> usize {
-        shapes.filter(|shape| table.admit(Tenant(tenant), LimitId(*shape), MINUTE, now)).count()
+        shapes.filter(|shape| table.admit(Some(TenantId::of(tenant)), LimitId(*shape), MINUTE, now)).count()
     }
 
     #[test]

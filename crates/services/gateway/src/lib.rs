@@ -23,7 +23,7 @@ use shared::Counted;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
-use tollgate_limiter::{Costs, Limit};
+use tollgate_limiter::{Costs, Limit, TenantId};
 use tollgate_node::{AcquireError, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
@@ -179,7 +179,7 @@ impl Gateway {
         let mut slice = TimeSlice::default();
         for (index, request) in requests.iter().enumerate().filter(|(_, request)| request.validate().is_ok()) {
             slice.take_turn().await;
-            let met = to_decide(request, &[], None).matching(&limits).count() + request.inline_limits().count();
+            let met = to_decide(None, request, &[], None).matching(&limits).count() + request.inline_limits().count();
             bytes += met.saturating_sub(1) * FURTHER_LIMIT_BYTES;
             if held.grow_to(bytes).is_err() {
                 return (&requests[..index], held);
@@ -212,8 +212,22 @@ impl Gateway {
     ///
     /// # Errors
     /// An invalid request, or one that the node cannot decide; nothing is taken then.
-    pub async fn acquire(
+    pub fn acquire<'a>(
+        &'a self,
+        grant: &'a Grant,
+        request: &'a AcquireRequest<'a>,
+        reserve: Option<ReserveOptions>,
+    ) -> impl Future<Output = Result<Verdict, NotDecided>> + 'a {
+        self.acquire_for(grant.tenant(), grant, request, reserve)
+    }
+
+    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not at hand.
+    ///
+    /// # Errors
+    /// As for [`Gateway::acquire`].
+    pub async fn acquire_for(
         &self,
+        tenant: Option<TenantId>,
         grant: &Grant,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
@@ -222,7 +236,7 @@ impl Gateway {
         let started = Instant::now();
         let span = tracing::debug_span!("acquire", endpoint = &*request.endpoint);
         let inline = self.inline_limits(grant, request, reserve)?;
-        let request = to_decide(request, &inline, reserve);
+        let request = to_decide(tenant, request, &inline, reserve);
         let decided = self.decide(&request).instrument(span).await;
         self.count(&request, decided, started.elapsed())
     }
@@ -245,7 +259,8 @@ impl Gateway {
                 Err(error) => refused.push((index, Err(error))),
             }
         }
-        let valid = limits.iter().map(|(index, limit)| to_decide(&requests[*index], limit, None));
+        let tenant = grant.tenant();
+        let valid = limits.iter().map(|(index, limit)| to_decide(tenant, &requests[*index], limit, None));
         let valid: Vec<_> = valid.collect();
 
         // All valid requests go to the router as one batch; the invalid ones keep their places in the answer.
@@ -305,6 +320,7 @@ pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
 
 /// The request as the node knows it.
 fn to_decide<'a>(
+    tenant: Option<TenantId>,
     request: &'a AcquireRequest<'_>,
     inline: &'a [Arc<Limit>],
     reserve: Option<ReserveOptions>,
@@ -315,6 +331,7 @@ fn to_decide<'a>(
         labels: &request.labels,
         costs: costs_of(request),
         inline,
+        tenant,
         patience: Duration::from_millis(request.wait_ms),
         reserve,
     }

@@ -18,7 +18,7 @@ impl Gateway {
 
     async fn grant_slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
         let inline = self.inline_limits(grant, request, None).ok()?;
-        let (most, request) = (request.slice, to_decide(request, &inline, None));
+        let (most, request) = (request.slice, to_decide(grant.tenant(), request, &inline, None));
         let slice = self.node().slice(&request, verdict, most).await?;
 
         // Like every reservation it counts in full, in the metrics and for older limiters that read the mirror.

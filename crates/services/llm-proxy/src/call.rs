@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tollgate_api::Labels;
 use tollgate_gateway::NotDecided;
+use tollgate_limiter::TenantId;
 use tollgate_llm::{CacheControl, CallBodyError, CallFailure, Operation, ResolveError};
 use tollgate_node::Verdict;
 
@@ -46,6 +47,11 @@ impl Call<'_> {
     /// The key of everything that is cached, deduplicated or budgeted for the caller.
     pub(crate) fn entitled(&self) -> String {
         format!("{}\n{}", self.tenant, self.owner)
+    }
+
+    /// The tenant whose share of buckets and reservations the call uses.
+    pub(crate) fn tenant_id(&self) -> Option<TenantId> {
+        self.is_bound.then(|| TenantId::of((&self.tenant, &self.owner)))
     }
 
     /// True if its caller tries again itself.

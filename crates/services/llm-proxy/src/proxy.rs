@@ -293,7 +293,7 @@ impl LlmProxy {
     async fn charge_request(&self, plan: &Plan<'_>) -> Result<(), CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
         let request = AcquireRequest { wait_ms, ..plan.request() };
-        let verdict = self.caller.gateway.acquire(&Grant::default(), &request, None).await?;
+        let verdict = self.caller.gateway.acquire_for(plan.call.tenant_id(), &Grant::default(), &request, None).await?;
         if !verdict.allowed {
             return Err(CallError::Denied(Box::new(verdict)));
         }

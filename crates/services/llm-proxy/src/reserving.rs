@@ -79,7 +79,8 @@ impl Caller {
             request.costs = owned.collect::<BTreeMap<_, _>>().into();
             let error = match self
                 .gateway
-                .acquire(
+                .acquire_for(
+                    plan.call.tenant_id(),
                     &Grant::default(),
                     &request,
                     Some(ReserveOptions { ttl: Some(ttl), ..ReserveOptions::default() }),

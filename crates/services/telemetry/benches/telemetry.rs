@@ -54,8 +54,16 @@ fn labels(user: usize) -> Labels {
 
 fn decide(telemetry: &Telemetry, verdict: &Verdict, labels: &Labels) {
     let (endpoint, patience) = (black_box("endpoint-7"), Duration::ZERO);
-    let request =
-        Request { prefix: "app", endpoint, labels, costs: Costs::of_requests(1), inline: &[], patience, reserve: None };
+    let request = Request {
+        prefix: "app",
+        endpoint,
+        labels,
+        costs: Costs::of_requests(1),
+        inline: &[],
+        tenant: None,
+        patience,
+        reserve: None,
+    };
     telemetry.decided(black_box(verdict), &request, Duration::from_micros(black_box(40)));
 }
 

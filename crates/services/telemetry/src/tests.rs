@@ -52,6 +52,7 @@ fn decide(telemetry: &Telemetry, endpoint: &str, tier: &str, verdict: &Verdict) 
         labels: &labels,
         costs: Costs::of_requests(3),
         inline: &[],
+        tenant: None,
         patience: Duration::ZERO,
         reserve: None,
     };
@@ -194,7 +195,16 @@ fn record_requests(telemetry: &Telemetry) {
     decide(telemetry, "search", "pro", &verdict(&[("shadow", false, true)]));
     decide(telemetry, "search", "pro", &Verdict { degraded: true, ..verdict(&[("pro", false, false)]) });
     let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
-    let request = Request { prefix: "app", endpoint: "e", labels: &[], costs, inline: &[], patience, reserve: None };
+    let request = Request {
+        prefix: "app",
+        endpoint: "e",
+        labels: &[],
+        costs,
+        inline: &[],
+        tenant: None,
+        patience,
+        reserve: None,
+    };
     telemetry.slice_granted(&request, 1, 1);
     telemetry.batch(BatchOutcome::Partial, 1, 0.5);
     telemetry.llm_call(&LlmCall {

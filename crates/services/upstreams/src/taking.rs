@@ -214,6 +214,7 @@ async fn acquire(
         labels,
         costs: Costs::new(Some(*cost), others),
         inline: &[],
+        tenant: Some(request.owner()),
         patience: Duration::ZERO,
         reserve: None,
     };

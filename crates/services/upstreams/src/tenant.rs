@@ -4,7 +4,7 @@
 //! no field for it, so the tenant is a suffix of the endpoint in a [`LaneName`] and a label in a [`BatchRequest`]. Both
 //! contain `@`, which is invalid in the endpoints and label names of clients.
 
-use tollgate_limiter::{Key, LimitName};
+use tollgate_limiter::{Key, LimitName, TenantId};
 
 use crate::request::{BatchRequest, LaneName};
 
@@ -62,6 +62,11 @@ impl BatchRequest {
             self.labels.insert(place, (LABEL.to_owned(), id));
         }
         self
+    }
+
+    /// Returns the owner whose share of buckets the request uses: its tenant, or else its prefix.
+    pub(crate) fn owner(&self) -> TenantId {
+        TenantId::of(self.labels.iter().find(|(name, _)| name == LABEL).map_or(&self.lane.prefix, |(_, id)| id))
     }
 
     /// Returns the lane that holds the request's queue, breaker and sizes.

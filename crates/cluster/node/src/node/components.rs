@@ -199,6 +199,7 @@ impl Components {
             denials: Arc::clone(&self.publisher.denials),
             local_fallback,
             journal,
+            max_memory: options.max_memory,
             unreturned: Arc::clone(&self.unreturned),
             nodes: Arc::clone(&self.settings.nodes),
             census: Arc::clone(&hosting.census),

@@ -232,8 +232,16 @@ impl Fixture {
     pub(crate) async fn try_acquire(&self, user: &str, cost: u64, patience: Duration) -> Result<Verdict, AcquireError> {
         let labels = [("user".into(), user.into())];
         let costs = Costs::of_requests(cost);
-        let request =
-            Request { prefix: "app", endpoint: "test", labels: &labels, costs, inline: &[], patience, reserve: None };
+        let request = Request {
+            prefix: "app",
+            endpoint: "test",
+            labels: &labels,
+            costs,
+            inline: &[],
+            tenant: None,
+            patience,
+            reserve: None,
+        };
         self.node.acquire(&request).await
     }
 

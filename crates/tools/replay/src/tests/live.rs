@@ -162,6 +162,7 @@ impl Live {
             labels: &labels,
             costs: Costs::of_requests(1),
             inline: &[],
+            tenant: None,
             patience: Duration::ZERO,
             reserve: None,
         };

@@ -1,0 +1,59 @@
+//! Tenants' shares of the reservations that a node still issues while settlements fill their half of `max_memory`.
+
+use std::collections::BTreeMap;
+
+use tollgate_limiter::TenantId;
+
+/// The shares add up to this fraction of `max_memory`, at so many bytes for each limit of a reservation.
+const MEMORY_PART: u64 = 8;
+const SETTLEMENT_BYTES: u64 = 250;
+
+/// How long a settlement is remembered after its reservation has expired, in nanoseconds.
+const REMEMBERED_NS: i64 = 600_000_000_000;
+
+/// A tenant gets another reservation while it holds fewer settlements than are free.
+pub(crate) struct ReservationShares {
+    free: u64,
+    held: BTreeMap<TenantId, u64>,
+    expiries: BTreeMap<(i64, TenantId), u64>,
+}
+
+impl ReservationShares {
+    pub(crate) fn new(max_memory: u64) -> Self {
+        Self { free: max_memory / MEMORY_PART / SETTLEMENT_BYTES, held: BTreeMap::new(), expiries: BTreeMap::new() }
+    }
+
+    /// Returns whether the tenant's share has room for a reservation of so many limits.
+    pub(crate) fn has_room(&mut self, tenant: TenantId, limits: u64, now_ns: i64) -> bool {
+        while let Some(first) = self.expiries.first_entry().filter(|first| first.key().0 <= now_ns) {
+            let ((_, owner), count) = first.remove_entry();
+            self.free += count;
+            let rest = self.held.remove(&owner).filter(|held| *held > count);
+            self.held.extend(rest.map(|held| (owner, held - count)));
+        }
+        self.held.get(&tenant).unwrap_or(&0) + limits.max(1) <= self.free
+    }
+
+    /// Records a reservation that was issued.
+    pub(crate) fn add(&mut self, tenant: TenantId, limits: u64, expires_ns: i64) {
+        let count = limits.min(self.free);
+        self.free -= count;
+        *self.held.entry(tenant).or_default() += count;
+        *self.expiries.entry((expires_ns.saturating_add(REMEMBERED_NS), tenant)).or_default() += count;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_tenant_gets_half_of_what_is_free_until_its_settlements_expire() {
+        let mut shares = ReservationShares::new(100 * MEMORY_PART * SETTLEMENT_BYTES);
+        let issued = [("a", 0), ("b", 0), ("a", 1), ("a", REMEMBERED_NS)].map(|(name, now_ns)| {
+            let tenant = TenantId::of(name);
+            std::iter::from_fn(|| shares.has_room(tenant, 1, now_ns).then(|| shares.add(tenant, 1, now_ns))).count()
+        });
+        assert_eq!(issued, [50, 25, 0, 50]);
+    }
+}
