@@ -13,7 +13,7 @@ use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
 
-/// A rate limiter that never admits more than the limit and answers from memory.
+/// A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers.
 #[derive(Parser)]
 #[command(version)]
 struct Cli {

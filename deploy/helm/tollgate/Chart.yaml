@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tollgate
-description: A clustered rate limiter that never admits more than the limit and answers from memory
+description: A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers
 type: application
 version: 0.2.0
 appVersion: 0.2.0

@@ -14,7 +14,7 @@ use crate::stale_reads;
 #[openapi(
     info(
         title = "Tollgate",
-        description = "A rate limiter that never admits more than the limit and answers from memory. \
+        description = "A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers. \
                    Durations are whole milliseconds, rounded up. Errors are application/problem+json (RFC 9457). \
                    Calls to AI providers below /openai/v1 and /anthropic/v1 have the providers' own forms, errors among them.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
