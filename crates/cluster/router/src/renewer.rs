@@ -44,6 +44,11 @@ impl Renewer {
         let shortest_ns = reservation.permits().filter_map(Part::ttl_ns).min().ok_or(RenewError::NoPermit)?;
         let renewals = reservation.permits().map(|part| self.extend(part.receipt, part.ttl_ns().unwrap_or(0)));
         join_all(renewals).await.into_iter().collect::<Result<(), _>>()?;
+
+        // These parts hold no permit, so their shards only note that the inline limit is still needed.
+        let longest_ns = reservation.permits().filter_map(Part::ttl_ns).max().unwrap_or(shortest_ns);
+        let inline = reservation.parts.iter().filter(|part| part.inline.is_some());
+        join_all(inline.map(|part| self.extend(part.receipt, longest_ns))).await;
         Ok(duration(shortest_ns))
     }
 

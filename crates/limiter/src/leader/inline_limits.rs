@@ -37,6 +37,11 @@ pub(super) struct InlineLimits {
 }
 
 impl InlineLimits {
+    /// Keeps an inline limit for a reservation that lasts until `expires`.
+    pub(super) fn keep(&mut self, limit: LimitId, expires: ShardTime) {
+        self.kept_until.entry(limit).and_modify(|kept| *kept = expires.plus(GRACE_NS).max(*kept));
+    }
+
     /// The inline limit whose table holds the bucket with this key.
     pub(super) fn table_of(&self, key: Key) -> Option<LimitId> {
         self.holders.get(key).map(|holder| holder.limit)

@@ -92,7 +92,10 @@ impl DecisionContext<'_> {
 impl Leader {
     /// Extends the permit of a receipt to `ttl_ns` from now, once the next proposal is committed.
     /// Returns false if the permit has expired or was released.
+    ///
+    /// The receipt of an inline limit keeps that limit for the same time, so that its settlement can still charge a debt.
     pub fn renew(&mut self, state: &State, now: ShardTime, receipt: &Receipt, ttl_ns: i64) -> bool {
+        self.inline_limits.keep(receipt.bucket.limit, now.plus(ttl_ns));
         let (SpentAt::Permit(permit), Some(granted)) = (receipt.spent, state.limit(receipt.bucket.limit)) else {
             return false;
         };
