@@ -272,3 +272,18 @@ async fn a_tenant_that_fills_the_node_with_settlements_leaves_reservations_for_o
     }
     assert_eq!(modest.post("/v1/reserve", json!({"endpoint": "e"})).await.status, 200);
 }
+
+#[tokio::test]
+async fn a_budget_that_selects_tokens_by_pattern_is_closed_to_other_tokens() {
+    let (_cluster, [admin, greedy, modest]) = crowded(("TOLLGATE_MAX_BUCKETS", "1000")).await;
+    let limit = json!({"match": {"token": "mod*"}, "rate": 5, "per": "1d"});
+    assert_eq!(admin.send(Method::PUT, "/v1/limits/budget", &limit).await.status, 201);
+    for (value, status) in [("modern", 403), ("unrelated", 200)] {
+        assert_eq!(
+            greedy.post("/v1/acquire", json!({"endpoint": "e", "labels": {"token": value}})).await.status,
+            status
+        );
+    }
+    assert_eq!(greedy.send(Method::GET, "/v1/buckets/budget", &Value::Null).await.status, 403);
+    assert_eq!(modest.get("/v1/buckets/budget").await["remaining"], 5);
+}

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
-use tollgate_limiter::{Grouping, Limit, Pattern, TenantId};
+use tollgate_limiter::{Grouping, Limit, Pattern, Selector, TenantId};
 use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
 
@@ -68,7 +68,9 @@ pub enum AccessError {
     #[error("the token is bound to other prefixes or labels than this concerns")]
     Bound,
     /// A label would charge the request to the limits of a provider, or to the budget of another token.
-    #[error("the label `{0}` names a {0} of this cluster, and only the LLM proxy may set it so: use another label")]
+    #[error(
+        "the label `{0}` selects the limits of a {0} of this cluster, and only the LLM proxy may set it so: use another label"
+    )]
     ProxyLabel(&'static str),
 }
 
@@ -291,13 +293,43 @@ impl Gateway {
 
         // Other values of these labels match nothing of the proxy's, so applications can use them for their own limits.
         let sent = |label: &str| labels.get(label).filter(|_| grant.bound_labels().all(|(bound, _)| bound != label));
-        if sent(PROVIDER_LABEL).is_some_and(|id| self.node.catalog().provider(id).is_some()) {
-            return Err(AccessError::ProxyLabel(PROVIDER_LABEL));
+        if let Some(value) = sent(PROVIDER_LABEL) {
+            let catalog = self.node.catalog();
+            let is_for_providers = |selector: &Selector| catalog.providers().keys().any(|id| selector.takes(id));
+            if catalog.provider(value).is_some()
+                || grant.is_bound() && self.joins_bucket(prefix, (PROVIDER_LABEL, value), &is_for_providers)
+            {
+                return Err(AccessError::ProxyLabel(PROVIDER_LABEL));
+            }
         }
-        if sent(TOKEN_LABEL).is_some_and(|name| self.is_other_token(grant, prefix, name)) {
-            return Err(AccessError::ProxyLabel(TOKEN_LABEL));
+        if let Some(value) = sent(TOKEN_LABEL).filter(|value| grant.token_name() != Some(value)) {
+            let is_for_tokens = |selector: &Selector| {
+                self.node.tokens().iter().any(|(_, token)| token.covers(prefix) && selector.takes(&token.name))
+            };
+            if self.is_other_token(grant, prefix, value)
+                || grant.is_bound() && self.joins_bucket(prefix, (TOKEN_LABEL, value), &is_for_tokens)
+            {
+                return Err(AccessError::ProxyLabel(TOKEN_LABEL));
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether a label value matches a pattern that is meant for others, of a limit that counts all its values together.
+    fn joins_bucket(
+        &self,
+        prefix: &str,
+        (label, value): (&str, &str),
+        is_for_others: &dyn Fn(&Selector) -> bool,
+    ) -> bool {
+        self.node.limits().iter().any(|(_, limit)| {
+            let applies = limit.prefix.as_deref().is_none_or(|own| own == prefix) && !limit.counts_by(label);
+            applies
+                && limit
+                    .selectors
+                    .iter()
+                    .any(|selector| selector.label == label && selector.takes(value) && is_for_others(selector))
+        })
     }
 
     /// Returns whether `name` is that of another token whose calls can have this prefix.

@@ -65,6 +65,9 @@ pub(crate) async fn get(
     Parameters(parameters): Parameters,
 ) -> Result<axum::Json<BucketAnswer>, ProblemResponse> {
     let limit = find(&gateway, &name)?;
+    if grant.view_of(&limit).is_none() {
+        return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
+    }
     let bucket = BucketName::from_query(&limit, parameters)?;
     grant
         .check_bucket(&limit, &bucket.prefix, &bucket.labels)
