@@ -287,3 +287,15 @@ async fn a_budget_that_selects_tokens_by_pattern_is_closed_to_other_tokens() {
     assert_eq!(greedy.send(Method::GET, "/v1/buckets/budget", &Value::Null).await.status, 403);
     assert_eq!(modest.get("/v1/buckets/budget").await["remaining"], 5);
 }
+
+#[tokio::test]
+async fn tenants_of_one_prefix_have_their_own_queue_quotas() {
+    let (_cluster, [admin, greedy, modest]) = crowded(("TOLLGATE_MAX_BUCKETS", "1000")).await;
+    let queue = json!({"name": "mail", "providers": ["example"], "model": "m", "quota": {"messages": 2}});
+    assert_eq!(admin.post("/v1/queues", queue).await.status, 201);
+    admin.post("/v1/queues/mail/pause", json!({})).await;
+    for (tenant, is_accepted) in [(&greedy, true), (&greedy, false), (&modest, true)] {
+        let response = tenant.post("/v1/queues/mail/batches", json!({"messages": ["a", "b"]})).await;
+        assert_eq!(response.status < 300, is_accepted, "{response:?}");
+    }
+}

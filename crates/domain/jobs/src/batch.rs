@@ -19,7 +19,7 @@ pub struct NewBatch {
     pub id: BatchId,
     /// The queue.
     pub queue: QueueName,
-    /// Whose batch it is: tenants of a queue are served in turns.
+    /// Its tenant: a prefix, or `prefix@id` for a token with labels. Tenants of a queue are served in turns.
     pub tenant: String,
     /// Labels of its calls, by which limits know whose they are.
     pub labels: BTreeMap<String, String>,

@@ -34,6 +34,7 @@ mod redriving;
 mod retention;
 mod submitting;
 mod tables;
+mod tenant;
 #[cfg(test)]
 mod tests;
 mod timer;
@@ -63,6 +64,7 @@ pub use queue::{
     HIGHEST_PRIORITY, LOWEST_PRIORITY, OnLimit, Queue, QueueLoad, QueuePhase, QueueSettings, Quota, Workers,
 };
 pub use tables::{DeadLetter, LogLine, WorkerLease};
+pub use tenant::tenant_prefix;
 pub use timers::{DueDelivery, due_deliveries, next_timer};
 pub use webhook::{AttemptOutcome, BatchEvent, BatchOutcome, Delivery, DeliveryPhase, SCHEDULE_MS, Webhook};
 pub use workers::WORKER_LEASE_MS;

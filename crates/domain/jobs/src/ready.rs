@@ -18,6 +18,7 @@ use crate::ids::{MessageId, QueueName};
 use crate::message::Message;
 use crate::queue::{HIGHEST_PRIORITY, LOWEST_PRIORITY, QueueSettings};
 use crate::tables::{FLOWS, LINES, LOADS, READY};
+use crate::tenant::tenant_prefix;
 use crate::transaction::{BatchRecord, Transaction};
 
 /// Virtual time that a token of a tenant of weight 1 takes.
@@ -147,7 +148,7 @@ impl<'a> Turns<'a> {
 
     /// Counts a message as served.
     pub(crate) fn charge(&mut self, served: &Next) {
-        let weight = self.settings.weights.get(&served.tenant).copied().unwrap_or(1).max(1);
+        let weight = self.settings.weights.get(tenant_prefix(&served.tenant)).copied().unwrap_or(1).max(1);
         let flow = self.flows.entry(served.tenant.clone()).or_default();
         self.served_until = self.served_until.max(flow.served_until);
         let length = u64::from(served.tokens.max(1)) * UNIT / u64::from(weight);

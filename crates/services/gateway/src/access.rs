@@ -11,6 +11,7 @@ use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scop
 use tollgate_limiter::{Grouping, Limit, Pattern, Selector, TenantId};
 use tollgate_llm::PROVIDER_LABEL;
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
+use tollgate_upstreams::Tenant;
 
 use crate::Gateway;
 
@@ -336,6 +337,16 @@ impl Gateway {
     pub fn is_other_token(&self, grant: &Grant, prefix: &str, name: &str) -> bool {
         grant.token_name() != Some(name)
             && self.node.tokens().iter().any(|(_, token)| token.name == name && token.covers(prefix))
+    }
+
+    /// The tenant whose quotas and turns a new batch or file uses: `prefix`, or `prefix@id` for a token with labels.
+    pub fn job_tenant(&self, grant: &Grant) -> String {
+        let mut labels = grant.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
+        // Version 0.2.0 would take the whole text for a prefix.
+        if labels.peek().is_none() || self.node.has_older_peer() {
+            return grant.prefix().to_owned();
+        }
+        format!("{}@{}", grant.prefix(), Tenant::new(labels).id())
     }
 
     /// Parts of the API that are open to clients without a token now.

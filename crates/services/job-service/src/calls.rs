@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use tollgate_api::{DEFAULT_PREFIX, JobMessage, Labels};
 use tollgate_gateway::{NotDecided, TOKEN_LABEL};
 use tollgate_job_workers::Task;
-use tollgate_jobs::{CallResult, CallSummary, OnLimit};
+use tollgate_jobs::{CallResult, CallSummary, OnLimit, tenant_prefix};
 use tollgate_llm::{CacheControl, Failure, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy};
 use tollgate_node::{AcquireError, Clock, Entropy, Node};
@@ -88,19 +88,20 @@ impl MessageCalls {
         } else {
             Duration::ZERO
         };
+        let prefix = tenant_prefix(&found.tenant);
         let call = Call {
             operation: request.operation,
             body: body.as_bytes(),
             among: (!settings.providers.is_empty()).then_some((queue.as_str(), &settings.providers)),
             headers: Vec::new(),
-            prefix: found.tenant.clone(),
+            prefix: prefix.to_owned(),
             labels,
-            tenant: format!("{}/jobs", found.tenant),
+            tenant: format!("{prefix}/jobs"),
             owner: serde_json::json!(found.labels).to_string(),
             context: queue.to_string(),
             tags: Vec::new(),
             cache: CacheControl::default(),
-            is_bound: is_bound(self.proxy.gateway().node(), &found.tenant, &found.labels),
+            is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
             // A call that asked for no priority is made in every mode of the cluster.
             priority: message.priority,
             patience: None,

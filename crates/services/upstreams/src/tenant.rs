@@ -21,6 +21,11 @@ const DIGITS: usize = 16;
 pub struct Tenant(String);
 
 impl Tenant {
+    /// The ID, in hexadecimal digits. Jobs store it.
+    pub fn id(&self) -> &str {
+        &self.0
+    }
+
     /// Derives the tenant from the strings that identify it. The result is the same on every node.
     pub fn new<'a>(identity: impl IntoIterator<Item = &'a str>) -> Self {
         let name = LimitName::new("tenant").expect("a valid name");

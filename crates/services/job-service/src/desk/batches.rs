@@ -7,7 +7,9 @@ use futures::stream::BoxStream;
 use tokio::time::{Instant, sleep};
 use tollgate_api::{BatchAnswer, BatchProgress, BatchRequest, BatchWebhook, FieldError, MessageAnswer};
 use tollgate_jobs::query::{Found, FoundMessage, Query};
-use tollgate_jobs::{Batch, BatchId, Change, MessageId, MessagePhase, NewBatch, Progress, Refusal, Selection, Webhook};
+use tollgate_jobs::{
+    Batch, BatchId, Change, MessageId, MessagePhase, NewBatch, Progress, Refusal, Selection, Webhook, tenant_prefix,
+};
 use tollgate_node::encode;
 use tollgate_notify::WebhookSecret;
 
@@ -79,7 +81,7 @@ impl JobDesk {
         let batch = NewBatch {
             id: self.node().new_batch_id(&name)?,
             queue: name,
-            tenant: self.grant.prefix().to_owned(),
+            tenant: self.gateway.job_tenant(&self.grant),
             labels: self.grant.labels(),
             priority: request.priority.unwrap_or(queue.settings.priority),
             delay_ms: 0,
@@ -115,7 +117,7 @@ impl JobDesk {
     }
 
     async fn upload_key(&self, batch: &NewBatch, key: &str) -> Result<UploadKey, JobRequestError> {
-        let key = serde_json::json!([batch.tenant, batch.labels, key]).to_string();
+        let key = serde_json::json!([tenant_prefix(&batch.tenant), batch.labels, key]).to_string();
         let query = Query::Submission(batch.queue.clone(), key.clone());
         let Found::Submission(known) = self.node().query_jobs(batch.id.group(), query).await? else {
             return Ok(UploadKey { key, known: None });
@@ -151,7 +153,8 @@ impl JobDesk {
         let Found::Batches(found) = self.node().query_jobs(self.group_of(id)?, Query::Batch(id)).await? else {
             return Err(Refusal::UnknownBatch.into());
         };
-        let is_visible = |batch: &Batch| self.grant.sees(&batch.submitted.tenant, &batch.submitted.labels);
+        let is_visible =
+            |batch: &Batch| self.grant.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
         let found = found.into_iter().next().filter(|(batch, _)| is_visible(batch));
         found.ok_or_else(|| Refusal::UnknownBatch.into())
     }
@@ -208,7 +211,8 @@ impl JobDesk {
             let Found::Batches(page) = self.node().query_jobs(group, query).await? else { break };
             let Some((last, _)) = page.last() else { break };
             after = Some(last.submitted.id);
-            let is_visible = |batch: &Batch| self.grant.sees(&batch.submitted.tenant, &batch.submitted.labels);
+            let is_visible =
+                |batch: &Batch| self.grant.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
             batches.extend(page.into_iter().filter(|(batch, _)| is_wanted(batch) && is_visible(batch)));
         }
         Ok(batches)
@@ -315,7 +319,8 @@ impl JobDesk {
         let Found::Messages(found) = self.node().query_jobs(group, Query::TheseMessages(vec![id])).await? else {
             return Err(Refusal::UnknownMessage.into());
         };
-        let found = found.into_iter().next().filter(|found| self.grant.sees(&found.tenant, &found.labels));
+        let found =
+            found.into_iter().next().filter(|found| self.grant.sees(tenant_prefix(&found.tenant), &found.labels));
         found.ok_or_else(|| Refusal::UnknownMessage.into())
     }
 

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::stream;
 use tollgate_api::FieldError;
 use tollgate_jobs::query::{Found, Query};
-use tollgate_jobs::{Applied, Change, File, FileId, NewFile, QueueName, QueueSettings, Refusal};
+use tollgate_jobs::{Applied, Change, File, FileId, NewFile, QueueName, QueueSettings, Refusal, tenant_prefix};
 use tollgate_node::Node;
 
 use super::{JobDesk, MAX_LISTED};
@@ -87,7 +87,7 @@ impl JobDesk {
         let file = NewFile {
             id: self.node().new_file_id()?,
             name: name.chars().take(MAX_NAME_CHARACTERS).collect(),
-            tenant: self.grant.prefix().to_owned(),
+            tenant: self.gateway.job_tenant(&self.grant),
             labels: self.grant.labels(),
             life_ms: 0,
         };
@@ -110,7 +110,7 @@ impl JobDesk {
     }
 
     fn sees(&self, file: &File) -> bool {
-        file.is_complete && self.grant.sees(&file.uploaded.tenant, &file.uploaded.labels)
+        file.is_complete && self.grant.sees(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
     }
 
     /// Up to `most` files, the latest first, from behind this one on.
