@@ -113,6 +113,8 @@ tollgate_planted_bugs::planted! {
     RestartRefillsShare = "restart-refills-share",
     /// Each node without a quorum admits up to everything that it knew to be left.
     ShareIsAllThatIsLeft = "share-is-all-that-is-left",
+    /// When a quorum returns, a node decides before its peers have charged their shares.
+    ChargesNotAwaited = "charges-not-awaited",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -40,8 +40,16 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         });
     }
 
-    links.iter().for_each(|links| stage.world.network.mend(links));
+    // Node 1 sends requests while the quorum returns. Node 3 stays cut off, so only its share may be admitted twice.
+    stage.pass(4_000);
+    stage.world.network.mend(&(&links[0] - &links[2]));
+    let (mut admitted, until) = (spent + shares[0] + shares[1], stage.world.now + 8_000);
+    while stage.world.now < until {
+        admitted += stage.admitted(1, "local", 1);
+    }
+    at_most("local, while the quorum returns", admitted, BURST)?;
+
+    stage.world.network.mend(&links[2]);
     stage.until_ready()?;
-    stage.pass(2_000);
-    at_most("local", spent + shares.iter().sum::<u64>() + stage.admitted(1, "local", BURST), BURST)
+    at_most("local", admitted + stage.admitted(3, "local", BURST), BURST)
 }

@@ -17,7 +17,7 @@ use futures::future::join;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tollgate_limiter::Planted;
+use tollgate_limiter::{Planted, ShardId};
 use tollgate_raft::NodeId;
 use tollgate_raft::codec::{decode, encode};
 use tollgate_shard::Agreement;
@@ -76,6 +76,7 @@ struct Known {
     /// Peers with an earlier [`REVISION`]. An upgraded peer reports its revision when it starts.
     older: BTreeSet<NodeId>,
     wall_clocks: WallClocks,
+    owed_shards: Vec<ShardId>,
     fill: Fill,
 }
 
@@ -138,6 +139,21 @@ impl Census {
     /// Returns whether a member is known not to read the latest messages, as during a rolling upgrade.
     pub fn has_older_peer(&self) -> bool {
         self.has_older_peer.load(Ordering::Relaxed)
+    }
+
+    /// The peers that this node has checked in with.
+    pub fn checked_peers(&self) -> Vec<NodeId> {
+        self.known.lock().checked.iter().copied().collect()
+    }
+
+    /// The shards that this node still owes charges of its local fallback.
+    pub fn owed_shards(&self) -> Vec<ShardId> {
+        self.known.lock().owed_shards.clone()
+    }
+
+    /// Sets the result of [`Census::owed_shards`].
+    pub fn set_owed_shards(&self, shards: Vec<ShardId>) {
+        self.known.lock().owed_shards = shards;
     }
 
     /// Records the [`REVISION`] of a peer.

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::task::AbortHandle;
-use tollgate_limiter::{BucketId, Matched, SettleError, ShardId};
+use tollgate_limiter::{BucketId, Matched, OnUnavailable, SettleError, ShardId};
 use tollgate_shard::SettleFailure;
 
 use crate::degraded::DegradedMode;
+use crate::recovery::Recovery;
 use crate::settler::Settler;
 use crate::shard_client::ShardClient;
 
@@ -29,7 +30,10 @@ impl Charging {
                 tokio::time::sleep(TICK).await;
                 let Some(charges) = charges.upgrade() else { return };
                 charges.degraded.local.sweep();
+                charges.recovery.publish();
                 charges.charge_owed().await;
+                charges.recovery.publish();
+                charges.recovery.update().await;
                 if charges.degraded.local.has_changes() {
                     charges.degraded.journal.save(&charges.degraded.local).await;
                 }
@@ -50,12 +54,13 @@ pub struct Charges {
     pub shards: Arc<ShardClient>,
     pub degraded: Arc<DegradedMode>,
     pub settler: Arc<Settler>,
+    pub recovery: Recovery,
 }
 
 impl Charges {
-    /// True if any charge is outstanding.
+    /// Returns whether a charge of this node or of a peer may be outstanding.
     pub fn is_any_owed(&self) -> bool {
-        self.degraded.local.owes()
+        self.degraded.local.owes() || self.recovery.is_any_held()
     }
 
     /// Makes every charge that is owed to a bucket whose shard is there.
@@ -79,7 +84,13 @@ impl Charges {
         if owes() && !self.degraded.is_absent(matched) {
             Box::pin(self.charge(matched.bucket)).await;
         }
+        let may_be_held = self.recovery.is_any_held()
+            && matched.limit.on_unavailable == OnUnavailable::Local
+            && !matched.limit.is_ban;
         !owes()
+            && (!may_be_held
+                || !self.degraded.is_absent(matched)
+                    && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await)
     }
 
     /// Charges what is owed to a bucket. Without an answer the same charge is made again, which the group does once.

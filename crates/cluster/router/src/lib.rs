@@ -12,6 +12,7 @@ pub mod denial_cache;
 pub mod departures;
 pub mod limit_result;
 pub mod local_fallback;
+pub mod recovery;
 pub mod refunds;
 pub mod renewer;
 pub mod request;

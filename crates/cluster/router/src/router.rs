@@ -31,6 +31,7 @@ use crate::denial_cache::DenialCache;
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::local_fallback::journal::Journal;
+use crate::recovery::Recovery;
 use crate::refunds::Refunds;
 use crate::renewer::{RenewError, Renewer};
 use crate::request::{Request, ReserveOptions, ttl_ns};
@@ -129,6 +130,7 @@ impl Router {
             shards: Arc::clone(&shards),
             degraded: Arc::clone(&degraded),
             settler: Arc::clone(&settler),
+            recovery: Recovery::new(Arc::clone(&degraded), Arc::clone(&census)),
         });
 
         let buckets = Arc::new(BucketClient {

@@ -148,6 +148,7 @@ impl RpcDispatcher {
                 ready(&(self.census.answer(from, &check_in), REVISION))
             }
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
+            Request::OwedShards => ready(&self.census.owed_shards()),
             Request::IsVoter => ready(&self.groups.replica(0).map(|meta| meta.voters().contains(&from))),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),

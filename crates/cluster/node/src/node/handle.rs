@@ -346,6 +346,9 @@ impl Node {
             return Err(NotReady::DiskFailed);
         }
         self.reporter.serves()?;
+        if self.router.charges().recovery.is_waiting() {
+            return Err(NotReady::Charging);
+        }
         if self.file_applied.load(Ordering::Relaxed) { Ok(()) } else { Err(NotReady::NotApplied) }
     }
 

@@ -35,6 +35,9 @@ pub enum NotReady {
     /// The limits of its configuration file do not hold yet.
     #[error("the limits of the configuration are not applied yet")]
     NotApplied,
+    /// The quorum has just returned.
+    #[error("it waits for its peers to charge what they admitted without a quorum")]
+    Charging,
 }
 
 /// Settings of a node.

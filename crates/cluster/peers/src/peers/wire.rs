@@ -45,6 +45,8 @@ pub enum Request {
     IsVoter,
     /// A [`Request::CheckIn`] with the sender's [`REVISION`]: `(CheckIn, u32)`, with the receiver's. Version 0.2.0 responds with `()`.
     CheckInAt(CheckIn, u32),
+    /// `Vec<ShardId>`: the shards that the receiver still owes charges of its local fallback. Version 0.2.0 responds with `()`.
+    OwedShards,
 }
 
 /// Report of a node to one peer: see [`crate::census`].
