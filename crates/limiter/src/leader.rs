@@ -391,6 +391,11 @@ impl Leader {
         let receipt = &settlement.receipt;
         let (unused, debt) = (receipt.units.saturating_sub(actual), actual.saturating_sub(receipt.units));
         if debt > 0 && !receipt.is_of_permit() {
+            for heir in self.inline_limits.heirs_of(receipt.bucket.key) {
+                let mut inherited = *settlement;
+                inherited.receipt.bucket = heir;
+                self.charge_debt(state, now, &inherited, debt);
+            }
             return Settled { returned: 0, charged: self.charge_debt(state, now, settlement, debt) };
         }
         Settled { returned: self.give_back(state, now, receipt, unused), charged: 0 }
@@ -1016,5 +1021,48 @@ mod tests {
             let bytes = state.bytes() + of_leader;
             assert!(bytes <= 40 * BUCKETS, "{} bytes a bucket, {of_leader} in all of the leader", bytes / BUCKETS);
         }
+    }
+
+    #[test]
+    fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
+        let pace = Pace::new(100, 86_400 * SECOND, 100).expect("a legal pace");
+        let (algorithm, now) = (Algorithm::TokenBucket(pace), ShardTime::from_nanos(SECOND));
+        let (mut state, mut leader) = led(pace);
+        let take = |state: &mut State, leader: &mut Leader, key, base| loop {
+            let ask = AcquireInput {
+                bucket: BucketId::new(LimitId::inline(&algorithm), key),
+                cost: 1,
+                consistency: Consistency::Exact,
+                ahead: 0,
+                permit: None,
+                ttl_ns: None,
+                claim: 0,
+                inline: Some(algorithm),
+                usable_ns: 0,
+            };
+            if let Decision::Admitted(status, receipt) =
+                leader.decide_from(state, now, &ask, AcquireOrigin { base, tenant: None })
+            {
+                return (status.remaining, receipt);
+            }
+            let grants = leader.proposal(state, stamp(SECOND)).expect("the request waits for a grant");
+            state.apply(&grants);
+            leader.grants_committed(state);
+        };
+        let (_, receipt) = take(&mut state, &mut leader, key(1), None);
+        assert_eq!(take(&mut state, &mut leader, key(2), Some(key(1))).0, 98);
+
+        let settlement = Settlement {
+            id: SettlementId::new(1, key(1)),
+            receipt,
+            actual: 51,
+            expires: Some(now.plus(SECOND)),
+            request: 1,
+            follows: false,
+            max_debt: u64::MAX,
+            inline: None,
+        };
+        assert_eq!(leader.settle(&state, now, &settlement).map(|settled| settled.charged), Ok(50));
+        assert_eq!(take(&mut state, &mut leader, key(2), Some(key(1))).0, 47);
     }
 }

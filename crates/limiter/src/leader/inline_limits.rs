@@ -27,6 +27,9 @@ const GRACE_NS: i64 = 60_000_000_000;
 const SWEPT_KEYS: usize = 1_000;
 const SWEPT_PART: usize = 8;
 
+/// The most variants of one base key that are charged its later debts.
+const MAX_HEIRS: usize = 16;
+
 /// Memory of a leader about inline limits.
 #[derive(Debug, Default)]
 pub(super) struct InlineLimits {
@@ -34,9 +37,17 @@ pub(super) struct InlineLimits {
     kept_until: BTreeMap<LimitId, ShardTime>,
     /// The place of each bucket that is not whole.
     holders: Table<Holder>,
+    /// For each base key, the variants that took over its usage during this leadership.
+    heirs: Table<Vec<Key>>,
 }
 
 impl InlineLimits {
+    /// The buckets that also owe a debt of the bucket with this key, because they no longer read its usage.
+    pub(super) fn heirs_of(&self, base: Key) -> Vec<BucketId> {
+        let heirs = self.heirs.get(base).into_iter().flatten();
+        heirs.filter_map(|key| Some(BucketId::new(self.table_of(*key)?, *key))).collect()
+    }
+
     /// Keeps an inline limit for a reservation that lasts until `expires`.
     pub(super) fn keep(&mut self, limit: LimitId, expires: ShardTime) {
         self.kept_until.entry(limit).and_modify(|kept| *kept = expires.plus(GRACE_NS).max(*kept));
@@ -106,6 +117,10 @@ impl Leader {
                 self.inline_limits.holders.insert(bucket.key, Holder { limit: bucket.limit, since: now });
                 if let Some(from) = inherited {
                     self.copy_usage(state, now, from, bucket);
+                    let heirs = self.inline_limits.heirs.get_or_insert_with(from.key, Vec::new);
+                    if heirs.len() < MAX_HEIRS && !heirs.contains(&bucket.key) {
+                        heirs.push(bucket.key);
+                    }
                 }
             } else if let Some(from) = inherited {
                 return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
@@ -241,7 +256,7 @@ impl Leader {
 
     /// Removes limits that have no buckets and no requests, and forgets where whole buckets stood.
     pub(super) fn sweep_inline(&mut self, state: &State, now: ShardTime) {
-        let InlineLimits { kept_until, holders } = &mut self.inline_limits;
+        let InlineLimits { kept_until, holders, heirs } = &mut self.inline_limits;
         let (limits, wanted) = (&self.limits, &self.wanted);
         let keys = SWEPT_KEYS.max(holders.len() / SWEPT_PART);
         holders.sweep(keys, |key, holder| {
@@ -250,6 +265,8 @@ impl Leader {
             let is_asked = || wanted.is_asked(BucketId::new(holder.limit, key));
             !is_granted && !has_spent() && !is_asked()
         });
+
+        heirs.sweep(keys, |_, heirs| heirs.iter().all(|key| holders.get(*key).is_none()));
 
         let is_empty = |id: &LimitId| {
             let has_none = limits.get(id).is_none_or(|spending| spending.len() == 0);
