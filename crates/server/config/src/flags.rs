@@ -17,7 +17,7 @@ pub struct Flags {
     /// Keep everything that must survive a restart in this directory [default: ./tollgate-data]
     #[arg(long, value_name = "DIR")]
     pub data: Option<String>,
-    /// Be this node of the cluster: a number that no other node has or had [default: 1]
+    /// Be this node of the cluster: a number that no other member has [default: 1]
     #[arg(long, value_name = "ID")]
     pub node: Option<String>,
     /// Listen for the other nodes here, such as 10.0.0.1:9101 [default: what --nodes says of this node]
