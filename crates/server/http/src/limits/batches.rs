@@ -29,7 +29,7 @@ struct BatchResponse {
 
 /// Grants units for as many of the items as fit now, in order.
 ///
-/// The granted items are to be sent in calls of `batch_size`, and each call is to be reported.
+/// Send the granted items in calls of `batch_size`, and report each call.
 /// Without a quorum, each limit follows its `on_unavailable`, and the response has `"degraded": true`.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
