@@ -60,7 +60,7 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
         install(binary, &link(node));
         restarts.push(restart(&mut cluster, node, &load).await);
         until("the node leads again", READY, async || cluster.leads(node).await > 0).await;
-        assert_eq!(cluster.get(node, "/v1/backup").await.status == 404, binary == &old, "the baseline has no backups");
+        assert_eq!(cluster.get(node, "/v1/renew").await.status == 404, binary == &old, "the baseline has no renewals");
 
         // The older release may lack fields of the newer.
         let after = describe(&cluster, node).await;
