@@ -72,7 +72,13 @@ impl Replicas {
             let lives = |machine: &&Machine| machine.starts == *starts && machine.node().is_some();
             let Some(machine) = world.machines.get(node).filter(lives) else { continue };
             let compared = self.compared.insert((*node, *starts, *group), *applied).unwrap_or(0);
-            for (index, bytes) in machine.disk.log(GroupId(*group), compared + 1..applied + 1) {
+            let entries = machine.disk.log(GroupId(*group), compared + 1..applied + 1);
+
+            // A snapshot has overtaken this log. Until it is purged, it may hold uncommitted entries that were never applied.
+            if entries.last().is_some_and(|(last, _)| last < applied) {
+                continue;
+            }
+            for (index, bytes) in entries {
                 let (entry, first) = self.entries.entry((*group, index)).or_insert_with(|| (bytes.clone(), *node));
                 if *entry != bytes {
                     let how = format!("nodes {first} and {node} have other entries in group {group} at {index}");
