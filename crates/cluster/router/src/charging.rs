@@ -84,13 +84,16 @@ impl Charges {
         if owes() && !self.degraded.is_absent(matched) {
             Box::pin(self.charge(matched.bucket)).await;
         }
-        let may_be_held = self.recovery.is_any_held()
-            && matched.limit.on_unavailable == OnUnavailable::Local
-            && !matched.limit.is_ban;
-        !owes()
-            && (!may_be_held
-                || !self.degraded.is_absent(matched)
-                    && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await)
+        if owes() {
+            return false;
+        }
+
+        // Peers can owe charges only to limits of which they admit a share.
+        let has_shares = matched.limit.on_unavailable == OnUnavailable::Local && !matched.limit.is_ban;
+        if !self.recovery.is_any_held() || !has_shares {
+            return true;
+        }
+        !self.degraded.is_absent(matched) && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await
     }
 
     /// Charges what is owed to a bucket. Without an answer the same charge is made again, which the group does once.
