@@ -836,6 +836,20 @@ mod tests {
         Key::of_bucket("app", &name, [Some(number.to_string().as_str())])
     }
 
+    fn exact(bucket: BucketId, cost: u64) -> AcquireInput {
+        AcquireInput {
+            bucket,
+            cost,
+            consistency: Consistency::Exact,
+            ahead: 0,
+            permit: None,
+            ttl_ns: None,
+            claim: 0,
+            inline: None,
+            usable_ns: 0,
+        }
+    }
+
     fn stamp(at: i64) -> Stamp {
         Stamp { at: ShardTime::from_nanos(at), reading: ClockReading::default() }
     }
@@ -867,17 +881,7 @@ mod tests {
         let (mut state, mut leader) = led(pace(1));
         let four = [pace(1); 4];
         reshape(&mut state, &mut leader, &four);
-        let ask = |limit, cost| AcquireInput {
-            bucket: BucketId::new(LimitId(limit), key(1)),
-            cost,
-            consistency: Consistency::Exact,
-            ahead: 0,
-            permit: None,
-            ttl_ns: None,
-            claim: 0,
-            inline: None,
-            usable_ns: 0,
-        };
+        let ask = |limit, cost| exact(BucketId::new(LimitId(limit), key(1)), cost);
 
         let now = ShardTime::from_nanos(SECOND);
 
@@ -916,17 +920,7 @@ mod tests {
             let change = leader.reshape(&state, stamp(SECOND), state.limits_version() + 1, shapes);
             state.apply(&change);
             leader.sync_with(&state);
-            let ask = AcquireInput {
-                bucket: BucketId::new(LimitId(7), key(1)),
-                cost: 1,
-                consistency: Consistency::Exact,
-                ahead: 0,
-                permit: None,
-                ttl_ns: None,
-                claim: 0,
-                inline: None,
-                usable_ns: 0,
-            };
+            let ask = exact(BucketId::new(LimitId(7), key(1)), 1);
 
             let decision = leader.decide(&state, ShardTime::from_nanos(SECOND), &ask);
             assert!(matches!(decision, Decision::Wait(_)), "{decision:?}");
@@ -1029,17 +1023,8 @@ mod tests {
         let (algorithm, now) = (Algorithm::TokenBucket(pace), ShardTime::from_nanos(SECOND));
         let (mut state, mut leader) = led(pace);
         let take = |state: &mut State, leader: &mut Leader, key, base| loop {
-            let ask = AcquireInput {
-                bucket: BucketId::new(LimitId::inline(&algorithm), key),
-                cost: 1,
-                consistency: Consistency::Exact,
-                ahead: 0,
-                permit: None,
-                ttl_ns: None,
-                claim: 0,
-                inline: Some(algorithm),
-                usable_ns: 0,
-            };
+            let ask =
+                AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
             if let Decision::Admitted(status, receipt) =
                 leader.decide_from(state, now, &ask, AcquireOrigin { base, tenant: None })
             {

@@ -134,8 +134,8 @@ def test_the_fallback_resumes_from_the_reported_usage(
     scene = Scene().learn(limit) if is_listed_first else Scene()
     scene.run(calls.acquire("another"), decided(reported))
     scene.learn(limit)
-    for now, admitted in zip((0, 200, 3000), expected):
-        scene.now = now
+    for seconds, admitted in zip((0, 200, 3000), expected):
+        scene.now = seconds
         assert scene.admitted() == admitted
 
 
