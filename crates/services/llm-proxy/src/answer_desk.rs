@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use moka::Expiry;
-use moka::sync::Cache;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_node::NodeId;
 
+use crate::fair_cache::FairCache;
 use crate::millis;
 use crate::shared_answer::{Origin, SharedAnswer};
 
@@ -112,37 +111,11 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// Lifetimes of kept answers.
-struct Lifetimes {
-    window: Duration,
-}
-
-#[expect(clippy::disallowed_types, reason = "the cache tells when it has taken an answer, which is not looked at")]
-impl Expiry<u128, Arc<SharedAnswer>> for Lifetimes {
-    fn expire_after_create(
-        &self,
-        _identity: &u128,
-        answer: &Arc<SharedAnswer>,
-        _created: std::time::Instant,
-    ) -> Option<Duration> {
-        let fresh = Duration::from_millis(answer.fresh_ms.max(0).unsigned_abs());
-        Some(if fresh.is_zero() { self.window } else { fresh + STALE })
-    }
-
-    fn expire_after_update(
-        &self,
-        identity: &u128,
-        answer: &Arc<SharedAnswer>,
-        updated: std::time::Instant,
-        _left: Option<Duration>,
-    ) -> Option<Duration> {
-        self.expire_after_create(identity, answer, updated)
-    }
-}
-
 /// The answers and calls that a node owns.
 pub(crate) struct AnswerDesk {
-    kept: Cache<u128, Arc<SharedAnswer>>,
+    kept: Mutex<FairCache<Arc<SharedAnswer>>>,
+    /// The least weight of a cached response, so that the bound on bytes also bounds their number.
+    least_bytes: u64,
     /// Time for which an answer is there for those who ask at the same time, in milliseconds.
     window_ms: i64,
     flights: Mutex<Flights>,
@@ -156,15 +129,10 @@ struct Flights {
 
 impl AnswerDesk {
     pub(crate) fn new(cache: Option<(u64, u64)>, deduplication: Option<Duration>) -> Self {
-        // Each weighs enough that neither bound is exceeded.
         let (max_bytes, max_answers) = cache.unwrap_or(LEAST);
-        let least = u32::try_from(max_bytes / max_answers.max(1)).unwrap_or(u32::MAX);
-        let weight =
-            move |_: &u128, answer: &Arc<SharedAnswer>| u32::try_from(answer.body.len()).unwrap_or(u32::MAX).max(least);
-        let lifetimes = Lifetimes { window: deduplication.unwrap_or_default() };
-        let kept = Cache::builder().max_capacity(max_bytes).weigher(weight).expire_after(lifetimes).build();
+        let (kept, least_bytes) = (Mutex::new(FairCache::new(max_bytes)), max_bytes / max_answers.max(1));
         let window_ms = millis(deduplication.unwrap_or_default());
-        Self { kept, window_ms, flights: Mutex::default() }
+        Self { kept, least_bytes, window_ms, flights: Mutex::default() }
     }
 
     /// Waits for the answer to a call, or has the asking node make it. When the node that makes it dies or fails, one of those who wait does.
@@ -237,7 +205,7 @@ impl AnswerDesk {
             return;
         }
         if let Progress::Answered(answer) = &progress {
-            self.kept.insert(identity, Arc::new(answer.clone()));
+            self.keep(identity, answer);
         }
         let is_needed = match progress {
             Progress::Streams(_) => true,
@@ -259,11 +227,19 @@ impl AnswerDesk {
 
     /// Forgets calls that nobody has renewed: the node that made them is gone, nobody has told of their end, or those who waited have left.
     pub(crate) fn sweep(&self) {
+        self.kept.lock().sweep(Instant::now());
         self.flights.lock().by_identity.retain(|_, flight| flight.renewed.elapsed() < LEASE);
     }
 
+    fn keep(&self, identity: u128, answer: &SharedAnswer) {
+        let span = |span_ms: i64| Duration::from_millis(span_ms.max(0).unsigned_abs());
+        let lifetime = if answer.fresh_ms > 0 { span(answer.fresh_ms) + STALE } else { span(self.window_ms) };
+        let bytes = self.least_bytes.max(answer.body.len() as u64);
+        self.kept.lock().insert(identity, Arc::new(answer.clone()), bytes, lifetime, Instant::now());
+    }
+
     fn find(&self, identity: u128, wishes: Wishes) -> Option<(Arc<SharedAnswer>, Origin)> {
-        let answer = self.kept.get(&identity)?;
+        let answer = self.kept.lock().get(identity, Instant::now())?;
         let age_ms = wishes.now_ms.saturating_sub(answer.made_ms).max(0);
         if wishes.max_age_ms.is_some_and(|most| age_ms > most) {
             return None;
@@ -407,13 +383,13 @@ mod tests {
         }
     }
 
-    #[test]
-    #[expect(clippy::disallowed_types, reason = "the cache tells an instant, which is not looked at")]
-    fn an_answer_that_replaces_another_has_a_lifetime_of_its_own() {
-        let (lifetimes, now) = (Lifetimes { window: Duration::from_secs(1) }, std::time::Instant::now());
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_replaces_another_has_a_lifetime_of_its_own() {
+        let (desk, now) = (desk(), Instant::now());
         for (fresh_ms, expected) in [(0, Duration::from_secs(1)), (60_000, Duration::from_secs(60) + STALE)] {
-            let (answer, left) = (Arc::new(answer(0, fresh_ms)), Some(Duration::from_millis(1)));
-            assert_eq!(lifetimes.expire_after_update(&IDENTITY, &answer, now, left), Some(expected), "{fresh_ms}");
+            desk.keep(IDENTITY, &answer(0, fresh_ms));
+            let is_cached = |age| desk.kept.lock().get(IDENTITY, now + age).is_some();
+            assert!(is_cached(expected - Duration::from_millis(1)) && !is_cached(expected), "{fresh_ms}");
         }
     }
 

@@ -3,31 +3,35 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use moka::sync::Cache;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tollgate_llm::FunctionHistory;
 
 use crate::call::Call;
+use crate::fair_cache::{FairCache, tenant_key};
 
 /// The most functions that are remembered, and for how long after their last calls.
 const MAX_FUNCTIONS: u64 = 10_000;
 const MEMORY: Duration = Duration::from_secs(3_600);
 
-/// A function: who calls, from which context, and which model.
-type Function = (String, String, String);
-
-/// Histories by function.
-pub(crate) struct Histories(Cache<Function, Arc<Mutex<FunctionHistory>>>);
+/// Histories by function: the caller, its context and the model.
+pub(crate) struct Histories(Mutex<FairCache<Arc<Mutex<FunctionHistory>>>>);
 
 impl Default for Histories {
     fn default() -> Self {
-        Self(Cache::builder().max_capacity(MAX_FUNCTIONS).time_to_idle(MEMORY).build())
+        Self(Mutex::new(FairCache::new(MAX_FUNCTIONS)))
     }
 }
 
 impl Histories {
     /// History of the function that makes this call to a model.
     pub(crate) fn of(&self, call: &Call<'_>, model: &str) -> Arc<Mutex<FunctionHistory>> {
-        self.0.get_with((call.entitled(), call.context.clone(), model.to_owned()), Arc::default)
+        let function = blake3::hash(&tollgate_node::encode(&(call.entitled(), &call.context, model)));
+        let function = u128::from_le_bytes(*function.as_bytes().first_chunk().expect("a hash has 32 bytes"));
+        let (key, now) = (tenant_key(call.tenant_id(), function), Instant::now());
+        let mut cache = self.0.lock();
+        let history = cache.get(key, now).unwrap_or_default();
+        cache.insert(key, Arc::clone(&history), 1, MEMORY, now);
+        history
     }
 }

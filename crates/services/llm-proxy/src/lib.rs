@@ -14,6 +14,7 @@ mod budgets;
 mod call;
 mod caller;
 mod client_stream;
+mod fair_cache;
 mod feedback;
 mod histories;
 mod live_stream;

@@ -22,6 +22,7 @@ use crate::attempt::Plan;
 use crate::call::{Attempts, Call, CallError};
 use crate::caller::Caller;
 use crate::client_stream::bounded;
+use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::options::ProxyOptions;
 use crate::reserved::release;
@@ -273,7 +274,7 @@ impl LlmProxy {
             tags: &call.tags,
             epoch: epochs.of(&call.context, &call.tags),
         };
-        let identity = call_identity(sharers, &call.cache, call.operation, plan.body);
+        let identity = tenant_key(call.tenant_id(), call_identity(sharers, &call.cache, call.operation, plan.body));
         let stale = match self.caller.gateway.node().mode() {
             Mode::Normal => Duration::ZERO,
             Mode::Reduced => STALE_IN_REDUCED,
