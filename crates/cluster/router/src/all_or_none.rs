@@ -222,7 +222,7 @@ impl AllOrNone {
 
         // The quorums of those that are left unreached are absent.
         let degraded = taken.iter_mut().filter(|taken| taken.is_unreached()).try_for_each(|unreached| {
-            *unreached = self.degraded.decide(unreached.matched.clone())?;
+            *unreached = self.degraded.decide(unreached.matched.clone(), options.tenant)?;
             Ok(())
         });
 
@@ -240,7 +240,7 @@ impl AllOrNone {
                 return Err(AcquireError::Overdue);
             }
 
-            return self.degraded.decide_all(taken.into_iter().map(|taken| taken.matched));
+            return self.degraded.decide_all(taken.into_iter().map(|taken| taken.matched), options.tenant);
         } else {
             self.retry_shadows(&mut taken, options).await;
         }

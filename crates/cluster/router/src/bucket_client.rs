@@ -204,7 +204,9 @@ impl BucketClient {
             // All parts are asked again together.
             Outcome::Unavailable if options.is_asked_once() => Ok(LimitResult::of(matched, answer)),
             Outcome::Contended(_) if !options.is_part => Err(AcquireError::Contended),
-            Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => self.degraded.undecided(matched),
+            Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
+                self.degraded.undecided(matched, options.tenant)
+            }
             Outcome::Overloaded => Err(Overloaded.into()),
             Outcome::Refused(Refusal::NoRoom) => self.degraded.without_room(matched),
             Outcome::Refused(Refusal::NeverFits { capacity }) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime};
+use tollgate_limiter::{BucketStatus, Limits, Matched, OnUnavailable, Planted, Refusal, ShardTime, TenantId};
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::{KeptGroup, OpenGroups, known_time};
 use tollgate_peers::quorum_watch::QuorumWatch;
@@ -39,20 +39,20 @@ impl DegradedMode {
 
     /// Decides a request that its shard has not decided in time: without the group only where its quorum is absent. A quorum that is
     /// slow, or elects a leader, is there, and what it does not decide in time is refused.
-    pub fn undecided(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
-        if self.is_absent(&matched) { self.decide(matched) } else { Err(AcquireError::Overdue) }
+    pub fn undecided(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
+        if self.is_absent(&matched) { self.decide(matched, tenant) } else { Err(AcquireError::Overdue) }
     }
 
     /// Decides a request for whose bucket there is no room. A node's share would need room, too, so `local` refuses.
     pub fn without_room(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
         match matched.limit.on_unavailable {
             OnUnavailable::Local => Err(AcquireError::NoRoom),
-            OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched),
+            OnUnavailable::Deny | OnUnavailable::Allow => self.decide(matched, None),
         }
     }
 
     /// Decides as the limit wants it where the quorum of its shard is absent.
-    pub fn decide(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
+    pub fn decide(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
             let answer = Answer::decided(Outcome::Denied(status), ShardTime::MIN);
             return Ok(LimitResult::of(matched, answer));
@@ -70,7 +70,7 @@ impl DegradedMode {
 
                 let limits = self.limits.load();
                 let left = self.known_left(&matched);
-                let request = LocalRequest { cost: matched.cost, nodes, left, inline: matched.inline() };
+                let request = LocalRequest { cost: matched.cost, nodes, left, inline: matched.inline(), tenant };
                 let (answer, share) = self.local.decide(&limits, matched.bucket, request);
                 if matches!(answer.outcome, Outcome::Refused(Refusal::NoRoom)) && !matched.limit.shadow {
                     return Err(AcquireError::NoRoom);
@@ -113,9 +113,13 @@ impl DegradedMode {
     }
 
     /// Decides as all limits want it where nothing can be reached: of the node's shares all or none is taken.
-    pub fn decide_all(&self, matched: impl IntoIterator<Item = Matched>) -> Result<Vec<LimitResult>, AcquireError> {
+    pub fn decide_all(
+        &self,
+        matched: impl IntoIterator<Item = Matched>,
+        tenant: Option<TenantId>,
+    ) -> Result<Vec<LimitResult>, AcquireError> {
         let (taken, refused): (Vec<_>, Vec<_>) =
-            matched.into_iter().map(|matched| self.decide(matched)).partition(Result::is_ok);
+            matched.into_iter().map(|matched| self.decide(matched, tenant)).partition(Result::is_ok);
         let taken: Vec<_> = taken.into_iter().filter_map(Result::ok).collect();
         let refused = refused.into_iter().find_map(Result::err);
         if refused.is_some() || taken.iter().any(LimitResult::denies) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Receipt, Settlement, ShardTime};
+use tollgate_limiter::{Algorithm, BucketId, LeaderOptions, Limits, Planted, Receipt, Settlement, ShardTime, TenantId};
 use tollgate_peers::environment::Clock;
 use tollgate_shard::Answer;
 
@@ -41,6 +41,8 @@ pub struct LocalRequest {
     pub left: Option<u64>,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
+    /// The tenant whose share of the fallback's buckets it uses.
+    pub tenant: Option<TenantId>,
 }
 
 /// Proof of what was admitted alone.
@@ -203,7 +205,11 @@ mod tests {
         /// Asks for one unit where so many are left as far as the node knows.
         fn ask_of(&self, bucket: u128, left: Option<u64>) -> Option<LocalReceipt> {
             self.share
-                .decide(&self.limits, self.bucket(bucket), LocalRequest { cost: 1, nodes: 3, left, inline: None })
+                .decide(
+                    &self.limits,
+                    self.bucket(bucket),
+                    LocalRequest { cost: 1, nodes: 3, left, inline: None, tenant: None },
+                )
                 .1
         }
 
@@ -385,5 +391,23 @@ mod tests {
         after.clock.0.fetch_add(6 * SECOND, Ordering::SeqCst);
         after.share.restore(&after.limits, before.share.take_changes());
         assert_eq!(admitted_of(&after, 30), 2);
+    }
+
+    #[test]
+    fn a_tenant_cannot_take_all_buckets_of_the_fallback() {
+        for max_buckets in [1_000, 1_000_000] {
+            let fixture = Fixture::with_room_for(
+                max_buckets,
+                Algorithm::TokenBucket(Pace::new(1, 60 * SECOND, 9).expect("a valid pace")),
+            );
+            let is_admitted = |tenant: &str, bucket: u128| {
+                let request =
+                    LocalRequest { cost: 1, nodes: 3, left: None, inline: None, tenant: Some(TenantId::of(tenant)) };
+                fixture.share.decide(&fixture.limits, fixture.bucket(books::spread(bucket).bits()), request).1.is_some()
+            };
+            let flood = (1..).take_while(|bucket| is_admitted("loud", *bucket)).count() as u64;
+            assert!(flood > max_buckets.min(books::MAX_OWED as u64) / 2, "{flood}");
+            assert!((1..=20).all(|bucket| is_admitted("quiet", 1_000_000 + bucket)), "{max_buckets}");
+        }
     }
 }

@@ -302,7 +302,7 @@ impl Router {
         }
 
         if !has_lease {
-            let alone = self.degraded.decide_all(matched)?;
+            let alone = self.degraded.decide_all(matched, request.tenant)?;
             return Ok(Verdict { degraded: true, ..self.verdict(alone, reserve) });
         }
 

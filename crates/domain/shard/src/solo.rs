@@ -1,7 +1,8 @@
 //! A shard that is replicated nowhere, so that whatever it proposes is committed at once.
 
 use tollgate_limiter::{
-    Algorithm, BucketId, BucketStatus, ClockReading, Command, Consistency, LeaderOptions, Limits, Receipt, State,
+    AcquireOrigin, Algorithm, BucketId, BucketStatus, ClockReading, Command, Consistency, LeaderOptions, Limits,
+    Receipt, State, TenantId,
 };
 
 use crate::Shard;
@@ -57,8 +58,19 @@ impl SoloShard {
         clocks: ClockReading,
         requests: impl IntoIterator<Item = SoloAcquire>,
     ) -> Vec<Answer> {
+        self.acquire_for(None, limits, clocks, requests)
+    }
+
+    /// Like [`SoloShard::acquire`]. New buckets count against the tenant's share.
+    pub fn acquire_for(
+        &mut self,
+        tenant: Option<TenantId>,
+        limits: &Limits,
+        clocks: ClockReading,
+        requests: impl IntoIterator<Item = SoloAcquire>,
+    ) -> Vec<Answer> {
         let call = |(place, request): (usize, SoloAcquire)| ShardCall {
-            request: ShardRequest::Acquire(request.acquire(limits.version())),
+            request: ShardRequest::AcquireFrom(request.acquire(limits.version()), AcquireOrigin { base: None, tenant }),
             waiter: Some(Place(place)),
         };
 

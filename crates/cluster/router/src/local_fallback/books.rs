@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tollgate_limiter::{
     Algorithm, BucketId, BucketStatus, Budget, ClockReading, Key, LeaderOptions, Limits, Pace, Planted, Receipt,
-    Refusal, Settlement, SettlementId, ShardTime,
+    Refusal, Settlement, SettlementId, ShardTime, TenantId,
 };
 use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
 
@@ -13,6 +13,9 @@ use super::{LocalReceipt, LocalRequest, UNAVAILABLE_RETRY_NS};
 
 /// The most buckets that a node may owe a charge. Beyond that, the fallback rejects requests for other buckets.
 pub(super) const MAX_OWED: usize = 65_536;
+
+/// A tenant gets another bucket while it has fewer than this many for each one that is free: 7/8 of all at most.
+const OWED_PER_FREE: usize = 7;
 
 /// Lifetime of a charge, in nanoseconds of shard time: the group remembers so long that it was made, so that it is made once.
 const CHARGE_LIFETIME_NS: i64 = 600_000_000_000;
@@ -27,6 +30,8 @@ pub(super) struct Books {
     used: SoloShard,
     /// By [`BucketId::whatever_figures`].
     pub(super) owed: BTreeMap<BucketId, Owed>,
+    /// The number of those buckets that each tenant has added since the node started.
+    tenants: BTreeMap<TenantId, usize>,
     /// The next key of a bucket in `used`: there, a bucket gets a new key after each charge.
     next_alias: u128,
     /// Buckets whose latest state the journal lacks, by [`BucketId::whatever_figures`].
@@ -44,6 +49,7 @@ pub(super) struct Owed {
     inline: Option<Algorithm>,
     /// The charge that is being made; asked again unchanged until it is answered.
     charge: Option<Settlement>,
+    tenant: Option<TenantId>,
 }
 
 impl Books {
@@ -51,7 +57,15 @@ impl Books {
         // A charged bucket stays in `used` until it is full, beside its successor.
         let of_used = LeaderOptions { budget: Budget::new(2 * MAX_OWED as u64), ..options.clone() };
         let (share, used) = (SoloShard::new(options, limits, clocks), SoloShard::new(of_used, limits, clocks));
-        Self { limits: limits.clone(), share, used, owed: BTreeMap::new(), next_alias: 0, changed: BTreeMap::new() }
+        Self {
+            limits: limits.clone(),
+            share,
+            used,
+            owed: BTreeMap::new(),
+            tenants: BTreeMap::new(),
+            next_alias: 0,
+            changed: BTreeMap::new(),
+        }
     }
 
     /// Replays each record at the time when it was written, so that buckets refill for the downtime.
@@ -69,9 +83,9 @@ impl Books {
                 continue;
             };
             let units = |units: u64| SoloAcquire { bucket, cost: units.min(capacity), inline };
-            take(&mut books.share, limits, clocks, units(record.share));
+            take(&mut books.share, None, limits, clocks, units(record.share));
             if record.is_owed() {
-                books.use_up(units(record.used), clocks);
+                books.use_up(units(record.used), None, clocks);
                 books.owed.entry(bucket.whatever_figures()).and_modify(|owed| owed.charge = record.charge);
             }
         }
@@ -128,11 +142,11 @@ impl Books {
         ask: LocalRequest,
         clocks: ClockReading,
     ) -> (Outcome, Option<LocalReceipt>) {
-        let LocalRequest { cost, nodes, left, inline } = ask;
+        let LocalRequest { cost, nodes, left, inline, tenant } = ask;
         let left =
             left.map(|left| if Planted::ShareIsAllThatIsLeft.is_made() { left.saturating_mul(nodes) } else { left });
         let free = left.map_or(u64::MAX, |left| (left / nodes).saturating_sub(self.outstanding(bucket, clocks)));
-        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && self.owed.len() >= MAX_OWED {
+        if cost > 0 && !self.owed.contains_key(&bucket.whatever_figures()) && !self.has_room(tenant) {
             return (Outcome::Refused(Refusal::NoRoom), None);
         }
 
@@ -154,17 +168,17 @@ impl Books {
         // A token bucket refills `left` and the outstanding units alike, so `free` counts the refill twice. Its share starts from `left` instead.
         let spent_by_others = left.map_or(0, |left| before.remaining.saturating_sub(left));
         if spent_by_others > 0 && matches!(self.algorithm(bucket, inline), Some(Algorithm::TokenBucket(_))) {
-            take(&mut self.share, &self.limits, clocks, SoloAcquire { bucket, cost: spent_by_others, inline });
+            take(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: spent_by_others, inline });
         }
 
         let units = cost.max(1).saturating_mul(nodes);
-        match take(&mut self.share, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
+        match take(&mut self.share, tenant, &self.limits, clocks, SoloAcquire { bucket, cost: units, inline }) {
             Outcome::Admitted(_, of_share) if cost == 0 => {
                 self.share.give_back(&self.limits, clocks, of_share);
                 (Outcome::Admitted(own(before), None), None)
             }
             Outcome::Admitted(status, of_share) => {
-                let of_used = self.use_up(SoloAcquire { bucket, cost, inline }, clocks);
+                let of_used = self.use_up(SoloAcquire { bucket, cost, inline }, tenant, clocks);
                 self.note_change(bucket);
                 let remaining = own(status).remaining.min(free.saturating_sub(cost));
                 let receipt = of_share.map(|of_share| LocalReceipt { of_share, of_used });
@@ -178,16 +192,31 @@ impl Books {
         }
     }
 
+    fn has_room(&self, tenant: Option<TenantId>) -> bool {
+        let held = tenant.and_then(|tenant| self.tenants.get(&tenant)).copied().unwrap_or(0);
+        held < OWED_PER_FREE * MAX_OWED.saturating_sub(self.owed.len())
+    }
+
+    fn close_account(&mut self, account: BucketId) {
+        if let Some(Owed { tenant: Some(tenant), .. }) = self.owed.remove(&account) {
+            let rest = self.tenants.remove(&tenant).filter(|held| *held > 1);
+            self.tenants.extend(rest.map(|held| (tenant, held - 1)));
+        }
+    }
+
     /// Records units to charge later.
-    fn use_up(&mut self, used: SoloAcquire, clocks: ClockReading) -> Option<Receipt> {
+    fn use_up(&mut self, used: SoloAcquire, tenant: Option<TenantId>, clocks: ClockReading) -> Option<Receipt> {
         let SoloAcquire { bucket, inline, .. } = used;
         let next = &mut self.next_alias;
         let owed = self.owed.entry(bucket.whatever_figures()).or_insert_with(|| {
             *next += 1;
-            Owed { bucket, alias: BucketId::new(bucket.limit, Key::from_bits(*next)), inline, charge: None }
+            if let Some(tenant) = tenant {
+                *self.tenants.entry(tenant).or_default() += 1;
+            }
+            Owed { bucket, alias: BucketId::new(bucket.limit, spread(*next)), inline, charge: None, tenant }
         });
         *owed = Owed { bucket, alias: BucketId::new(bucket.limit, owed.alias.key), inline, ..*owed };
-        match take(&mut self.used, &self.limits, clocks, SoloAcquire { bucket: owed.alias, ..used }) {
+        match take(&mut self.used, None, &self.limits, clocks, SoloAcquire { bucket: owed.alias, ..used }) {
             Outcome::Admitted(_, receipt) => receipt,
             _ => None,
         }
@@ -215,7 +244,7 @@ impl Books {
         clocks: ClockReading,
     ) -> Option<Settlement> {
         let account = bucket.whatever_figures();
-        let Owed { bucket, alias, inline, charge } = *self.owed.get(&account)?;
+        let Owed { bucket, alias, inline, charge, tenant } = *self.owed.get(&account)?;
         if charge.is_some() {
             return charge;
         }
@@ -225,7 +254,7 @@ impl Books {
         // Whatever has refilled meanwhile is owed no more.
         let units = self.spent((alias, inline), clocks);
         if units == 0 {
-            self.owed.remove(&account);
+            self.close_account(account);
             return None;
         }
 
@@ -244,8 +273,8 @@ impl Books {
 
         // What is admitted from here on is of the next charge.
         self.next_alias += 1;
-        let alias = BucketId::new(bucket.limit, Key::from_bits(self.next_alias));
-        self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge) });
+        let alias = BucketId::new(bucket.limit, spread(self.next_alias));
+        self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge), tenant });
         Some(charge)
     }
 
@@ -255,13 +284,24 @@ impl Books {
         let Some(owed) = self.owed.get_mut(&account) else { return };
         owed.charge.take_if(|present| present.id == charge.id);
         if owed.charge.is_none() && self.outstanding(bucket, clocks) == 0 {
-            self.owed.remove(&account);
+            self.close_account(account);
         }
     }
 }
 
-fn take(shard: &mut SoloShard, limits: &Limits, clocks: ClockReading, request: SoloAcquire) -> Outcome {
-    let answer = shard.acquire(limits, clocks, [request]).pop();
+/// A key for a serial number. Tables expect keys that are spread like hashes.
+pub(super) fn spread(number: u128) -> Key {
+    Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
+}
+
+fn take(
+    shard: &mut SoloShard,
+    tenant: Option<TenantId>,
+    limits: &Limits,
+    clocks: ClockReading,
+    request: SoloAcquire,
+) -> Outcome {
+    let answer = shard.acquire_for(tenant, limits, clocks, [request]).pop();
     answer.map_or(Outcome::Unavailable, |answer| answer.outcome)
 }
 
