@@ -1,9 +1,11 @@
 //! Runs that follow one sequence of steps which random faults would hardly ever produce. The seed varies their details.
 
+mod clean_restarts;
 mod mixed_limits;
 mod replaced_node;
 mod stage;
 mod total_partition;
+mod two_tenants;
 
 use self::stage::Stage;
 use crate::oracles::Violation;
@@ -11,8 +13,7 @@ use crate::random::Random;
 use crate::run::Outcome;
 use crate::trace::Trace;
 
-/// The stories take consecutive seeds from `FIRST` on, and repeat at this interval.
-const FIRST: u64 = 14;
+/// The stories repeat at this interval of seeds.
 const INTERVAL: u64 = 50;
 
 /// A sequence of steps with its own checks.
@@ -21,13 +22,21 @@ pub(crate) enum Story {
     ReplacedNode,
     TotalPartition,
     MixedLimits,
+    TwoTenants,
+    CleanRestarts,
 }
 
 impl Story {
     /// The story of a seed; `None` for a run with random faults.
     pub(crate) fn of(seed: u64) -> Option<Self> {
-        let stories = [Self::ReplacedNode, Self::TotalPartition, Self::MixedLimits];
-        stories.get((seed % INTERVAL).checked_sub(FIRST)? as usize).copied()
+        match seed % INTERVAL {
+            14 => Some(Self::ReplacedNode),
+            15 => Some(Self::TotalPartition),
+            16 => Some(Self::MixedLimits),
+            17 => Some(Self::TwoTenants),
+            28 => Some(Self::CleanRestarts),
+            _ => None,
+        }
     }
 
     pub(crate) fn run(self, seed: u64, trace: &Trace) -> Outcome {
@@ -36,8 +45,11 @@ impl Story {
             Self::ReplacedNode => (1, replaced_node::run),
             Self::TotalPartition => (3, total_partition::run),
             Self::MixedLimits => (3, mixed_limits::run),
+            Self::TwoTenants => (3, two_tenants::run),
+            Self::CleanRestarts => (3, clean_restarts::run),
         };
-        let mut stage = Stage::new(seed, founders, trace);
+        let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
+        let mut stage = Stage::new(seed, founders, max_buckets, trace);
         let result = stage.until_ready().and_then(|()| steps(&mut stage, &mut Random::new(seed, "story")));
         stage.finish(result.err())
     }

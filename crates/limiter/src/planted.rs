@@ -115,6 +115,12 @@ tollgate_planted_bugs::planted! {
     ShareIsAllThatIsLeft = "share-is-all-that-is-left",
     /// When a quorum returns, a node decides before its peers have charged their shares.
     ChargesNotAwaited = "charges-not-awaited",
+    /// One tenant can take all buckets of a node.
+    TenantsHaveNoShares = "tenants-have-no-shares",
+    /// A clean restart voids the reservations of inline limits.
+    RestartVoidsInline = "restart-voids-inline",
+    /// A shadow limit that meets the holds of other requests is not decided again.
+    ShadowSkipsHolds = "shadow-skips-holds",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

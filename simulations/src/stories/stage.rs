@@ -9,6 +9,7 @@ use tollgate_limiter::{Costs, Limit};
 use tollgate_node::{Event, Node, NodeId, Request, Verdict};
 
 use crate::kernel::{Ms, World};
+use crate::machine::Start;
 use crate::network::Link;
 use crate::oracles::Violation;
 use crate::run::Outcome;
@@ -27,10 +28,10 @@ pub(super) struct Stage {
 
 impl Stage {
     /// Starts the founders of a cluster without limits. Its logs are never compacted, so a new replica replays them.
-    pub(super) fn new(seed: u64, founders: u64, trace: &Trace) -> Self {
+    pub(super) fn new(seed: u64, founders: u64, max_buckets: u64, trace: &Trace) -> Self {
         let mut scenario = Scenario::new(seed);
         (scenario.nodes, scenario.shards, scenario.job_groups) = (founders, scenario.shards.min(2), 1);
-        (scenario.max_buckets, scenario.snapshot_log_bytes) = (1_000_000, 1 << 30);
+        (scenario.max_buckets, scenario.snapshot_log_bytes) = (max_buckets, 1 << 30);
         (scenario.limits, scenario.deadline, scenario.power_fails) = (Vec::new(), Duration::from_millis(100), true);
 
         let mut world = World::new(seed, &scenario, trace.clone());
@@ -113,24 +114,26 @@ impl Stage {
     /// Requests one unit at a node, and returns the verdict if it is admitted.
     pub(super) fn admit(&mut self, id: NodeId, endpoint: &'static str, inline: &[Arc<Limit>]) -> Option<Verdict> {
         let inline = inline.to_vec();
-        let decided = self.call(id, async move |node| {
-            let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
-            node.acquire(&Request {
-                prefix: "app",
-                endpoint,
-                labels: &[],
-                costs,
-                inline: &inline,
-                tenant: None,
-                patience,
-                reserve: None,
-            })
-            .await
-        });
+        let decided =
+            self.call(id, async move |node| node.acquire(&Request { inline: &inline, ..request(endpoint) }).await);
         let admitted = decided.and_then(Result::ok).filter(|verdict| verdict.allowed);
         self.outcome.requests += 1;
         self.outcome.admitted += u64::from(admitted.is_some());
         admitted
+    }
+
+    /// Sends one list with a request for each user, and returns the verdicts of those that were decided.
+    pub(super) fn decide_for(&mut self, id: NodeId, request: Request<'static>, users: Vec<u64>) -> Vec<(u64, Verdict)> {
+        self.outcome.requests += users.len() as u64;
+        let decided = self.call(id, async move |node| {
+            let labels: Vec<_> = users.iter().map(|user| [("user".into(), user.to_string().into())]).collect();
+            let requests: Vec<_> = labels.iter().map(|labels| Request { labels, ..request }).collect();
+            let verdicts = node.acquire_many(&requests).await;
+            users.into_iter().zip(verdicts).filter_map(|(user, verdict)| Some((user, verdict.ok()?))).collect()
+        });
+        let decided: Vec<(u64, Verdict)> = decided.unwrap_or_default();
+        self.outcome.admitted += decided.iter().filter(|(_, verdict)| verdict.allowed).count() as u64;
+        decided
     }
 
     /// Sends several requests, and counts those that are admitted.
@@ -153,6 +156,18 @@ impl Stage {
         self.count_fault("loss of power");
     }
 
+    /// Stops a node as SIGTERM does, starts it again, and waits until leaderships have returned to it.
+    pub(super) fn restart(&mut self, id: NodeId) -> Result<(), Violation> {
+        self.world.machines[&id].stop();
+        self.until("the node has stopped", |stage| {
+            stage.world.machines[&id].progress().is_none_or(|start| matches!(start, Start::Ended(_)))
+        })?;
+        self.world.kill(id);
+        self.world.start(id);
+        self.count_fault("restart");
+        self.until_ready().map(|()| self.pass(3_000))
+    }
+
     fn count_fault(&mut self, name: &str) {
         self.world.trace.event(self.world.now, format_args!("fault: {name}"));
         *self.outcome.faults.entry(name.to_owned()).or_default() += 1;
@@ -163,4 +178,19 @@ impl Stage {
 pub(super) fn at_most(what: &str, admitted: u64, allowed: u64) -> Result<(), Violation> {
     let how = format!("{what} admitted {admitted} of {allowed}");
     if admitted > allowed { Err(Violation { promise: "never more than the limit", how }) } else { Ok(()) }
+}
+
+/// Checks a count that is known exactly.
+pub(super) fn exactly(promise: &'static str, what: &str, found: u64, expected: u64) -> Result<(), Violation> {
+    if found == expected {
+        Ok(())
+    } else {
+        Err(Violation { promise, how: format!("{what}: {found} instead of {expected}") })
+    }
+}
+
+/// A request for one unit.
+pub(super) fn request(endpoint: &'static str) -> Request<'static> {
+    let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+    Request { prefix: "app", endpoint, labels: &[], costs, inline: &[], tenant: None, patience, reserve: None }
 }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tollgate_limiter::{Matched, ShardId};
+use tollgate_limiter::{Matched, Planted, ShardId};
 use tollgate_peers::span::duration;
 use tollgate_shard::{Held, Outcome, ShardRequest};
 
@@ -241,7 +241,7 @@ impl AllOrNone {
             }
 
             return self.degraded.decide_all(taken.into_iter().map(|taken| taken.matched), options.tenant);
-        } else {
+        } else if !Planted::ShadowSkipsHolds.is_made() {
             self.retry_shadows(&mut taken, options).await;
         }
         Ok(taken)

@@ -1,6 +1,6 @@
 //! Results of the single limits of a request.
 
-use tollgate_limiter::{BucketStatus, Key, Matched, Receipt, Refusal, ShardId};
+use tollgate_limiter::{BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
@@ -99,7 +99,10 @@ impl LimitResult {
 
     /// True if the limit was asked and did not deny.
     pub fn has_room(&self) -> bool {
-        matches!(self.answer.outcome, Outcome::Admitted(..)) || self.is_contended()
+        match self.answer.outcome {
+            Outcome::Contended(_) => self.is_contended() || Planted::ShadowSkipsHolds.is_made(),
+            outcome => matches!(outcome, Outcome::Admitted(..)),
+        }
     }
 
     pub fn receipt(&self) -> Option<Receipt> {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::permits::Permit;
+use crate::planted::Planted;
 use crate::window::{SliceGrants, WindowUse};
 use crate::{Algorithm, SettlementRecord, ShardTime, Table, TenantId};
 
@@ -80,7 +81,7 @@ impl Budget {
     /// Returns whether a request of this tenant may create a bucket.
     pub(super) fn has_room(&self, tenant: Option<TenantId>) -> bool {
         let share = tenant.filter(|_| self.is_rationed()).and_then(|tenant| self.shares().get(&tenant).copied());
-        self.has_room_beside(share.unwrap_or(0))
+        self.has_room_beside(share.filter(|_| !Planted::TenantsHaveNoShares.is_made()).unwrap_or(0))
     }
 
     /// Returns whether more than `share` buckets of average size are free.

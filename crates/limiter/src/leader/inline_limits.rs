@@ -83,7 +83,7 @@ impl Leader {
     /// Reads from the state where buckets stand. To be called when the leadership begins.
     pub(super) fn locate_inline(&mut self, state: &State) {
         let Some(now) = state.stamp().map(|stamp| stamp.at) else { return };
-        let since = self.resets.moves_known_since();
+        let since = if Planted::RestartVoidsInline.is_made() { now } else { self.resets.moves_known_since() };
         for (limit, granted) in state.limits().filter(|(id, _)| id.is_inline()) {
             self.inline_limits.kept_until.insert(limit, now.plus(IDLE_NS));
             for key in granted.live_keys(now) {

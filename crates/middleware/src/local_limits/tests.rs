@@ -199,3 +199,34 @@ fn idle_usage_is_evicted_and_an_active_denial_is_not() {
     }
     assert_eq!(admitted(&mut local, "1", 0), 10);
 }
+
+/// Sends requests at random times to a cluster, and from a random one on to the fallback. Returns by how many both together
+/// exceeded the limit. Unless `observes`, the fallback starts from a full bucket: a planted bug.
+fn excess_across_an_outage(seed: u64, observes: bool) -> u64 {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let burst = random.u64(2..30);
+    let limits = [json!({"name":"l","rate":1,"per":"1s","burst_limit":burst,"by":["user"]})];
+    let (mut cluster, mut fallback, request) = (local(&limits), local(&limits), request("users", "42"));
+    let (outage, mut now_ns, mut admitted, mut excess) = (random.u32(5..100), 0, 0_u64, 0);
+
+    for step in 0..200 {
+        let decider = if step < outage { &mut cluster } else { &mut fallback };
+        let (response, _) = decider.decide(&request, Coverage::All, Charge::Cost, clocks(now_ns));
+        if step < outage && observes {
+            let sent_ns = clocks(now_ns).mono_ns;
+            fallback.observe(&request, &response.limits, RoundTrip { sent_ns, received_ns: sent_ns });
+        }
+        admitted += u64::from(response.allowed);
+        excess = admitted.saturating_sub(burst + (now_ns / SECOND_NS).unsigned_abs()).max(excess);
+        now_ns += random.i64(0..SECOND_NS / 3);
+    }
+    excess
+}
+
+#[test]
+fn the_cluster_and_the_fallback_together_stay_within_the_limit() {
+    for seed in 0..100 {
+        assert_eq!(excess_across_an_outage(seed, true), 0, "seed {seed}");
+        assert!(excess_across_an_outage(seed, false) > 0, "seed {seed} misses the planted bug");
+    }
+}
