@@ -1,14 +1,21 @@
 //! The limits of a cluster, and which of them a request meets.
 
+mod index;
+
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use self::index::{Candidates, Index};
 use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted};
 
 /// Number of changes that are remembered. A shard that is further behind is sent all limits.
 const REMEMBERED_CHANGES: usize = 1_024;
+
+/// Requests that a version of the limits matches without an index. While limits change rapidly, none is worth building.
+const UNINDEXED_REQUESTS: u32 = 64;
 
 /// All limits, at one version.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -19,6 +26,17 @@ pub struct Limits {
     /// The change that led to each of the last versions, with the limit as it is since. Not stored.
     #[serde(skip)]
     changes: VecDeque<(LimitId, Option<Arc<Limit>>)>,
+    #[serde(skip)]
+    compiled: Arc<Compiled>,
+}
+
+/// What is derived from one version of the limits when it is first needed. No result depends on when that is.
+#[derive(Debug, Default)]
+struct Compiled {
+    listed: OnceLock<Vec<(LimitId, Arc<Limit>)>>,
+    has_shared: OnceLock<bool>,
+    requests: AtomicU32,
+    index: OnceLock<Index>,
 }
 
 /// A limit that a request meets, and the bucket of it.
@@ -99,6 +117,7 @@ impl Limits {
 
     fn note_change(&mut self, id: LimitId, limit: Option<Arc<Limit>>) {
         self.version += 1;
+        self.compiled = Arc::default();
         if self.changes.len() == REMEMBERED_CHANGES {
             self.changes.pop_front();
         }
@@ -122,12 +141,44 @@ impl Limits {
         costs: Costs<'a>,
         label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
     ) -> impl Iterator<Item = Matched> + 'a {
-        self.by_name.values().filter_map(move |(id, limit)| {
+        self.matching_refs(prefix, costs, label).map(|(bucket, limit, cost)| Matched {
+            bucket,
+            limit: Arc::clone(limit),
+            cost,
+        })
+    }
+
+    /// Like [`Limits::matching`], but yields each bucket with a borrowed limit and the cost.
+    pub fn matching_refs<'a>(
+        &'a self,
+        prefix: &'a str,
+        costs: Costs<'a>,
+        label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
+    ) -> impl Iterator<Item = (BucketId, &'a Arc<Limit>, u64)> + 'a {
+        let listed = self.compiled.listed.get_or_init(|| self.by_name.values().cloned().collect());
+        self.candidates(prefix, &label).into_iter().filter_map(move |place| {
+            let (id, limit) = &listed[place as usize];
             let cost = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label))?;
             let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
             let bucket = BucketId::new(*id, limit.key(prefix, label));
-            Some(Matched { bucket, limit: Arc::clone(limit), cost })
+            Some((bucket, limit, cost))
         })
+    }
+
+    fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
+        let Compiled { requests, index, .. } = &*self.compiled;
+        if let Some(index) = index.get() {
+            return index.candidates(prefix, label);
+        }
+        if requests.fetch_add(1, Ordering::Relaxed) == UNINDEXED_REQUESTS {
+            index.get_or_init(|| Index::of(self.iter().map(|(_, limit)| &**limit)));
+        }
+        (0..self.len() as u32).collect()
+    }
+
+    /// Returns whether any limit is shared with limiters outside the cluster.
+    pub fn has_shared(&self) -> bool {
+        *self.compiled.has_shared.get_or_init(|| self.iter().any(|(_, limit)| limit.is_shared))
     }
 }
 
@@ -282,5 +333,40 @@ mod tests {
         limits.put(limit("pro", &[], &[]));
         assert_ne!(id(&limits), before);
         assert_eq!(limits.version(), 7);
+    }
+
+    #[test]
+    fn the_index_finds_exactly_the_limits_that_match() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut pick = |texts: &[&'static str]| texts[random.usize(..texts.len())];
+        let (names, values) = (["endpoint", "tier", "ip"], ["", "a", "ab", "ä", "b/a", "::1", "0::1"]);
+        let (mut limits, mut matches) = (Limits::default(), 0);
+        for round in 0..60 {
+            let mut selector = || {
+                let any_of = [(); 2].map(|()| Pattern::new(pick(&["", "a", "a*", "*a", "ä*", "b/*", "*", "::1"])));
+                Selector { label: pick(&names).to_owned(), any_of: any_of.into_iter().collect() }
+            };
+            let selectors = (0..round % 3).map(|_| selector()).collect();
+            let prefix = (round % 4 == 0).then(|| pick(&["a", "b"]).to_owned());
+            let name = LimitName::new(format!("l{}", round % 41)).expect("a valid name");
+            limits.put(Limit {
+                prefix,
+                selectors,
+                ..Limit::new(name, Algorithm::Concurrency { permits: 1, ttl_ns: 1 })
+            });
+
+            for _ in 0..3 * UNINDEXED_REQUESTS {
+                let (prefix, labels) = (pick(&["a", "b"]), [(); 3].map(|()| (pick(&names), pick(&values))));
+                let label = |name: &str| labels.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
+                let found: Vec<_> =
+                    limits.matching(prefix, Costs::of_requests(1), label).map(|matched| matched.bucket.limit).collect();
+                let expected: Vec<_> =
+                    limits.iter().filter(|(_, limit)| limit.meets(prefix, label)).map(|(id, _)| id).collect();
+                assert_eq!(found, expected, "{prefix} {labels:?}");
+                matches += found.len();
+            }
+            assert!(limits.compiled.index.get().is_some());
+        }
+        assert!(matches > 10_000, "{matches}");
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The only label whose values are normalised.
-const IP_LABEL: &str = "ip";
+pub(super) const IP_LABEL: &str = "ip";
 
 /// An entry of `by`: the name of a label, or `ip/N` for the first `N` bits of an address.
 #[derive(Clone, Copy, Debug)]

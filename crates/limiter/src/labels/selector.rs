@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use super::grouping::IP_LABEL;
 use crate::labels::Grouping;
 
 /// A condition on one label of a request.
@@ -16,6 +17,11 @@ pub struct Selector {
 }
 
 impl Selector {
+    /// Returns whether values are compared only as they are written, which addresses are not.
+    pub(crate) fn is_verbatim(&self) -> bool {
+        Grouping::new(&self.label).label != IP_LABEL
+    }
+
     /// True if a request can have this value of the label.
     pub fn takes(&self, value: &str) -> bool {
         let fits = |value: &str| self.any_of.matches(value);

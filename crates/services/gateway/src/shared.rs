@@ -83,7 +83,7 @@ impl Gateway {
 
         // Hardly any cluster has one, and then a look at the limits is all that they cost. What never fits is refused by the cluster.
         let limits = self.node.limits();
-        if !limits.iter().any(|(_, limit)| limit.is_shared) {
+        if !limits.has_shared() {
             return None;
         }
         let mut matched = limits.matching(request.prefix, request.costs, |name| request.label(name));
@@ -138,7 +138,7 @@ impl Gateway {
     /// Has several requests decided, each by itself if one of them meets a shared limit.
     pub(crate) async fn decide_many(&self, requests: &[Request<'_>]) -> (Vec<Counted>, Duration) {
         let started = Instant::now();
-        let is_any_shared = self.node.limits().iter().any(|(_, limit)| limit.is_shared);
+        let is_any_shared = self.node.limits().has_shared();
         let decided: Vec<Counted> = if is_any_shared {
             let decisions: Vec<_> = requests.iter().map(|request| self.decide(request)).collect();
             tollgate_node::join_in_turns(decisions).await

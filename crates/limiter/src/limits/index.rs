@@ -1,0 +1,97 @@
+//! Finds the few limits that a request may match, without a look at the others.
+//!
+//! Each limit is filed under the condition that it shares with the fewest others: its prefix, or one of its selectors.
+//! A pattern is filed under its text before the first `*`. Candidates still have to be checked in full.
+
+use std::collections::BTreeMap;
+
+use smallvec::SmallVec;
+
+use crate::labels::Selector;
+use crate::limit::Limit;
+
+/// Places in the list of limits, in ascending order.
+pub(super) type Candidates = SmallVec<[u32; 16]>;
+
+/// Sorted pairs of a text's hash and a limit's place.
+type Places = Vec<(u64, u32)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    /// The limits without a condition that can be filed.
+    unfiled: Vec<u32>,
+    filed: Vec<(Probe<String>, Places)>,
+}
+
+/// A part of a request that is looked up.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+struct Probe<Name> {
+    /// `None` for the prefix.
+    label: Option<Name>,
+    /// The number of leading bytes; `None` for the whole value.
+    bytes: Option<usize>,
+}
+
+/// A condition: a request that meets it has one of these hashes.
+type Condition<'a> = Vec<(Probe<&'a str>, u64)>;
+
+impl Index {
+    pub(super) fn of<'a>(limits: impl Iterator<Item = &'a Limit>) -> Self {
+        let conditions: Vec<_> = limits.map(conditions).collect();
+        let mut uses: BTreeMap<u64, usize> = BTreeMap::new();
+        conditions.iter().flatten().flatten().for_each(|(_, hash)| *uses.entry(*hash).or_default() += 1);
+
+        let (mut index, mut filed) = (Self::default(), BTreeMap::<_, Vec<_>>::new());
+        for (place, own) in (0..).zip(&conditions) {
+            match own.iter().min_by_key(|condition| condition.iter().map(|(_, hash)| uses[hash]).max()) {
+                Some(rarest) => {
+                    rarest.iter().for_each(|(probe, hash)| filed.entry(*probe).or_default().push((*hash, place)))
+                }
+                None => index.unfiled.push(place),
+            }
+        }
+        for (Probe { label, bytes }, mut places) in filed {
+            places.sort_unstable();
+            index.filed.push((Probe { label: label.map(str::to_owned), bytes }, places));
+        }
+        index
+    }
+
+    pub(super) fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
+        let mut candidates = Candidates::from_slice(&self.unfiled);
+        for (probe, places) in &self.filed {
+            let value = probe.label.as_deref().map_or(Some(prefix), label);
+            let Some(sought) = value.and_then(|value| value.get(..probe.bytes.unwrap_or(value.len()))).map(hash) else {
+                continue;
+            };
+            let first = places.partition_point(|(hash, _)| *hash < sought);
+            places[first..]
+                .iter()
+                .take_while(|(hash, _)| *hash == sought)
+                .for_each(|(_, place)| candidates.push(*place));
+        }
+        if !candidates.is_sorted_by(|left, right| left < right) {
+            candidates.sort_unstable();
+            candidates.dedup();
+        }
+        candidates
+    }
+}
+
+fn conditions(limit: &Limit) -> Vec<Condition<'_>> {
+    let prefix = limit.prefix.as_deref().map(|prefix| vec![(Probe { label: None, bytes: None }, hash(prefix))]);
+    limit.selectors.iter().filter(|selector| selector.is_verbatim()).map(condition).chain(prefix).collect()
+}
+
+fn condition(selector: &Selector) -> Condition<'_> {
+    let filed = |pattern: &str| {
+        let bytes = pattern.find('*');
+        (Probe { label: Some(selector.label.as_str()), bytes }, hash(&pattern[..bytes.unwrap_or(pattern.len())]))
+    };
+    selector.any_of.iter().map(|pattern| filed(pattern.as_str())).collect()
+}
+
+/// FNV-1a. A collision only adds a candidate.
+fn hash(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
