@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tollgate_limiter::{Costs, Limit, UnitCost};
+use tollgate_limiter::{Costs, UnitCost};
 use tollgate_node::{
-    AcquireError, Duty, Label, Node, NodeId, Request, ReserveOptions, SettleReservationError, Verdict,
+    AcquireError, Duty, InlineLimit, Label, Node, NodeId, Request, ReserveOptions, SettleReservationError, Verdict,
 };
 
 use crate::history::{Answer, Ask, History, Operation, Told, ToldOfLimit};
@@ -64,7 +64,7 @@ impl Acquire {
     fn request<'a>(
         &self,
         (labels, tokens): (&'a [Label<'a>], &'a [UnitCost<'a>]),
-        limit: Option<&'a Arc<Limit>>,
+        limit: Option<&'a InlineLimit>,
     ) -> Option<Request<'a>> {
         let Ask::Acquire { endpoint, cost, patience, .. } = self.ask else { return None };
         let (patience, reserve) = (Duration::from_millis(patience), self.reserves.then(ReserveOptions::default));
@@ -401,9 +401,9 @@ fn cost_of(ask: &Ask) -> Option<u64> {
 }
 
 /// The inline limit of a request for units.
-fn inline_of(ask: &Ask) -> Option<Arc<Limit>> {
+fn inline_of(ask: &Ask) -> Option<InlineLimit> {
     let Ask::Acquire { inline_burst: Some(burst), .. } = ask else { return None };
-    Some(Arc::new(scenario::inline(*burst)))
+    Some(scenario::inline(*burst).into())
 }
 
 /// The labels of a request for units.

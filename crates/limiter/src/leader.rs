@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::hint::black_box;
 
 pub use budget::Budget;
-pub use context::AcquireOrigin;
+pub use context::{AcquireOrigin, DecisionMode};
 pub use options::LeaderOptions;
 
 use crate::state::{Handed, Reset, share_of};
@@ -200,6 +200,18 @@ impl Leader {
         ask: &AcquireInput,
         origin: AcquireOrigin,
     ) -> Decision {
+        self.decide_in(DecisionMode::MayWait, state, now, ask, origin)
+    }
+
+    /// Like [`Leader::decide_from`], in any mode. Permits are decided only in [`DecisionMode::MayWait`].
+    pub fn decide_in(
+        &mut self,
+        mode: DecisionMode,
+        state: &State,
+        now: ShardTime,
+        ask: &AcquireInput,
+        origin: AcquireOrigin,
+    ) -> Decision {
         let mut looked_at = None;
         if let Some(algorithm) = ask.inline {
             match self.prepare_inline(state, now, ask, algorithm, origin.base) {
@@ -223,7 +235,7 @@ impl Leader {
             return Decision::Refused(Refusal::NeverFits { capacity });
         }
 
-        if is_in_between {
+        if is_in_between || mode != DecisionMode::MayWait && algorithm.is_of_permits() {
             return Decision::Wait(None);
         }
 
@@ -232,6 +244,7 @@ impl Leader {
             now,
             ask,
             origin,
+            mode,
             owners: &mut self.owners,
             horizon: ask.bucket.limit.covered(state.horizon()),
             leadership: self.leadership,
@@ -242,9 +255,13 @@ impl Leader {
         };
 
         let decision = decide_by_algorithm(&mut context, &algorithm, spending);
-        debug_assert!(is_sound(&decision, ask), "{ask:?} was answered with {decision:?}");
-        self.active |= decision.spends() || Planted::DenialsAreCommitted.is_made();
-        if needs_sweep(&decision) {
+        debug_assert!(
+            mode == DecisionMode::Check || is_sound(&decision, ask),
+            "{ask:?} was answered with {decision:?}"
+        );
+        let is_under_horizon = ask.inline.is_none() && algorithm.pace().is_some();
+        self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
+        if mode == DecisionMode::MayWait && needs_sweep(&decision) {
             self.ask_for_sweep(now);
         }
 
@@ -607,12 +624,27 @@ impl Leader {
     }
 
     fn due_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {
-        let lead_ns = self.options.horizon_lead_ns;
+        if !self.is_horizon_due(state, now) {
+            return None;
+        }
+        self.active = false;
         let spends_ahead = state.limits().any(|(id, limit)| !id.is_inline() && limit.algorithm.pace().is_some());
-        let is_half_used = state.horizon().since(now) < lead_ns / 2 || Planted::DenialsAreCommitted.is_made();
-        let due = self.active && spends_ahead && is_half_used;
-        self.active &= !due;
-        due.then(|| now.plus(lead_ns))
+        spends_ahead.then(|| now.plus(self.options.horizon_lead_ns))
+    }
+
+    fn is_horizon_due(&self, state: &State, now: ShardTime) -> bool {
+        self.active
+            && (state.horizon().since(now) < self.options.horizon_lead_ns / 2 || Planted::DenialsAreCommitted.is_made())
+    }
+
+    /// Returns whether [`Leader::proposal`] may have a command before [`Leader::next_early_proposal`].
+    pub fn is_proposal_due(&self, state: &State, now: ShardTime) -> bool {
+        self.is_horizon_due(state, now) || self.wanted.is_urgent()
+    }
+
+    /// The number of buckets that the budget counts for this leader.
+    pub fn buckets(&self) -> u64 {
+        self.holding.buckets
     }
 
     /// Looks at about `keys` buckets and forgets those that are whole: half of them of the limit with the most buckets, half of the

@@ -57,7 +57,7 @@ pub use decision::{AcquireInput, Decision, Refusal};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Pattern, Patterns, Selector};
-pub use leader::{AcquireOrigin, Budget, Leader, LeaderOptions};
+pub use leader::{AcquireOrigin, Budget, DecisionMode, Leader, LeaderOptions};
 pub use limit::{Algorithm, Consistency, Limit, LimitName, OnUnavailable};
 pub use limit_error::LimitError;
 pub use limits::{Limits, Matched};

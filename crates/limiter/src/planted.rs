@@ -121,6 +121,8 @@ tollgate_planted_bugs::planted! {
     RestartVoidsInline = "restart-voids-inline",
     /// A shadow limit that meets the holds of other requests is not decided again.
     ShadowSkipsHolds = "shadow-skips-holds",
+    /// A request that is decided where it was read passes the queue of its bucket.
+    DirectOvertakes = "direct-overtakes",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

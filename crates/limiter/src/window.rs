@@ -230,7 +230,11 @@ impl WindowUse {
     pub(crate) fn wait_ns(&self, rule: WindowRule, units: u64, now: ShardTime) -> i64 {
         // Slices leave the window one after the other, until enough units have left with them.
         let mut excess = self.units().saturating_add(units).saturating_sub(rule.quota().units);
-        let mut leaving: Vec<_> = self.slices.iter().map(|slice| (slice.until, slice.units)).collect();
+        if excess == 0 {
+            return 0;
+        }
+        let mut leaving: SmallVec<[_; SLICES as usize]> =
+            self.slices.iter().map(|slice| (slice.until, slice.units)).collect();
         leaving.sort_unstable();
 
         let mut wait_ns = 0;

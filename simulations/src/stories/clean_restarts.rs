@@ -1,9 +1,7 @@
 //! Reservations of configured and inline limits, and the count of a shadow limit, across a rolling restart.
 
-use std::sync::Arc;
-
 use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Limit, Quota};
-use tollgate_node::{Request, ReserveOptions};
+use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
 use super::stage::{Stage, exactly, request};
 use crate::oracles::Violation;
@@ -20,7 +18,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     stage.put_limit(&Limit { shadow: true, ..limit("shadow", &["watched"], daily(1)) })?;
     stage.pass(5_000);
 
-    let (reserved, inline) = (random.within(2..=QUOTA), [Arc::new(limit("inline", &[], daily(QUOTA)))]);
+    let (reserved, inline) = (random.within(2..=QUOTA), [InlineLimit::from(limit("inline", &[], daily(QUOTA)))]);
     let reservation = stage.call(random.within(1..=3), async move |node| {
         let (costs, reserve) = (Costs::of_requests(reserved), Some(ReserveOptions::default()));
         let verdict = node.acquire(&Request { costs, reserve, inline: &inline, ..request("reserved") }).await;

@@ -1,8 +1,7 @@
 //! One caller combines slow limits with fast ones, and long permits with short ones, while nodes lose power.
 
-use std::sync::Arc;
-
 use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Pace};
+use tollgate_node::InlineLimit;
 
 use super::stage::{Stage, at_most};
 use crate::kernel::{MS_NS, Ms};
@@ -14,7 +13,7 @@ const RENEWED_TTL: Ms = 4_000;
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     let (second_ns, day_ns) = (1_000 * MS_NS, CalendarUnit::Day.longest_ns());
-    let inline = |algorithm| Arc::new(limit("inline", &[], algorithm));
+    let inline = |algorithm| InlineLimit::from(limit("inline", &[], algorithm));
     let paced = |rate, per_ns| inline(Algorithm::TokenBucket(Pace::new(rate, per_ns, rate).expect("a legal pace")));
     let permit = |ttl_ns| Algorithm::Concurrency { permits: 1, ttl_ns };
     stage.put_limit(&limit("long", &["long"], permit(day_ns)))?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use tollgate_limiter::{Costs, Limit};
-use tollgate_node::{Event, Node, NodeId, Request, Verdict};
+use tollgate_node::{Event, InlineLimit, Node, NodeId, Request, Verdict};
 
 use crate::kernel::{Ms, World};
 use crate::machine::Start;
@@ -112,7 +112,7 @@ impl Stage {
     }
 
     /// Requests one unit at a node, and returns the verdict if it is admitted.
-    pub(super) fn admit(&mut self, id: NodeId, endpoint: &'static str, inline: &[Arc<Limit>]) -> Option<Verdict> {
+    pub(super) fn admit(&mut self, id: NodeId, endpoint: &'static str, inline: &[InlineLimit]) -> Option<Verdict> {
         let inline = inline.to_vec();
         let decided =
             self.call(id, async move |node| node.acquire(&Request { inline: &inline, ..request(endpoint) }).await);

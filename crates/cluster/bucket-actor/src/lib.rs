@@ -1,10 +1,12 @@
-//! The actor that decides the requests of a shard that this node leads.
-//!
-//! Every decision runs this code, so it is optimized further than the rest of the node.
+//! The shards that this node leads. An actor owns each, and threads that have read a request decide under its lock.
 
 mod actor;
 mod clock_recovery;
+mod leadership;
 mod msg;
+mod slot;
 
-pub use actor::{BucketActor, BucketArgs, BucketSettings};
+pub use actor::BucketActor;
+pub use leadership::{BucketArgs, BucketSettings};
 pub use msg::BucketMsg;
+pub use slot::{Deciding, LockedShard, ShardSlot};

@@ -9,6 +9,8 @@ use tollgate_shard::RecoveredTime;
 pub enum BucketMsg {
     /// From the inbox: something waits there.
     Drain,
+    /// From a thread that has decided requests itself.
+    Decided,
     /// From a proposal of this actor: it is committed and applied, or will not be.
     Completed(Result<Applied, ProposeError>),
     /// From a timer of this actor: a request's turn has come, or it has waited as long as it may.

@@ -3,10 +3,11 @@
 use std::io;
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -147,6 +148,13 @@ impl<M: Machine> Replicated<M> {
     /// Reads the state. The lock is held for `read`, and the group waits for it to apply commands: keep it short.
     pub fn read<T>(&self, read: impl FnOnce(&M) -> T) -> T {
         read(&self.current().machine)
+    }
+
+    /// Locks the state for reading; `None` if it stays locked for `timeout`, as while a snapshot is encoded.
+    pub fn try_read_for(&self, timeout: Duration) -> Option<MappedMutexGuard<'_, M>> {
+        let mut position = self.position.try_lock_for(timeout)?;
+        position.refresh().ok()?;
+        Some(MutexGuard::map(position, |position| &mut position.machine))
     }
 
     /// Reads the state, and the arrival of its last command, if that arrived while this process ran.

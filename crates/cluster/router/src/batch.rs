@@ -19,7 +19,7 @@ use crate::shard_client::{ShardClient, ShardLocation};
 use crate::verdict::{AcquireError, Verdict};
 
 /// A request that one bucket decides, and nothing else.
-pub struct Direct {
+pub struct Single {
     options: AcquireOptions,
     matched: Matched,
     shard: ShardId,
@@ -66,7 +66,7 @@ pub struct Batches {
 
 impl Batches {
     /// The bucket that alone decides a request; `None` where there is more to it.
-    pub fn direct(&self, limits: &Limits, request: &Request<'_>) -> Option<Direct> {
+    pub fn single(&self, limits: &Limits, request: &Request<'_>) -> Option<Single> {
         let mut matching = request.matching(limits);
         let (Some(matched), None) = (matching.next(), matching.next()) else { return None };
 
@@ -83,22 +83,22 @@ impl Batches {
             tenant: request.tenant,
             ..AcquireOptions::new(limits.version())
         };
-        (is_plain && is_immediate && may_fit).then_some(Direct { options, matched, shard, is_recalled: false })
+        (is_plain && is_immediate && may_fit).then_some(Single { options, matched, shard, is_recalled: false })
     }
 
     /// Decides a run of requests, each by its one bucket; the verdicts are in their order.
-    pub async fn decide(&self, mut run: Vec<Direct>) -> Vec<Result<Verdict, AcquireError>> {
+    pub async fn decide(&self, mut run: Vec<Single>) -> Vec<Result<Verdict, AcquireError>> {
         let asked_at = self.buckets.asked_now();
         let responses = self.send(&mut run, asked_at).responses().await;
         debug_assert_eq!(responses.len(), run.len(), "each request has a place for its response");
 
         let mut unanswered = Vec::new();
         let mut verdicts = Vec::with_capacity(run.len());
-        for (direct, response) in run.into_iter().zip(responses) {
+        for (single, response) in run.into_iter().zip(responses) {
             let answer = response.and_then(|response| Answer::try_from(response).ok());
             match answer.filter(|answer| !matches!(answer.outcome, Outcome::Unavailable)) {
                 Some(answer) => {
-                    let Direct { options, matched, shard, is_recalled } = direct;
+                    let Single { options, matched, shard, is_recalled } = single;
 
                     // Remembered anew, a denial would last longer by the time of each run that recalls it.
                     if !is_recalled {
@@ -108,14 +108,14 @@ impl Batches {
                     verdicts.push(result.map(|result| verdict_of(result, shard)));
                 }
                 None => {
-                    unanswered.push((verdicts.len(), direct));
+                    unanswered.push((verdicts.len(), single));
                     verdicts.push(Err(AcquireError::Unavailable));
                 }
             }
         }
 
         // Their shards have no leader, or others than was thought: they are asked again, as any request is.
-        let ask_again = async |(place, Direct { options, matched, shard, .. }): (usize, Direct)| {
+        let ask_again = async |(place, Single { options, matched, shard, .. }): (usize, Single)| {
             let result = self.buckets.acquire_one(matched, options).await;
             (place, result.map(|result| verdict_of(result, shard)))
         };
@@ -129,14 +129,14 @@ impl Batches {
     }
 
     /// Sends each shard its part of a run as one message.
-    fn send(&self, run: &mut [Direct], asked_at: AskedAt) -> AwaitedRun<'_> {
+    fn send(&self, run: &mut [Single], asked_at: AskedAt) -> AwaitedRun<'_> {
         debug_assert!(!run.is_empty(), "an empty run is never answered");
         let (replies, completed, slots) = BatchReplies::new(run.len());
         // Twice the even share of each shard: hardly any list has to grow.
         let calls_per_shard = 2 * run.len() / self.shards.inboxes.len() + 2;
         let mut by_shard: BTreeMap<ShardId, Vec<(ShardRequest, BatchSlot)>> = BTreeMap::new();
-        for (direct, slot) in run.iter_mut().zip(slots) {
-            let Direct { options, matched, shard, is_recalled } = direct;
+        for (single, slot) in run.iter_mut().zip(slots) {
+            let Single { options, matched, shard, is_recalled } = single;
             match self.buckets.recall_denial(matched, asked_at) {
                 Some(denied) => {
                     *is_recalled = true;

@@ -10,6 +10,7 @@ pub mod charging;
 pub mod degraded;
 pub mod denial_cache;
 pub mod departures;
+pub mod direct;
 pub mod limit_result;
 pub mod local_fallback;
 pub mod recovery;

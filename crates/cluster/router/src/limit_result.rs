@@ -4,8 +4,8 @@ use tollgate_limiter::{BucketStatus, Key, Matched, Planted, Receipt, Refusal, Sh
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
-use crate::request::{ReserveOptions, permit_ttl_ns, ttl_ns};
-use crate::reservation::{DebtBound, Part};
+use crate::request::{ReserveOptions, ttl_ns};
+use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict};
 
 /// Answer of one limit's bucket.
@@ -115,11 +115,7 @@ impl LimitResult {
     }
 
     pub fn part(&self, ttl_ns: i64) -> Option<Part> {
-        let receipt = self.receipt()?;
-        let Matched { bucket, limit, .. } = &self.matched;
-        let inline = bucket.limit.is_inline().then(|| DebtBound::of(limit)).flatten();
-        let ttl_ns = permit_ttl_ns(limit).unwrap_or(ttl_ns);
-        Some(Part { receipt, unit: limit.unit.clone(), expires: Some(self.answer.at.plus(ttl_ns)), inline })
+        Some(Part::new(self.receipt()?, &self.matched.limit, self.answer.at, ttl_ns))
     }
 }
 

@@ -1,9 +1,11 @@
 //! Requests for units as a node takes them.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tollgate_limiter::{
     Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Planted, TenantId,
 };
@@ -24,13 +26,54 @@ pub struct Request<'a> {
     /// Costs, one for each unit that limits may count; 0 looks without taking.
     pub costs: Costs<'a>,
     /// Its inline limits, beside those of the cluster. No two may have the same bucket.
-    pub inline: &'a [Arc<Limit>],
+    pub inline: &'a [InlineLimit],
     /// The tenant whose share of bounded tables it uses; `None` for an unbound caller.
     pub tenant: Option<TenantId>,
     /// Longest time that the request may queue for its turn.
     pub patience: Duration,
     /// Options of a reservation that is settled later; `None` for units that are spent for good. Permits are to be settled in any case.
     pub reserve: Option<ReserveOptions>,
+}
+
+/// An inline limit, with the hashes that are the same for all of its requests.
+#[derive(Clone, Debug)]
+pub struct InlineLimit {
+    limit: Arc<Limit>,
+    id: LimitId,
+    /// The bits that [`Limit::toggle_variant`] flips.
+    variant: u128,
+}
+
+impl InlineLimit {
+    /// The identity of its figures.
+    pub fn id(&self) -> LimitId {
+        self.id
+    }
+}
+
+impl From<Limit> for InlineLimit {
+    fn from(limit: Limit) -> Self {
+        let variant = !limit.toggle_variant(Key::from_bits(u128::MAX)).bits();
+        Self { id: LimitId::inline(&limit.algorithm), variant, limit: Arc::new(limit) }
+    }
+}
+
+impl Deref for InlineLimit {
+    type Target = Limit;
+
+    fn deref(&self) -> &Limit {
+        &self.limit
+    }
+}
+
+/// A bucket of a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Resolved<'a> {
+    pub(crate) bucket: BucketId,
+    pub(crate) limit: &'a Arc<Limit>,
+    pub(crate) cost: u64,
+    /// The base key, if the limit is inline.
+    pub(crate) base: Option<Key>,
 }
 
 /// Options of a reservation.
@@ -48,17 +91,29 @@ pub const DEFAULT_TTL_NS: i64 = 600_000_000_000;
 impl<'a> Request<'a> {
     /// The limits that it matches: those of the cluster, and its inline limits.
     pub fn matching(&self, limits: &'a Limits) -> impl Iterator<Item = Matched> + 'a {
-        let request = *self;
-        let inline = request.inline.iter().filter_map(move |limit| request.match_inline(limit));
-        limits.matching(request.prefix, request.costs, move |name| request.label(name)).chain(inline)
+        let mut matched = Vec::new();
+        self.resolve(limits, |Resolved { bucket, limit, cost, .. }| {
+            matched.push(Matched { bucket, limit: Arc::clone(limit), cost })
+        });
+        matched.into_iter()
+    }
+
+    /// Visits the bucket of each limit that it matches.
+    pub(crate) fn resolve<'b>(&'b self, limits: &'b Limits, mut visit: impl FnMut(Resolved<'b>)) {
+        for (bucket, limit, cost) in limits.matching_refs(self.prefix, self.costs, |name| self.label(name)) {
+            visit(Resolved { bucket, limit, cost, base: None });
+        }
+        self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }
 
     /// The bucket of an inline limit: one for each prefix, endpoint, labels (or those that `by` names) and variant of the limit.
-    fn match_inline(&self, limit: &Arc<Limit>) -> Option<Matched> {
+    fn match_inline(&self, limit: &'a InlineLimit) -> Option<Resolved<'a>> {
+        static NAME: LazyLock<LimitName> = LazyLock::new(LimitName::inline);
+
         let cost = self.costs.of(&limit.unit)?;
         // The endpoint counts in any case, whether or not it is a label, too.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
-        let mut labels: Vec<_> =
+        let mut labels: SmallVec<[_; 4]> =
             labels.map(|(name, value)| (&**name, Some(Grouping::new(name).normalised(value)))).collect();
         if !limit.by.is_empty() {
             labels =
@@ -67,9 +122,9 @@ impl<'a> Request<'a> {
         labels.sort_unstable();
         let labels = labels.iter().flat_map(|(name, value)| [Some(*name), value.as_deref()]);
         let kind = [limit.algorithm.kind(), limit.unit.as_str(), self.endpoint].map(Some);
-        let key = Key::of_bucket(self.prefix, &LimitName::inline(), kind.into_iter().chain(labels));
-        let bucket = BucketId::new(LimitId::inline(&limit.algorithm), limit.toggle_variant(key));
-        Some(Matched { bucket, limit: Arc::clone(limit), cost })
+        let key = Key::of_bucket(self.prefix, &NAME, kind.into_iter().chain(labels));
+        let bucket = BucketId::new(limit.id, Key::from_bits(key.bits() ^ limit.variant));
+        Some(Resolved { bucket, limit: &limit.limit, cost, base: Some(key) })
     }
 
     /// Value of a label, `endpoint` among them.

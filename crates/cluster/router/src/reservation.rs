@@ -7,6 +7,8 @@
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::{Costs, Limit, LimitName, Receipt, Settlement, SettlementId, ShardTime, Unit};
 
+use crate::request::permit_ttl_ns;
+
 /// Units that an admitted request took.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Reservation {
@@ -29,6 +31,17 @@ pub struct Part {
 }
 
 impl Part {
+    /// The part of a reservation with this lifetime that a limit gave `at` a time.
+    pub(crate) fn new(receipt: Receipt, limit: &Limit, at: ShardTime, ttl_ns: i64) -> Self {
+        let inline = receipt.bucket.limit.is_inline().then(|| DebtBound::of(limit)).flatten();
+        Self {
+            receipt,
+            unit: limit.unit.clone(),
+            expires: Some(at.plus(permit_ttl_ns(limit).unwrap_or(ttl_ns))),
+            inline,
+        }
+    }
+
     /// Nanoseconds from the decision until `expires`.
     pub(crate) fn ttl_ns(&self) -> Option<i64> {
         Some(self.expires?.since(self.receipt.taken()))

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketStatus, Key, LimitName, Limits, Matched, Receipt, Unit};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
@@ -23,11 +24,12 @@ use tollgate_raft::NodeId;
 use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::all_or_none::AllOrNone;
-use crate::batch::{Batches, Direct};
+use crate::batch::{Batches, Single};
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::charging::Charges;
 use crate::degraded::DegradedMode;
 use crate::denial_cache::DenialCache;
+use crate::direct::Decisions;
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::local_fallback::journal::Journal;
@@ -42,7 +44,7 @@ use crate::shard_client::ShardClient;
 use crate::time_slice::{TimeSlice, join_in_turns};
 use crate::token::MAX_MATCHED;
 use crate::unreturned::Unreturned;
-use crate::verdict::{AcquireError, Verdict};
+use crate::verdict::{AcquireError, Verdict, VerdictView};
 
 /// The longest that a reset waits for its shard: longer than a deposed leader may spend what was granted to it.
 const RESET_DEADLINE: Duration = Duration::from_secs(3);
@@ -58,6 +60,7 @@ pub struct RouterArgs {
     pub limits: Arc<ArcSwap<Limits>>,
     /// Of all shards; those that are led here are served.
     pub inboxes: Arc<[Arc<Inbox>]>,
+    pub slots: Arc<[Arc<ShardSlot>]>,
     pub routes: Arc<Routes>,
     pub quorums: Arc<QuorumWatch>,
     /// The replicas that are kept here.
@@ -83,6 +86,7 @@ pub struct Router {
     limits: Arc<ArcSwap<Limits>>,
     denials: Arc<DenialCache>,
     shards: Arc<ShardClient>,
+    slots: Arc<[Arc<ShardSlot>]>,
     refunds: Arc<Refunds>,
     settler: Arc<Settler>,
     degraded: Arc<DegradedMode>,
@@ -158,6 +162,7 @@ impl Router {
             limits,
             denials,
             shards,
+            slots: args.slots,
             refunds,
             settler,
             degraded,
@@ -192,6 +197,57 @@ impl Router {
     /// The future is boxed: it is compiled once, and the futures that await it stay small and cheap to move.
     pub fn acquire<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
         Box::pin(async move {
+            // A caller that never has to wait must not keep its thread forever.
+            tokio::task::coop::consume_budget().await;
+            match self.decide_one_directly(request) {
+                Some(verdict) => Ok(self.completed(request, verdict).await),
+                None => self.route(request).await,
+            }
+        })
+    }
+
+    fn decide_one_directly(&self, request: &Request<'_>) -> Option<Verdict> {
+        if request.reserve.is_some() && !self.census.may_reserve() {
+            return None;
+        }
+        let limits = self.limits.load();
+        let mut decisions = Decisions::with_parts(&limits, request);
+        self.decide_run(&mut decisions);
+        decisions.take_verdict()
+    }
+
+    /// Decides what can be decided on this thread. It waits for nothing, but a long list lets other tasks run.
+    pub async fn decide_directly(&self, decisions: &mut Decisions<'_>) {
+        let mut slice = TimeSlice::default();
+        while self.decide_run(decisions) {
+            slice.yield_if_used_up().await;
+        }
+    }
+
+    fn decide_run(&self, decisions: &mut Decisions<'_>) -> bool {
+        // A lease is given for the latest limits, so their version is read after it.
+        let valid_time = |version| {
+            let mono_ns = self.shards.environment.clock.mono_ns();
+            (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
+        };
+        !self.charges.is_any_owed() && !self.census.has_older_peer() && decisions.decide_run(&self.slots, &valid_time)
+    }
+
+    /// Decides requests that are independent of each other. The results are in their order.
+    pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
+        let limits = self.limits();
+        let mut decisions = Decisions::new(&limits, requests);
+        self.decide_directly(&mut decisions).await;
+        let mut routed = self.route_many(&decisions.deferred()).await.into_iter();
+        decisions
+            .iter()
+            .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))
+            .collect()
+    }
+
+    /// Sends a request to the bucket actors of its limits, on this node or others.
+    pub fn route<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
+        Box::pin(async move {
             if request.patience.is_zero() {
                 return self.decide_request(request).await;
             }
@@ -204,32 +260,29 @@ impl Router {
         })
     }
 
-    /// Decides requests that are independent of each other, and answers in their order.
+    /// Like [`Router::route`], for requests that are independent of each other. The results are in their order.
     ///
     /// Consecutive requests that match one limit each go out as a batch. What lies between such runs, because it matches several limits or may
     /// wait for its turn, is decided by itself. All reach their buckets in their order.
-    pub fn acquire_many<'a>(
-        &'a self,
-        requests: &'a [Request<'_>],
-    ) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
+    pub fn route_many<'a>(&'a self, requests: &'a [Request<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
         Box::pin(async move {
             let limits = self.limits();
             let may_batch = self.shards.has_lease() && !self.charges.is_any_owed() && !self.census.has_older_peer();
 
             // A run is empty where a request is decided by itself.
-            let mut runs: Vec<(usize, Vec<Direct>)> = Vec::new();
+            let mut runs: Vec<(usize, Vec<Single>)> = Vec::new();
             let mut slice = TimeSlice::default();
             for (index, request) in requests.iter().enumerate() {
                 slice.take_turn().await;
-                let direct = if may_batch { self.batches.direct(&limits, request) } else { None };
-                match (direct, runs.last_mut()) {
-                    (Some(direct), Some((_, run))) if !run.is_empty() => run.push(direct),
-                    (direct, _) => runs.push((index, direct.into_iter().collect())),
+                let single = if may_batch { self.batches.single(&limits, request) } else { None };
+                match (single, runs.last_mut()) {
+                    (Some(single), Some((_, run))) if !run.is_empty() => run.push(single),
+                    (single, _) => runs.push((index, single.into_iter().collect())),
                 }
             }
 
-            let decide = async |(index, run): (usize, Vec<Direct>)| {
-                if run.is_empty() { vec![self.acquire(&requests[index]).await] } else { self.batches.decide(run).await }
+            let decide = async |(index, run): (usize, Vec<Single>)| {
+                if run.is_empty() { vec![self.route(&requests[index]).await] } else { self.batches.decide(run).await }
             };
 
             // Nearly always there is one run, whose verdicts are not copied.
@@ -250,7 +303,11 @@ impl Router {
     async fn decide_request(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
         let mut decided = self.decide_matched(request).await;
         self.degraded.persist(std::slice::from_mut(&mut decided)).await;
-        let mut verdict = decided?;
+        Ok(self.completed(request, decided?).await)
+    }
+
+    /// Makes a reservation settleable, and counts it against its tenant's share.
+    async fn completed(&self, request: &Request<'_>, mut verdict: Verdict) -> Verdict {
         debug_assert!(verdict.allowed || verdict.parts.is_empty(), "a denied request has taken units");
         if request.reserve.is_some() && verdict.allowed && verdict.parts.is_empty() {
             verdict.parts.push(Box::pin(self.part_of_nothing(verdict.ttl_ns)).await);
@@ -262,7 +319,7 @@ impl Router {
             let expires_ns = self.shards.environment.clock.mono_ns().saturating_add(verdict.ttl_ns);
             self.reservation_shares.lock().add(tenant, verdict.parts.len() as u64, expires_ns);
         }
-        Ok(verdict)
+        verdict
     }
 
     /// Returns whether there is memory for the settlement of a reservation of so many limits.

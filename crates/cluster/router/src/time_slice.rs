@@ -24,9 +24,13 @@ impl TimeSlice {
     /// To be called before each request: yields if the slice is used up.
     pub async fn take_turn(&mut self) {
         self.requests += 1;
-        if self.requests.is_multiple_of(REQUESTS_PER_LOOK)
-            && self.begun.get_or_insert_with(Instant::now).elapsed() >= SLICE
-        {
+        if self.requests.is_multiple_of(REQUESTS_PER_LOOK) {
+            self.yield_if_used_up().await;
+        }
+    }
+
+    pub(crate) async fn yield_if_used_up(&mut self) {
+        if self.begun.get_or_insert_with(Instant::now).elapsed() >= SLICE {
             tokio::task::yield_now().await;
             self.begun = Some(Instant::now());
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName, ShardId, Unit};
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::duration;
@@ -34,6 +35,12 @@ impl Verdict {
     /// A verdict by which nothing is taken.
     pub fn new(allowed: bool, limits: Vec<LimitVerdict>) -> Self {
         Self { allowed, degraded: false, limits, ttl_ns: DEFAULT_TTL_NS, parts: Vec::new() }
+    }
+
+    /// Lends a view of it.
+    pub fn view<T>(&self, read: impl FnOnce(VerdictView<'_>) -> T) -> T {
+        let limits: SmallVec<[_; 4]> = self.limits.iter().map(|decided| decided.with_limit(&decided.limit)).collect();
+        read(VerdictView { allowed: self.allowed, degraded: self.degraded, limits: &limits })
     }
 
     /// True if a permit was given, which is to be returned by settling.
@@ -69,9 +76,9 @@ impl Verdict {
 
 /// Verdict of one limit on a request.
 #[derive(Clone, Debug)]
-pub struct LimitVerdict {
+pub struct LimitVerdict<L = Arc<Limit>> {
     /// The limit.
-    pub limit: Arc<Limit>,
+    pub limit: L,
     /// True if it lets the request pass. A limit in shadow may say no and the request passes all the same.
     pub allowed: bool,
     /// Status of the bucket after the decision.
@@ -80,6 +87,32 @@ pub struct LimitVerdict {
     pub is_undecided: bool,
     /// Where the bucket is.
     pub shard: ShardId,
+}
+
+impl<L> LimitVerdict<L> {
+    fn with_limit<M>(&self, limit: M) -> LimitVerdict<M> {
+        let Self { allowed, status, is_undecided, shard, .. } = *self;
+        LimitVerdict { limit, allowed, status, is_undecided, shard }
+    }
+}
+
+/// What responses and metrics show of a [`Verdict`]. It borrows its limits.
+#[derive(Clone, Copy, Debug)]
+pub struct VerdictView<'a> {
+    /// See [`Verdict::allowed`].
+    pub allowed: bool,
+    /// See [`Verdict::degraded`].
+    pub degraded: bool,
+    /// See [`Verdict::limits`].
+    pub limits: &'a [LimitVerdict<&'a Arc<Limit>>],
+}
+
+impl VerdictView<'_> {
+    /// The verdict, without parts that could be settled.
+    pub fn to_verdict(self) -> Verdict {
+        let limits = self.limits.iter().map(|decided| decided.with_limit(Arc::clone(decided.limit))).collect();
+        Verdict { degraded: self.degraded, ..Verdict::new(self.allowed, limits) }
+    }
 }
 
 /// Why a request was not decided.

@@ -12,6 +12,7 @@
 mod awaited_grants;
 mod clock_recovery;
 mod deferred;
+mod direct;
 mod hold_waiters;
 mod holds;
 mod leading;
@@ -90,6 +91,8 @@ pub struct Shard<W> {
     wake_at: Option<ShardTime>,
     /// The most requests that one which had to wait found at its bucket, since this was read last.
     longest_queue: usize,
+    /// Buckets that direct decisions have created since the last sweep.
+    unswept: u64,
     calendars: Calendars,
     effects: Vec<Effect<W>>,
 }
@@ -140,6 +143,7 @@ impl<W: Waiter> Shard<W> {
             handover_until: None,
             wake_at: None,
             longest_queue: 0,
+            unswept: 0,
             calendars: Calendars::Checked,
             effects: Vec::new(),
         }
@@ -166,6 +170,7 @@ impl<W: Waiter> Shard<W> {
             Input::CaughtUp(seen) => self.recover_clock(context, seen),
             Input::Recovered(time) => self.recovered(context, time),
             Input::Requests(calls) => self.process_all(context, calls),
+            Input::Decided => self.with_leader(context, Self::sweep_after_decisions),
             Input::Committed(applied) => self.committed(context, applied),
             Input::Wake => {
                 (self.wake_at, self.have_settlements_waited) = (None, true);

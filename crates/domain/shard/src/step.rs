@@ -24,6 +24,8 @@ pub enum Input<W> {
     Recovered(RecoveredTime),
     /// Requests, in their order.
     Requests(Vec<ShardCall<W>>),
+    /// Requests were decided [directly](crate::Shard::decide_directly).
+    Decided,
     /// The proposal is committed and applied.
     Committed(Applied),
     /// The time of an [`Effect::WakeAfter`] has come.

@@ -8,7 +8,7 @@ use crate::pending::Pending;
 use crate::queues::{Place, Queues};
 use crate::request::Requester;
 use crate::waiter::Waiter;
-use tollgate_limiter::{BucketId, ShardTime};
+use tollgate_limiter::{BucketId, Planted, ShardTime};
 
 /// The sums of awaited grants are compared with their requests where there are at most so many, in builds with assertions.
 const MAX_COMPARED: usize = 64;
@@ -50,6 +50,13 @@ impl<W: Waiter> WaitingRequests<W> {
     /// Units that are to be held once their grant commits, and those asked for by whoever waits for the outcome of holds.
     pub(crate) fn uncertain_units(&self, bucket: BucketId) -> u64 {
         self.grants.units_to_hold(bucket).saturating_add(self.for_holds.next_place(bucket).units)
+    }
+
+    /// Returns whether no request waits at a bucket.
+    #[inline]
+    pub(crate) fn is_empty_at(&self, bucket: BucketId) -> bool {
+        let is_queued = self.queues.next_place(bucket) != Place::HEAD && !Planted::DirectOvertakes.is_made();
+        !is_queued && !self.grants.is_waiting(bucket) && self.for_holds.is_empty_at(bucket)
     }
 
     /// Has a request wait for the next grant.

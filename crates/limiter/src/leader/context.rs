@@ -18,11 +18,25 @@ pub struct AcquireOrigin {
     pub tenant: Option<TenantId>,
 }
 
+/// How far a decision goes.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum DecisionMode {
+    /// Takes the units. If they are not granted yet, requests the grant.
+    MayWait,
+    /// Takes the units if they are granted. [`Decision::Wait`] then requests nothing.
+    Immediate,
+    /// Like `Immediate`, but takes nothing: an admission shows the bucket as it is.
+    Check,
+    /// Takes the units that a `Check` has just admitted, whether or not other requests have filled a table since.
+    Checked,
+}
+
 /// All that one decision looks at.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) ask: &'a AcquireInput,
     pub(super) origin: AcquireOrigin,
+    pub(super) mode: DecisionMode,
     pub(super) owners: &'a mut Owners,
     pub(super) horizon: ShardTime,
     pub(super) leadership: u64,
@@ -45,7 +59,15 @@ impl DecisionContext<'_> {
 
     /// True if there is room for the bucket, if nothing is known of it yet.
     pub(super) fn has_room(&self, is_new: bool) -> bool {
-        !is_new || self.wanted.is_wanted(self.ask.bucket) || self.options.budget.has_room(self.origin.tenant)
+        match self.mode {
+            _ if !is_new => true,
+            DecisionMode::MayWait | DecisionMode::Immediate => {
+                self.options.budget.has_room(self.origin.tenant) || self.wanted.is_wanted(self.ask.bucket)
+            }
+            // The request's other limits may need room, too.
+            DecisionMode::Check => !self.options.budget.is_rationed(),
+            DecisionMode::Checked => true,
+        }
     }
 
     /// Counts a bucket that nothing was known of.
@@ -62,6 +84,9 @@ impl DecisionContext<'_> {
     /// is going to be denied, when those that wait before it have theirs, waits for its turn and asks for none.
     pub(super) fn wait_for_grant(&mut self, is_new: bool, fits: impl Fn(u64) -> bool) -> Decision {
         debug_assert!(self.needs_grant() && self.ask.cost > 0, "{:?} needs no grant", self.ask);
+        if self.mode != DecisionMode::MayWait {
+            return Decision::Wait(None);
+        }
         let bucket = self.ask.bucket;
         if is_new && !self.wanted.is_wanted(bucket) {
             self.claim_room();

@@ -273,7 +273,12 @@ impl Leader {
             has_none && state.limit(*id).is_some_and(|limit| limit.buckets() == 0)
         };
         let late = kept_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
-        let idle: Vec<_> = late.filter(is_empty).collect();
+        let (idle, unswept): (Vec<_>, Vec<_>) = late.partition(is_empty);
+
+        // Only an entry drops the buckets of the state, and an idle shard has none.
+        if !unswept.is_empty() && now.since(self.proposed) >= GRACE_NS {
+            self.wanted.sweep(SWEPT_KEYS as u32);
+        }
         if !idle.is_empty() {
             self.wanted.remove_inline(idle);
         }

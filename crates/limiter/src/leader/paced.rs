@@ -1,7 +1,7 @@
 //! Decisions on the virtual time axis: token bucket and leaky bucket.
 
 use super::arrivals::Arrivals;
-use super::context::DecisionContext;
+use super::context::{DecisionContext, DecisionMode};
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;
@@ -57,6 +57,9 @@ impl DecisionContext<'_> {
             return self.wait_for_grant(is_new, fits);
         }
 
+        if self.mode == DecisionMode::Check {
+            return self.admitted(self.paced_status(pace, passing, arrival, 0), 0, SpentAt::Nothing);
+        }
         if is_new {
             self.claim_room();
         }
@@ -123,6 +126,9 @@ impl DecisionContext<'_> {
             return false;
         }
 
+        if self.mode == DecisionMode::Check {
+            return true;
+        }
         if end > right {
             self.wanted.catch_up(bucket);
         } else if uses_horizon(pace, self.options) && right.since(end) < reserve_ns {

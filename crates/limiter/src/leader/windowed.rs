@@ -1,6 +1,6 @@
 //! Decisions that count in windows: sliding, fixed, calendar.
 
-use super::context::DecisionContext;
+use super::context::{DecisionContext, DecisionMode};
 use super::pending_grants::Want;
 use super::window_uses::WindowUses;
 use crate::window::{Slice, SliceGrant, WindowRule, WindowUse};
@@ -27,7 +27,7 @@ impl DecisionContext<'_> {
         let mut used = uses.by_grants(rule, key, self.granted.slices(key));
         let is_new = used.is_empty();
         let decision = self.decide_on(rule, &mut used, is_new);
-        if matches!(decision, Decision::Admitted(..)) && self.ask.cost > 0 {
+        if matches!(decision, Decision::Admitted(_, receipt) if receipt.units > 0) {
             uses.insert(key, used);
         }
         decision
@@ -57,6 +57,9 @@ impl DecisionContext<'_> {
             return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
         }
 
+        if self.mode == DecisionMode::Check {
+            return self.admitted(self.windowed_standing(rule, used, 0), 0, SpentAt::Nothing);
+        }
         if is_new {
             self.claim_room();
         }
@@ -75,6 +78,10 @@ impl DecisionContext<'_> {
         let spent = used.units_in(slice.start).saturating_add(self.ask.cost);
         if spent > right && self.needs_grant() {
             return false;
+        }
+
+        if self.mode == DecisionMode::Check {
+            return true;
         }
 
         // The next grant is asked for before this one is used up, and so is that of the next slice.

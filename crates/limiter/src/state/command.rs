@@ -183,7 +183,7 @@ const HANDED_PART_BYTES: usize = 1 << 20;
 
 impl Handed {
     pub(super) fn is_empty(&self) -> bool {
-        *self == Self::default()
+        self.refunds.is_empty() && self.resets.is_empty() && self.void_until.is_none()
     }
 
     /// The bytes of a bucket's refunds in an entry.
@@ -240,12 +240,12 @@ impl Grants {
             && ceilings.is_empty()
             && slices.is_empty()
             && permits.is_empty();
-        grants_nothing && released.is_empty() && reset.is_empty() && *handed == Handed::default() && *sweep == 0
+        grants_nothing && released.is_empty() && reset.is_empty() && handed.is_empty() && *sweep == 0
     }
 
     /// True if nothing is asked for.
     pub fn is_empty(&self) -> bool {
-        *self == Self::default()
+        self.settled.is_empty() && self.holds_only_settlements()
     }
 
     /// Splits ceilings and slices into parts of at most `most` buckets each.

@@ -1,13 +1,12 @@
 //! Converts and checks the limits that a request carries.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::inline_limit_from_document;
-use tollgate_limiter::{Key, Limit, LimitId, Pattern, Selector};
-use tollgate_node::ReserveOptions;
+use tollgate_limiter::{Key, Limit, Pattern, Selector};
+use tollgate_node::{InlineLimit, ReserveOptions};
 
 use crate::{Gateway, Grant, NotDecided};
 
@@ -20,13 +19,13 @@ impl Gateway {
         grant: &Grant,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
-    ) -> Result<Vec<Arc<Limit>>, NotDecided> {
+    ) -> Result<Vec<InlineLimit>, NotDecided> {
         let limits = self.check(convert(grant, request))?;
         for limit in &limits {
             // A shard keeps the table until its buckets have refilled and its reservations have expired.
             let own = Duration::from_nanos(limit.algorithm.window_ns().max(limit.reservation_ttl_ns).unsigned_abs());
             let lifetime = reserve.and_then(|reserve| reserve.ttl).map_or(own, |ttl| ttl.max(own));
-            let (tenant, shape) = (grant.tenant(), LimitId::inline(&limit.algorithm));
+            let (tenant, shape) = (grant.tenant(), limit.id());
             if !self.inline_shapes.lock().admit(tenant, shape, lifetime, Instant::now()) {
                 return Err(NotDecided::TooManyLimits);
             }
@@ -35,8 +34,8 @@ impl Gateway {
     }
 }
 
-fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<Arc<Limit>>, FieldError> {
-    let mut limits: Vec<Arc<Limit>> = Vec::new();
+fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<InlineLimit>, FieldError> {
+    let mut limits: Vec<InlineLimit> = Vec::new();
     for (index, document) in request.inline_limits().enumerate() {
         let mut limit =
             inline_limit_from_document(document).map_err(|error| error.within(request.inline_field(index)))?;
@@ -52,7 +51,7 @@ fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<Arc<Limit>
         if limits.iter().any(|other| share_buckets(other, &limit)) {
             return Err(FieldError::new(request.inline_field(index), SAME_BUCKET));
         }
-        limits.push(Arc::new(limit));
+        limits.push(limit.into());
     }
     Ok(limits)
 }

@@ -23,8 +23,8 @@ use shared::Counted;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
-use tollgate_limiter::{Costs, Limit, TenantId};
-use tollgate_node::{AcquireError, Node, Request, ReserveOptions, TimeSlice, Verdict};
+use tollgate_limiter::{Costs, TenantId};
+use tollgate_node::{AcquireError, InlineLimit, Node, Request, ReserveOptions, TimeSlice, Verdict};
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
@@ -322,7 +322,7 @@ pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
 fn to_decide<'a>(
     tenant: Option<TenantId>,
     request: &'a AcquireRequest<'_>,
-    inline: &'a [Arc<Limit>],
+    inline: &'a [InlineLimit],
     reserve: Option<ReserveOptions>,
 ) -> Request<'a> {
     Request {

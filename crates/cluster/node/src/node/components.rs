@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use ractor::ActorRef;
 use tokio::sync::watch;
 use tollgate_alerts::AlertOptions;
-use tollgate_bucket_actor::BucketSettings;
+use tollgate_bucket_actor::{BucketSettings, ShardSlot};
 use tollgate_limiter::{Budget, LeaderOptions, Limits};
 use tollgate_metadata::state::Identity;
 use tollgate_metadata::view::View;
@@ -40,6 +40,7 @@ use crate::node::report::Reporter;
 /// Shared dependencies of a node's actors and its router.
 pub(crate) struct Components {
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    slots: Arc<[Arc<ShardSlot>]>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) lease: Arc<Lease>,
@@ -70,6 +71,7 @@ impl Components {
 
         Self {
             inboxes: (0..identity.shards).map(|_| Arc::default()).collect(),
+            slots: (0..identity.shards).map(|_| Arc::default()).collect(),
             routes: Arc::new(Routes::new(identity.shards + identity.job_groups)),
             quorums: Arc::new(quorums),
             lease: Arc::default(),
@@ -108,6 +110,7 @@ impl Components {
             hosting: hosting.clone(),
             open: Arc::clone(open),
             inboxes: Arc::clone(&self.inboxes),
+            slots: Arc::clone(&self.slots),
             limits: self.publisher.shards.subscribe(),
             settings: self.settings.clone(),
             lease: Arc::clone(&self.lease),
@@ -189,6 +192,7 @@ impl Components {
             me: hosting.me,
             incarnation: hosting.peers.incarnation(),
             limits: Arc::clone(&self.publisher.router),
+            slots: Arc::clone(&self.slots),
             inboxes: Arc::clone(&self.inboxes),
             routes: Arc::clone(&self.routes),
             quorums: Arc::clone(&self.quorums),

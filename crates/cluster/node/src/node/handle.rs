@@ -258,6 +258,11 @@ impl Node {
         self.router.acquire_many(requests).await
     }
 
+    /// The router, for callers that take the steps of a decision themselves.
+    pub fn router(&self) -> &Router {
+        &self.router
+    }
+
     /// The token by which what a request of these costs took can be settled.
     #[inline]
     pub fn reservation(&self, verdict: &Verdict, costs: Costs<'_>) -> String {

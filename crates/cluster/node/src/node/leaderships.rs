@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use ractor::{ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
-use tollgate_bucket_actor::{BucketActor, BucketArgs, BucketMsg, BucketSettings};
+use tollgate_bucket_actor::{BucketActor, BucketArgs, BucketMsg, BucketSettings, ShardSlot};
 use tollgate_limiter::{Limits, Planted, ShardId};
 use tollgate_metadata::handovers::LedShard;
 use tollgate_metadata::view::View;
@@ -34,6 +34,7 @@ pub(crate) struct LeadershipArgs {
     pub(crate) hosting: GroupHost,
     pub(crate) open: OpenGroups,
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) slots: Arc<[Arc<ShardSlot>]>,
     pub(crate) limits: watch::Receiver<Arc<Limits>>,
     pub(crate) settings: BucketSettings,
     pub(crate) lease: Arc<Lease>,
@@ -183,7 +184,8 @@ impl Leaderships {
             environment: hosting.environment.clone(),
         };
 
-        let actor = BucketActor::spawn(args, self.supervisor.clone()).await?;
+        let actor =
+            BucketActor::spawn(args, Arc::clone(&self.args.slots[shard as usize]), self.supervisor.clone()).await?;
         inbox.serve(Some(BucketActor::wake(&actor)));
         Ok(Some(LeaderActor::Shard(actor)))
     }

@@ -90,6 +90,7 @@ async fn a_look_is_not_denied_because_others_wait_for_the_change_too() {
             let look = &verdicts[3];
             assert!(look.allowed, "change {change}: {look:?}");
             looks += 1;
+            tokio::task::yield_now().await;
         }
         done.expect("it is done").expect("committed");
     }

@@ -24,6 +24,8 @@ const MAX_WAITING: usize = 4 * MAX_UNDER_WAY;
 #[derive(Default)]
 pub struct Inbox {
     queue: Mutex<Vec<ShardCall<Reply>>>,
+    /// The length of the queue, written under its lock.
+    length: AtomicUsize,
     /// Wakes the actor; `None` while there is none.
     actor: ArcSwapOption<Wake>,
     under_way: Admission,
@@ -122,7 +124,15 @@ impl Inbox {
 
     /// Takes all that waits.
     pub fn drain(&self) -> Vec<ShardCall<Reply>> {
-        std::mem::take(&mut *self.queue.lock())
+        let mut queue = self.queue.lock();
+        self.length.store(0, Ordering::Release);
+        std::mem::take(&mut *queue)
+    }
+
+    /// Returns whether nothing waits.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.length.load(Ordering::Acquire) == 0
     }
 
     /// From here on an actor is woken when something comes; `None` when the shard has none.
@@ -151,6 +161,7 @@ impl Inbox {
             let mut queue = self.queue.lock();
             let was_empty = queue.is_empty();
             add(&mut queue);
+            self.length.store(queue.len(), Ordering::Release);
             was_empty
         };
         match self.actor.load().as_deref() {

@@ -14,7 +14,7 @@ use tollgate_alerts::{AlertOptions, Attempt, Delivery};
 use tollgate_limiter::{ClockReading, Costs, Limit, ShardTime};
 use tollgate_node::{
     Bootstrap, Clock, Entropy, Environment, Event, Events, Link, Node, NodeIdentity, NodeOptions, Notifier, Request,
-    SNAPSHOT_LOG_BYTES, Verdict,
+    SNAPSHOT_LOG_BYTES,
 };
 use tollgate_storage::{MemoryRecords, MemoryStorage};
 use tollgate_transport::{MemoryNetwork, NodeId};
@@ -107,7 +107,6 @@ struct Live {
     node: Arc<Node>,
     clock: Arc<HandClock>,
     work: Arc<Work>,
-    asked: usize,
 }
 
 impl Live {
@@ -147,7 +146,7 @@ impl Live {
         let (transport, inbound) = MemoryNetwork::new().join(NodeId(1));
         let link = Link { transport: Arc::new(transport), inbound };
         let node = Node::start(options, environment, link).await.expect("a node in memory starts");
-        let mut live = Self { node, clock, work, asked: 0 };
+        let mut live = Self { node, clock, work };
         live.settle().await;
         live
     }
@@ -167,7 +166,7 @@ impl Live {
             reserve: None,
         };
         let verdict = self.node.acquire(&request).await.expect("a node in memory decides");
-        self.asked += verdict.limits.len() + holds(&verdict);
+
         self.settle().await;
         let limits = verdict.limits.iter().map(|limit| (limit.limit.name.to_string(), limit.allowed));
         (verdict.allowed, limits.collect())
@@ -176,8 +175,14 @@ impl Live {
     /// Lets the node do all that it was asked to.
     async fn settle(&mut self) {
         let done = |counter: &AtomicUsize| counter.load(Ordering::SeqCst);
+        let (mut decided, mut changed) = (0, 0);
         for turn in 1..=MOST_TURNS {
-            if done(&self.work.decided) == self.asked && done(&self.work.committed) == done(&self.work.proposed) {
+            if decided != done(&self.work.decided) {
+                (decided, changed) = (done(&self.work.decided), turn);
+            }
+
+            // The end of a hold may still be in an inbox. On one thread, its actor runs within a turn.
+            if turn > changed + 2 && done(&self.work.committed) == done(&self.work.proposed) {
                 return;
             }
             tokio::task::yield_now().await;
@@ -185,13 +190,8 @@ impl Live {
                 tokio::time::advance(Duration::from_millis(1)).await;
             }
         }
-        panic!("the node does not come to rest: {} asked, {:?}", self.asked, self.work);
+        panic!("the node does not come to rest: {:?}", self.work);
     }
-}
-
-/// The number of holds of a request of several limits. Each is confirmed, or released because another limit denied.
-fn holds(verdict: &Verdict) -> usize {
-    if verdict.limits.len() > 1 { verdict.limits.iter().filter(|limit| limit.allowed).count() } else { 0 }
 }
 
 fn outcome(ruling: &Ruling) -> Outcome {

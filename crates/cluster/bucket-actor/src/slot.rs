@@ -1,0 +1,156 @@
+//! The lock under which any thread can step a shard that this node leads.
+//!
+//! Lock order: slots by ascending shard, then the replicated states of those slots. No lock is held across an await or I/O.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use ractor::ActorId;
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime};
+use tollgate_peers::environment::Event;
+use tollgate_peers::groups::ShardState;
+use tollgate_peers::shard::reply::Reply;
+use tollgate_shard::Shard;
+
+use crate::leadership::Leadership;
+use crate::msg::BucketMsg;
+
+/// Longest wait of a request thread for a lock. After it, the request goes to the actor and the thread serves others.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+
+/// The place of one shard's leadership on this node.
+#[derive(Default)]
+pub struct ShardSlot {
+    leadership: Mutex<Option<Leadership>>,
+    /// False while the slot is empty, and from a lock timeout until the actor's next turn.
+    is_open: AtomicBool,
+}
+
+impl ShardSlot {
+    /// Returns whether [`ShardSlot::try_lock`] is worth trying.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
+    }
+
+    /// Locks the shard, and first decides what waits in its inbox, so that no request overtakes an earlier one.
+    #[inline]
+    pub fn try_lock(&self) -> Option<LockedShard<'_>> {
+        let Some(guard) = self.leadership.try_lock_for(LOCK_TIMEOUT) else {
+            self.is_open.store(false, Ordering::Relaxed);
+            return None;
+        };
+        let mut locked = LockedShard { guard, left: Leftover::default() };
+        let leadership = locked.leadership()?;
+        if !leadership.args.inbox.is_empty() {
+            // The caller may hold other shards, so it must not wait for a snapshot of this one.
+            drop(leadership.args.group.state().try_read_for(LOCK_TIMEOUT)?);
+            leadership.handle(BucketMsg::Drain);
+        }
+        Some(locked)
+    }
+
+    pub(crate) fn lock(&self) -> LockedShard<'_> {
+        let guard = self.leadership.lock();
+        self.is_open.store(guard.is_some(), Ordering::Relaxed);
+        LockedShard { guard, left: Leftover::default() }
+    }
+
+    pub(crate) fn occupy(&self, leadership: Leadership) {
+        *self.leadership.lock() = Some(leadership);
+    }
+
+    /// Takes the leadership of this actor. Its successor may have the slot already.
+    pub(crate) fn vacate(&self, actor: ActorId) -> Option<Leadership> {
+        let mut guard = self.leadership.lock();
+        let own = guard.take_if(|leadership| leadership.myself.get_id() == actor);
+        self.is_open.store(guard.is_some(), Ordering::Relaxed);
+        own
+    }
+}
+
+/// A locked shard. A panic meanwhile fails its actor, which restarts from committed state.
+pub struct LockedShard<'a> {
+    guard: MutexGuard<'a, Option<Leadership>>,
+    left: Leftover,
+}
+
+/// What direct decisions leave for [`LockedShard::finish`].
+#[derive(Default)]
+struct Leftover {
+    decided: usize,
+    needs_step: bool,
+}
+
+impl LockedShard<'_> {
+    /// Begins decisions at this monotonic time, by this version of the limits; `None` if they are left to the actor.
+    #[inline]
+    pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<Deciding<'_>> {
+        let Leadership { args, shard, .. } = self.guard.as_mut()?;
+        let state = args.group.state().try_read_for(LOCK_TIMEOUT)?;
+        let now = shard.direct_time(&state, mono_ns, version)?;
+        Some(Deciding { shard, state, now, left: &mut self.left })
+    }
+
+    /// Proposes what the decisions have made due, and unlocks the shard.
+    #[inline]
+    pub fn finish(mut self) {
+        let Leftover { decided, needs_step } = self.left;
+        let Some(leadership) = self.leadership() else { return };
+        if decided > 0 {
+            leadership.args.environment.events.on(Event::Deciding { shard: leadership.args.shard, requests: decided });
+        }
+        if needs_step {
+            leadership.handle(BucketMsg::Decided);
+        }
+    }
+
+    pub(crate) fn leadership(&mut self) -> Option<&mut Leadership> {
+        self.guard.as_mut()
+    }
+}
+
+impl Drop for LockedShard<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if std::thread::panicking()
+            && let Some(broken) = self.guard.take()
+        {
+            drop(broken.myself.cast(BucketMsg::Decided));
+        }
+    }
+}
+
+/// A shard and its replicated state at one instant.
+pub struct Deciding<'a> {
+    shard: &'a mut Shard<Reply>,
+    state: MappedMutexGuard<'a, ShardState>,
+    now: ShardTime,
+    left: &'a mut Leftover,
+}
+
+impl Deciding<'_> {
+    /// See [`Shard::fetch`].
+    #[inline]
+    pub fn fetch(&self, bucket: BucketId) {
+        self.shard.fetch(bucket);
+    }
+
+    /// See [`Shard::decide_directly`].
+    #[inline]
+    pub fn decide(&mut self, mode: DecisionMode, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
+        let decision = self.shard.decide_directly(mode, &self.state, self.now, ask, origin);
+        self.left.decided += usize::from(
+            mode != DecisionMode::Checked && matches!(decision, Decision::Admitted(..) | Decision::Denied(_)),
+        );
+        decision
+    }
+}
+
+impl Drop for Deciding<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.left.needs_step = self.shard.needs_step(&self.state, self.now);
+    }
+}

@@ -1,0 +1,286 @@
+//! Decides requests on the thread that has read them, if this node leads all their shards and they need not wait.
+//!
+//! The shards of a run of requests are locked together. A request with several limits checks all and then charges all, so it
+//! needs no holds. Any other request is deferred: nothing is taken for it here, and the router sends it to the bucket actors.
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+use tollgate_bucket_actor::{Deciding, ShardSlot};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, BucketStatus, Decision, DecisionMode, Key, Limit, Limits, MAX_SHARDS,
+};
+use tollgate_peers::span::nanos;
+
+use crate::request::{Request, Resolved, ttl_ns};
+use crate::reservation::Part;
+use crate::verdict::{LimitVerdict, Verdict, VerdictView};
+
+/// A request with more limits is deferred. This bounds the memory of a list, and the time under the locks.
+const MAX_LIMITS: usize = 16;
+
+/// The limits of a single request that take no allocation.
+const USUAL_LIMITS: usize = 4;
+
+/// The requests of a list, and the verdicts of those that were decided directly.
+pub struct Decisions<'a> {
+    limits: &'a Limits,
+    requests: &'a [Request<'a>],
+    entries: SmallVec<[Entry; 1]>,
+    /// The buckets of all entries, and in the same order their verdicts.
+    buckets: SmallVec<[Resolved<'a>; USUAL_LIMITS]>,
+    verdicts: SmallVec<[LimitVerdict<&'a Arc<Limit>>; USUAL_LIMITS]>,
+    deferred_keys: KeyFilter,
+    /// What was taken, if a single request needs it for a reservation.
+    parts: Option<Vec<Part>>,
+}
+
+struct Entry {
+    buckets: Range<usize>,
+    state: EntryState,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum EntryState {
+    Open,
+    Deferred,
+    Decided { allowed: bool },
+}
+
+/// The shards that are ready for decisions.
+struct Shards<'a> {
+    deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
+    /// For each shard its place in `deciding`, or a place beyond.
+    places: [u8; MAX_SHARDS as usize],
+}
+
+impl<'a> Shards<'a> {
+    fn get(&mut self, shard: u32) -> Option<&mut Deciding<'a>> {
+        self.deciding.get_mut(usize::from(self.places[shard as usize]))
+    }
+}
+
+impl<'a> Decisions<'a> {
+    /// No request is decided yet.
+    #[inline]
+    pub fn new(limits: &'a Limits, requests: &'a [Request<'a>]) -> Self {
+        Self {
+            limits,
+            requests,
+            entries: SmallVec::with_capacity(requests.len()),
+            buckets: SmallVec::with_capacity(requests.len()),
+            verdicts: SmallVec::with_capacity(requests.len()),
+            deferred_keys: KeyFilter::default(),
+            parts: None,
+        }
+    }
+
+    /// Each request with its verdict; `None` if it is deferred.
+    pub fn iter(&self) -> impl Iterator<Item = (&'a Request<'a>, Option<VerdictView<'_>>)> {
+        self.requests.iter().enumerate().map(|(place, request)| (request, self.verdict(place)))
+    }
+
+    /// The deferred requests, in their order.
+    pub fn deferred(&self) -> Vec<Request<'a>> {
+        self.iter().filter(|(_, verdict)| verdict.is_none()).map(|(request, _)| *request).collect()
+    }
+
+    #[inline]
+    fn verdict(&self, place: usize) -> Option<VerdictView<'_>> {
+        let Entry { buckets, state: EntryState::Decided { allowed } } = self.entries.get(place)? else { return None };
+        Some(VerdictView { allowed: *allowed, degraded: false, limits: &self.verdicts[buckets.clone()] })
+    }
+
+    /// For one request, whose verdict can be settled.
+    pub(crate) fn with_parts(limits: &'a Limits, request: &'a Request<'a>) -> Self {
+        Self { parts: Some(Vec::new()), ..Self::new(limits, std::slice::from_ref(request)) }
+    }
+
+    /// The verdict of [`Decisions::with_parts`].
+    pub(crate) fn take_verdict(&mut self) -> Option<Verdict> {
+        let (parts, ttl_ns) =
+            (self.parts.take()?, ttl_ns(self.buckets.iter().map(|bucket| &**bucket.limit), self.requests[0].reserve));
+        Some(Verdict { ttl_ns, parts, ..self.verdict(0)?.to_verdict() })
+    }
+
+    /// Resolves and decides the next run of requests. Returns whether another run follows.
+    ///
+    /// `valid_time` is called under the locks with the version of the limits. It returns the monotonic time, unless the node
+    /// may not decide by that version.
+    pub(crate) fn decide_run(&mut self, slots: &[Arc<ShardSlot>], valid_time: &dyn Fn(u64) -> Option<i64>) -> bool {
+        // Limits that the index cannot file take their time for each request.
+        let length = if self.limits.len() > 1_000 { 8 } else { 128 };
+        let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
+        let (first_bucket, requests) = (self.buckets.len(), self.requests);
+        requests[run.clone()].iter().for_each(|request| self.resolve(request, slots));
+
+        // After a panic the shards restart, and the requests that are still open are deferred.
+        let decide = AssertUnwindSafe(|| self.decide_locked(run.clone(), first_bucket, slots, valid_time));
+        matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
+    }
+
+    fn resolve(&mut self, request: &'a Request<'a>, slots: &[Arc<ShardSlot>]) {
+        let first = self.buckets.len();
+        request.resolve(self.limits, |bucket| self.buckets.push(bucket));
+        let own = &mut self.buckets[first..];
+        let shard_of = |resolved: &Resolved<'_>| resolved.bucket.key.shard(slots.len() as u32);
+
+        let is_direct = own.len() <= MAX_LIMITS
+            && (request.reserve.is_none() || self.parts.is_some())
+            && own.iter().all(|resolved| is_plain(resolved) && slots[shard_of(resolved) as usize].is_open());
+        if !is_direct {
+            self.defer(first..self.buckets.len());
+            self.buckets.truncate(first);
+            return self.entries.push(Entry { buckets: first..first, state: EntryState::Deferred });
+        }
+
+        if !request.inline.is_empty() {
+            own.sort_unstable_by_key(|resolved| {
+                (&resolved.limit.name, resolved.limit.algorithm.window_ns(), resolved.bucket.key)
+            });
+        }
+        let status = BucketStatus { limit: 0, remaining: 0, retry_after_ns: 0, reset_after_ns: 0 };
+        for resolved in &*own {
+            self.verdicts.push(LimitVerdict {
+                limit: resolved.limit,
+                allowed: false,
+                status,
+                is_undecided: false,
+                shard: shard_of(resolved),
+            });
+        }
+        self.entries.push(Entry { buckets: first..self.buckets.len(), state: EntryState::Open });
+    }
+
+    /// Keeps other requests of the list from overtaking a deferred one at these buckets.
+    fn defer(&mut self, buckets: Range<usize>) {
+        if self.requests.len() > 1 {
+            self.buckets[buckets].iter().for_each(|resolved| self.deferred_keys.insert(resolved.bucket.key));
+        }
+    }
+
+    fn decide_locked(
+        &mut self,
+        run: Range<usize>,
+        first_bucket: usize,
+        slots: &[Arc<ShardSlot>],
+        valid_time: &dyn Fn(u64) -> Option<i64>,
+    ) -> Option<()> {
+        let mut is_needed = [false; MAX_SHARDS as usize];
+        self.verdicts[first_bucket..].iter().for_each(|verdict| is_needed[verdict.shard as usize] = true);
+        let mut locked = SmallVec::<[_; USUAL_LIMITS]>::new();
+        for (shard, slot) in slots.iter().enumerate().filter(|(shard, _)| is_needed[*shard]) {
+            if let Some(lock) = slot.try_lock() {
+                locked.push((shard, lock));
+            }
+        }
+
+        let version = self.limits.version();
+        let mono_ns = valid_time(version)?;
+        let mut shards = Shards { deciding: SmallVec::with_capacity(locked.len()), places: [u8::MAX; _] };
+        for (shard, lock) in &mut locked {
+            if let Some(deciding) = lock.begin(mono_ns, version) {
+                shards.places[*shard] = shards.deciding.len() as u8;
+                shards.deciding.push(deciding);
+            }
+        }
+
+        // Buckets lie far apart in memory: all are fetched before the first is decided.
+        if run.len() > 1 {
+            for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
+                shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
+            }
+        }
+        for place in run {
+            if self.entries[place].state == EntryState::Open {
+                match self.decide(place, &mut shards) {
+                    Some(allowed) => self.entries[place].state = EntryState::Decided { allowed },
+                    None => self.defer(self.entries[place].buckets.clone()),
+                }
+            }
+        }
+        drop(shards);
+        locked.into_iter().for_each(|(_, lock)| lock.finish());
+        Some(())
+    }
+
+    /// Takes from all limits of a request or from none, and returns which. `None` defers it.
+    fn decide(&mut self, place: usize, shards: &mut Shards<'_>) -> Option<bool> {
+        let (request, range) = (&self.requests[place], self.entries[place].buckets.clone());
+        let (buckets, verdicts) = (&self.buckets[range.clone()], &mut self.verdicts[range]);
+        if buckets.iter().any(|resolved| self.deferred_keys.may_contain(resolved.bucket.key)) {
+            return None;
+        }
+
+        let needs_ttl = self.parts.is_some() || !request.inline.is_empty();
+        let ttl_ns = if needs_ttl { ttl_ns(buckets.iter().map(|bucket| &**bucket.limit), request.reserve) } else { 0 };
+        let mut decide_one = |mode, resolved: &Resolved<'_>, verdict: &mut LimitVerdict<_>| {
+            let origin = AcquireOrigin { base: resolved.base, tenant: request.tenant };
+            (verdict.allowed, verdict.status) =
+                match &shards.get(verdict.shard)?.decide(mode, &input(request, resolved, ttl_ns), origin) {
+                    Decision::Admitted(status, receipt) => {
+                        if let Some(parts) = self.parts.as_mut().filter(|_| receipt.units > 0) {
+                            parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
+                        }
+                        (true, *status)
+                    }
+                    Decision::Denied(status) => (false, *status),
+                    Decision::Wait(_) | Decision::Refused(_) => return None,
+                };
+            Some(verdict.allowed || resolved.limit.shadow)
+        };
+
+        // The last limit needs no separate check: if the others have room, its decision is that of the request.
+        let (mut allowed, last) = (true, buckets.len().saturating_sub(1));
+        for (index, (resolved, verdict)) in buckets.iter().zip(&mut *verdicts).enumerate() {
+            let mode = if allowed && index == last { DecisionMode::Immediate } else { DecisionMode::Check };
+            allowed &= decide_one(mode, resolved, verdict)?;
+        }
+        if !allowed {
+            return request.patience.is_zero().then_some(false);
+        }
+        for (resolved, verdict) in buckets[..last].iter().zip(verdicts).filter(|(_, verdict)| verdict.allowed) {
+            let charged = decide_one(DecisionMode::Checked, resolved, verdict);
+            assert!(charged == Some(true), "a bucket has changed under its lock");
+        }
+        Some(true)
+    }
+}
+
+/// Returns whether the bucket alone decides for its limit.
+fn is_plain(Resolved { limit, cost, .. }: &Resolved<'_>) -> bool {
+    !limit.is_ban && !limit.is_shared && !limit.algorithm.is_of_permits() && *cost <= limit.algorithm.capacity()
+}
+
+fn input(request: &Request<'_>, resolved: &Resolved<'_>, ttl_ns: i64) -> AcquireInput {
+    AcquireInput {
+        bucket: resolved.bucket,
+        cost: resolved.cost,
+        consistency: resolved.limit.consistency,
+        ahead: 0,
+        permit: None,
+        ttl_ns: Some(ttl_ns),
+        claim: 0,
+        inline: resolved.base.map(|_| resolved.limit.algorithm),
+        usable_ns: request.reserve.map_or(0, |reserve| nanos(reserve.usable)),
+    }
+}
+
+/// A set of keys with false positives. It takes memory only when it is used.
+#[derive(Default)]
+struct KeyFilter(Vec<bool>);
+
+impl KeyFilter {
+    const SIZE: usize = 8_192;
+
+    fn insert(&mut self, key: Key) {
+        self.0.resize(Self::SIZE, false);
+        self.0[key.bits() as usize % Self::SIZE] = true;
+    }
+
+    fn may_contain(&self, key: Key) -> bool {
+        self.0.get(key.bits() as usize % Self::SIZE) == Some(&true)
+    }
+}

@@ -1,0 +1,68 @@
+//! Decisions for a caller that has the shard at hand, and needs no waiter and no effect.
+
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime, State};
+
+use crate::leading::Leading;
+use crate::waiter::Waiter;
+use crate::{Phase, SWEEP_BUCKETS_PER_REQUEST, Shard};
+
+/// New buckets after which a sweep is due.
+const BUCKETS_PER_SWEEP: u64 = 128;
+
+/// Up to this many buckets, only the tick sweeps. Warm buckets would otherwise be dropped and created again all the time.
+const UNSWEPT_BUCKETS: u64 = 4_096;
+
+impl<W: Waiter> Shard<W> {
+    /// The time of direct decisions by this version of the limits; `None` if requests have to come as inputs.
+    /// The caller checks the node's lease.
+    pub fn direct_time(&mut self, state: &State, mono_ns: i64, version: u64) -> Option<ShardTime> {
+        let Phase::Leading(leader) = &mut self.phase else { return None };
+        let is_ready = self.handover_until.is_none() && state.limits_version() == version && leader.sync_with(state);
+        is_ready.then(|| self.clock.now(mono_ns))
+    }
+
+    /// Prefetches the memory of a bucket.
+    pub fn fetch(&self, bucket: BucketId) {
+        if let Phase::Leading(leader) = &self.phase {
+            leader.fetch(std::iter::once(bucket));
+        }
+    }
+
+    /// Decides a request at the [`Shard::direct_time`]. It has to come as an input unless it is admitted or denied.
+    #[inline]
+    pub fn decide_directly(
+        &mut self,
+        mode: DecisionMode,
+        state: &State,
+        now: ShardTime,
+        ask: &AcquireInput,
+        origin: AcquireOrigin,
+    ) -> Decision {
+        let leader = match &mut self.phase {
+            Phase::Leading(leader) if self.waiting.is_empty_at(ask.bucket) => leader,
+            _ => return Decision::Wait(None),
+        };
+        let buckets = leader.buckets();
+        let mut decision = leader.decide_in(mode, state, now, ask, origin);
+        if buckets > UNSWEPT_BUCKETS {
+            self.unswept += leader.buckets() - buckets;
+        }
+        if matches!(decision, Decision::Denied(_)) && self.holds.units(ask.bucket) > 0 {
+            decision = Decision::Wait(None);
+        }
+        decision
+    }
+
+    /// Returns whether direct decisions have left work for an [`Input::Decided`](crate::Input::Decided): a sweep, a proposal or a timer.
+    pub fn needs_step(&self, state: &State, now: ShardTime) -> bool {
+        let Phase::Leading(leader) = &self.phase else { return false };
+        let needs_timer = || leader.next_early_proposal().is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
+        self.unswept >= BUCKETS_PER_SWEEP
+            || self.proposed_mono_ns.is_none() && (leader.is_proposal_due(state, now) || needs_timer())
+    }
+
+    pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {
+        let buckets = SWEEP_BUCKETS_PER_REQUEST * std::mem::take(&mut self.unswept) as usize;
+        leading.leader.forget(leading.context.state, leading.now, buckets);
+    }
+}
