@@ -27,7 +27,7 @@ fn the_server_calls_every_method_of_telemetry() {
     let methods: Vec<_> = functions.filter(|(_, rest)| rest.starts_with("&self")).map(|(name, _)| name).collect();
     assert!(methods.contains(&"fallback"), "{methods:?}");
 
-    for method in methods {
+    for method in methods.iter().filter_map(|method| method.split('<').next()) {
         let is_called =
             ["telemetry", "telemetry()"].iter().any(|receiver| server.contains(&format!("{receiver}.{method}(")));
         assert!(is_called, "the server never calls Telemetry::{method}, so its metrics never move");

@@ -49,9 +49,14 @@ pub fn write_request(frame: &mut Vec<u8>, request: &AcquireRequest<'_>) {
 /// Appends a result to a frame.
 pub fn write_result(frame: &mut Vec<u8>, result: &Result<AcquireAnswer, Problem>) {
     match result {
-        Ok(answer) => write_item(frame, answer, write_compact_answer),
+        Ok(answer) => write_answer(frame, answer),
         Err(problem) => write_json(frame, PROBLEM, problem),
     }
+}
+
+/// Appends the result of a request that was decided.
+pub fn write_answer(frame: &mut Vec<u8>, answer: &AcquireAnswer) {
+    write_item(frame, answer, write_compact_answer);
 }
 
 /// Reads a frame of requests. They borrow their texts from it, and are not validated yet.

@@ -43,7 +43,14 @@ pub struct StateItem<'a> {
 /// The value of `RateLimit-Policy`, such as `"pro";q=100;w=12`; empty without items, and the field
 /// is then left out.
 pub fn rate_limit_policy<'a>(items: impl IntoIterator<Item = PolicyItem<'a>>) -> String {
-    render(items, |value, item| {
+    let mut value = String::with_capacity(ITEM_BYTES);
+    push_rate_limit_policy(&mut value, items);
+    value
+}
+
+/// Appends the value of [`rate_limit_policy`].
+pub fn push_rate_limit_policy<'a>(value: &mut String, items: impl IntoIterator<Item = PolicyItem<'a>>) {
+    render(value, items, |value, item| {
         push_string(value, item.name);
         push_parameter(value, "q", item.quota);
         if let Some(unit) = item.unit {
@@ -59,7 +66,14 @@ pub fn rate_limit_policy<'a>(items: impl IntoIterator<Item = PolicyItem<'a>>) ->
 /// The value of `RateLimit`, such as `"pro";r=99;t=1`; empty without items, and the field is then
 /// left out.
 pub fn rate_limit<'a>(items: impl IntoIterator<Item = StateItem<'a>>) -> String {
-    render(items, |value, item| {
+    let mut value = String::with_capacity(ITEM_BYTES);
+    push_rate_limit(&mut value, items);
+    value
+}
+
+/// Appends the value of [`rate_limit`].
+pub fn push_rate_limit<'a>(value: &mut String, items: impl IntoIterator<Item = StateItem<'a>>) {
+    render(value, items, |value, item| {
         push_string(value, item.name);
         push_parameter(value, "r", item.remaining);
         if let Some(reset_after_ms) = item.reset_after_ms {
@@ -77,16 +91,13 @@ fn whole_seconds(duration_ms: u64) -> u64 {
     duration_ms.div_ceil(1000)
 }
 
-fn render<T>(items: impl IntoIterator<Item = T>, push: impl Fn(&mut String, T)) -> String {
-    let items = items.into_iter();
-    let mut value = String::with_capacity(items.size_hint().0.max(1).saturating_mul(ITEM_BYTES));
-    for item in items {
-        if !value.is_empty() {
+fn render<T>(value: &mut String, items: impl IntoIterator<Item = T>, push: impl Fn(&mut String, T)) {
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
             value.push_str(", ");
         }
-        push(&mut value, item);
+        push(value, item);
     }
-    value
 }
 
 /// A string of RFC 9651, 3.3.3; it can hold printable ASCII only, anything else becomes `?`.

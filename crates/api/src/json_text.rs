@@ -5,6 +5,7 @@
 
 use serde::Serialize;
 
+use crate::quota_exceeded::QUOTA_EXCEEDED;
 use crate::{AcquireAnswer, AcquireResult, AnswerWithStatus, LimitAnswer, QuotaExceeded};
 
 impl AcquireAnswer {
@@ -14,6 +15,44 @@ impl AcquireAnswer {
         write_answer(text, self);
         text.push(b'}');
     }
+
+    /// Appends the JSON of the [`AcquireResult`] that this converts to. For a denial, that is the body of a 429.
+    pub fn write_result_json(&self, text: &mut Vec<u8>) {
+        if self.allowed {
+            text.extend_from_slice(b"{\"status\":200,");
+        } else if self.limits.iter().all(|limit| is_verbatim(&limit.name)) {
+            write_problem(text, self);
+        } else {
+            return QuotaExceeded::from(self.clone()).write_json(text);
+        }
+        write_answer(text, self);
+        text.push(b'}');
+    }
+}
+
+/// The fields that a [`QuotaExceeded`] adds to a denial whose names need no escapes.
+fn write_problem(text: &mut Vec<u8>, denial: &AcquireAnswer) {
+    let names =
+        || denial.limits.iter().filter(|limit| !limit.allowed && !limit.shadow).map(|limit| &*limit.name).enumerate();
+    let mut write = |parts: &[&str]| parts.iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+
+    write(&[
+        r#"{"type":""#,
+        QUOTA_EXCEEDED,
+        r#"","title":"Quota exceeded","status":429,"detail":"The request was denied"#,
+    ]);
+    names().for_each(|(index, name)| write(&[if index == 0 { " by " } else { ", " }, name]));
+    match denial.retry_after_ms {
+        Some(wait_ms) => write(&["; ask again in ", itoa::Buffer::new().format(wait_ms), " ms."]),
+        None => write(&[", which denies all that it matches."]),
+    }
+    write(&[r#"","violated-policies":["#]);
+    names().for_each(|(index, name)| write(&[if index == 0 { "\"" } else { ",\"" }, name, "\""]));
+    write(&["],"]);
+}
+
+fn is_verbatim(text: &str) -> bool {
+    text.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\')
 }
 
 impl QuotaExceeded {
@@ -117,18 +156,21 @@ fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
     text.push(b'}');
 }
 
+#[inline(always)]
 fn write_number(text: &mut Vec<u8>, name: &[u8], number: u64) {
     text.extend_from_slice(name);
     text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// A number whose field is left out where there is none.
+#[inline(always)]
 fn write_some(text: &mut Vec<u8>, name: &[u8], number: Option<u64>) {
     if let Some(number) = number {
         write_number(text, name, number);
     }
 }
 
+#[inline(always)]
 fn write_flag(text: &mut Vec<u8>, name: &[u8], value: bool) {
     text.extend_from_slice(name);
     text.extend_from_slice(if value { b"true" } else { b"false" });

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::AcquireAnswer;
 
 /// The kind of problem that a denial is, as registered with IANA.
-const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#quota-exceeded";
+pub(crate) const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#quota-exceeded";
 
 /// The body of a 429: the answer, and the same as problem details (RFC 9457).
 ///

@@ -303,6 +303,11 @@ proptest! {
         }
 
         let mut text = Vec::new();
+        answer.write_result_json(&mut text);
+        let result = AcquireResult::from(answer.clone());
+        prop_assert_eq!(String::from_utf8(text), Ok(serde_json::to_string(&result).expect("JSON")));
+
+        let mut text = Vec::new();
         answer.write_json(&mut text);
         prop_assert_eq!(String::from_utf8(text), Ok(serde_json::to_string(&answer).expect("JSON")));
     }

@@ -26,7 +26,7 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
         }
     };
     let response = FullResponse::from(problem(status, error.to_string()));
-    FullResponse { headers: header.into_iter().collect(), ..response }
+    header.into_iter().fold(response, |response, (name, value)| response.with_header(name, &value))
 }
 
 /// Judges the sender of an upload anew, once it has come.

@@ -4,6 +4,7 @@ pub(crate) mod admin_socket;
 pub(crate) mod attended;
 pub(crate) mod checked_heads;
 pub(crate) mod connection_table;
+mod fast_head;
 pub(crate) mod fast_path;
 pub(crate) mod listener;
 pub(crate) mod open_files;

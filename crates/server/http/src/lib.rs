@@ -15,6 +15,7 @@ mod openapi;
 mod pages;
 mod place;
 mod proxies;
+mod render;
 mod respond;
 mod routes;
 mod stale_reads;
@@ -33,6 +34,11 @@ use admin::observe;
 use conn::protocol;
 use llm::calls;
 use respond::ProblemResponse;
+use tokio::sync::watch;
+
+use crate::conn::connection_table::Admission;
+use crate::conn::fast_path::FastPath;
+use crate::conn::shared_stream::SharedStream;
 
 pub use admin::audit::audit_entry;
 pub use conn::admin_socket::AdminSocket;
@@ -69,6 +75,18 @@ impl Api {
         let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
         let router = calls::with_errors_of_providers(protocol::guard(router));
         Self { router, gateway: Some(gateway), pages, proxies }
+    }
+
+    /// The loop in which a connection begins, unless the node is starting or the connection serves only probes.
+    fn fast_path(
+        &self,
+        socket: &SharedStream,
+        admission: Admission,
+        stopping: &watch::Receiver<bool>,
+    ) -> Option<FastPath<'_>> {
+        let gateway = self.gateway.as_ref().filter(|_| admission == Admission::Regular)?;
+        let (socket, stopping) = (socket.clone(), stopping.clone());
+        Some(FastPath { gateway, pages: &self.pages, proxies: &self.proxies, socket, stopping, headers: "" })
     }
 
     /// The answers of a node that takes part in no cluster yet: that it does not.

@@ -3,8 +3,11 @@
 pub(crate) mod acquire;
 pub(crate) mod batches;
 pub(crate) mod buckets;
+pub(crate) mod deciding;
 pub(crate) mod definitions;
 pub(crate) mod mode;
 pub(crate) mod pipeline;
+mod plain;
+mod scanner;
 pub(crate) mod settle;
 pub(crate) mod stats;

@@ -10,7 +10,7 @@ use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
 use tollgate_limiter::{Grouping, Limit, Pattern, Selector, TenantId};
 use tollgate_llm::PROVIDER_LABEL;
-use tollgate_node::{Author, ChangeError, Clock, Entropy, Node};
+use tollgate_node::{Author, ChangeError, Clock, Entropy, Label, Node};
 use tollgate_upstreams::Tenant;
 
 use crate::Gateway;
@@ -108,8 +108,19 @@ impl Grant {
     }
 
     /// The labels that the token sets.
-    pub(crate) fn bound_labels(&self) -> impl Iterator<Item = (&String, &String)> {
+    pub fn bound_labels(&self) -> impl Iterator<Item = (&String, &String)> {
         self.token.iter().flat_map(|token| &token.labels)
+    }
+
+    /// Returns whether [`Gateway::bind`] would do nothing to such a request but add [`Grant::bound_labels`].
+    #[inline]
+    pub fn binds_plainly(&self, prefix: &str, labels: &[Label<'_>]) -> bool {
+        let is_plain = |name: &str| {
+            name != PROVIDER_LABEL
+                && name != TOKEN_LABEL
+                && self.token.as_ref().is_none_or(|token| !token.labels.contains_key(name))
+        };
+        self.token.as_ref().is_none_or(|token| token.covers(prefix)) && labels.iter().all(|(name, _)| is_plain(name))
     }
 
     /// The prefix of a request that cannot name one.

@@ -1,5 +1,6 @@
 //! Converts and checks the limits that a request carries.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -14,13 +15,38 @@ const SAME_BUCKET: &str = "differs from another inline limit of this request onl
 
 impl Gateway {
     /// The inline limits of a request, counted against the share of its tenant.
-    pub(crate) fn inline_limits(
+    ///
+    /// # Errors
+    /// An invalid limit, or too many different ones.
+    pub fn inline_limits(
         &self,
         grant: &Grant,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Vec<InlineLimit>, NotDecided> {
-        let limits = self.check(convert(grant, request))?;
+        self.admit_shapes(grant, self.check(convert(grant, request))?, reserve)
+    }
+
+    /// Like [`Gateway::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
+    pub fn inline_limits_of_text(&self, grant: &Grant, text: &str) -> Option<Arc<[InlineLimit]>> {
+        self.inline_cache.get(grant.tenant(), text, Instant::now(), || {
+            let limits = if text.starts_with('[') {
+                serde_json::from_str(text).ok()?
+            } else {
+                vec![serde_json::from_str(text).ok()?]
+            };
+            let request = AcquireRequest { limits, ..AcquireRequest::new("any") };
+            request.validate().ok()?;
+            self.admit_shapes(grant, convert(grant, &request).ok()?, None).ok()
+        })
+    }
+
+    fn admit_shapes(
+        &self,
+        grant: &Grant,
+        limits: Vec<InlineLimit>,
+        reserve: Option<ReserveOptions>,
+    ) -> Result<Vec<InlineLimit>, NotDecided> {
         for limit in &limits {
             // A shard keeps the table until its buckets have refilled and its reservations have expired.
             let own = Duration::from_nanos(limit.algorithm.window_ns().max(limit.reservation_ttl_ns).unsigned_abs());

@@ -6,9 +6,11 @@ mod access;
 mod batches;
 mod byte_budget;
 mod import;
+mod inline_cache;
 mod inline_limits;
 mod inline_shapes;
 mod joining;
+mod lists;
 mod observer;
 mod providers;
 mod secret_store;
@@ -24,12 +26,13 @@ use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
 use tollgate_limiter::{Costs, TenantId};
-use tollgate_node::{AcquireError, InlineLimit, Node, Request, ReserveOptions, TimeSlice, Verdict};
+use tollgate_node::{AcquireError, InlineLimit, Node, Request, ReserveOptions, Verdict};
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
 use tracing::Instrument;
 
+use crate::inline_cache::InlineCache;
 use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Grant, TOKEN_LABEL};
@@ -37,17 +40,11 @@ pub use batches::{BatchNotDecided, NotReported};
 pub use byte_budget::{BudgetExhausted, ByteBudget, HeldBytes};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
+pub use lists::Outcome;
 pub use observer::{Decided, DecisionObserver};
 pub use providers::ProviderError;
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
-
-/// Memory of one request of a list while it waits for its decision, and of each limit that it meets beyond the first. Both are measured.
-const REQUEST_BYTES: usize = 2 << 10;
-const FURTHER_LIMIT_BYTES: usize = 1_280;
-
-/// Up to so many limits, a list is not matched a second time to count its memory, and may take 3.5 times what is counted.
-const FEW_LIMITS: usize = 4;
 
 /// Decides requests, whatever protocol they came by.
 pub struct Gateway {
@@ -62,6 +59,7 @@ pub struct Gateway {
     importer: Option<Arc<dyn RedisImport>>,
     join_tokens: Option<Arc<dyn JoinTokens>>,
     inline_shapes: Mutex<InlineShapes>,
+    inline_cache: InlineCache,
     in_flight: ByteBudget,
 }
 
@@ -103,6 +101,7 @@ impl Gateway {
             importer,
             join_tokens,
             inline_shapes: Mutex::new(InlineShapes::new(DEFAULT_INLINE_LIMITS)),
+            inline_cache: InlineCache::default(),
             in_flight: ByteBudget::new(usize::MAX),
         }
     }
@@ -159,35 +158,6 @@ impl Gateway {
         &self.in_flight
     }
 
-    /// Holds the memory that a list of requests takes until it is answered, which grows with the limits that each meets.
-    ///
-    /// Returns no request if the budget lacks the least that the list takes. Else the first ones, as many as it has room for with their
-    /// further limits: a list that exceeds the whole budget is decided part by part.
-    pub async fn hold_memory<'a, 'b>(
-        &self,
-        requests: &'a [AcquireRequest<'b>],
-    ) -> (&'a [AcquireRequest<'b>], HeldBytes<'_>) {
-        let mut bytes = requests.len() * REQUEST_BYTES;
-        let (mut held, limits) = (self.in_flight.nothing(), self.node.limits());
-        if held.grow_to(bytes).is_err() {
-            return (&[], held);
-        }
-        if limits.len() <= FEW_LIMITS {
-            return (requests, held);
-        }
-
-        let mut slice = TimeSlice::default();
-        for (index, request) in requests.iter().enumerate().filter(|(_, request)| request.validate().is_ok()) {
-            slice.take_turn().await;
-            let met = to_decide(None, request, &[], None).matching(&limits).count() + request.inline_limits().count();
-            bytes += met.saturating_sub(1) * FURTHER_LIMIT_BYTES;
-            if held.grow_to(bytes).is_err() {
-                return (&requests[..index], held);
-            }
-        }
-        (requests, held)
-    }
-
     /// Keys of AI providers.
     pub fn secrets(&self) -> &SecretStore {
         &self.secrets
@@ -241,34 +211,6 @@ impl Gateway {
         self.count(&request, decided, started.elapsed())
     }
 
-    /// Decides requests that are independent of each other, and answers in their order. An invalid one spoils none of the others.
-    pub async fn acquire_many(
-        &self,
-        grant: &Grant,
-        requests: &[AcquireRequest<'_>],
-    ) -> Vec<Result<Verdict, NotDecided>> {
-        let mut refused = Vec::new();
-        let mut limits = Vec::with_capacity(requests.len());
-        for (index, request) in requests.iter().enumerate() {
-            let limit = match self.check(request.validate()) {
-                Ok(()) => self.inline_limits(grant, request, None),
-                Err(error) => Err(error.into()),
-            };
-            match limit {
-                Ok(limit) => limits.push((index, limit)),
-                Err(error) => refused.push((index, Err(error))),
-            }
-        }
-        let tenant = grant.tenant();
-        let valid = limits.iter().map(|(index, limit)| to_decide(tenant, &requests[*index], limit, None));
-        let valid: Vec<_> = valid.collect();
-
-        // All valid requests go to the router as one batch; the invalid ones keep their places in the answer.
-        let (decided, took) = self.decide_many(&valid).await;
-        let decided = valid.iter().zip(decided).map(|(request, decided)| self.count(request, decided, took));
-        in_order(decided, refused).collect()
-    }
-
     /// Counts a decision, or that there was none.
     fn count(
         &self,
@@ -301,25 +243,13 @@ impl Gateway {
     }
 }
 
-/// All results of a list in its order: those of its valid elements, and between them those of the others, with their ascending places.
-pub fn in_order<T>(
-    valid: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
-    invalid: impl IntoIterator<Item = (usize, T), IntoIter: ExactSizeIterator>,
-) -> impl ExactSizeIterator<Item = T> {
-    let (mut valid, mut invalid) = (valid.into_iter(), invalid.into_iter().peekable());
-    (0..valid.len() + invalid.len()).map(move |place| {
-        let own = invalid.next_if(|(taken, _)| *taken == place).map(|(_, result)| result);
-        own.or_else(|| valid.next()).expect("the places of invalid elements ascend and are within the list")
-    })
-}
-
 /// The costs of a request as the node knows them.
 pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
     Costs::new(Some(request.cost_in_requests()), request.costs.others())
 }
 
 /// The request as the node knows it.
-fn to_decide<'a>(
+pub fn to_decide<'a>(
     tenant: Option<TenantId>,
     request: &'a AcquireRequest<'_>,
     inline: &'a [InlineLimit],
@@ -334,24 +264,5 @@ fn to_decide<'a>(
         tenant,
         patience: Duration::from_millis(request.wait_ms),
         reserve,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::in_order;
-
-    #[test]
-    fn results_of_invalid_elements_stand_at_their_places() {
-        for (valid, invalid, all) in [
-            ("", vec![], ""),
-            ("abc", vec![], "abc"),
-            ("bc", vec![(0, 'X')], "Xbc"),
-            ("ab", vec![(1, 'X'), (3, 'Y')], "aXbY"),
-            ("", vec![(0, 'X'), (1, 'Y')], "XY"),
-        ] {
-            let valid: Vec<char> = valid.chars().collect();
-            assert_eq!(in_order(valid, invalid).collect::<String>(), all);
-        }
     }
 }

@@ -143,7 +143,7 @@ impl Gateway {
             let decisions: Vec<_> = requests.iter().map(|request| self.decide(request)).collect();
             tollgate_node::join_in_turns(decisions).await
         } else {
-            self.node.acquire_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
+            self.node.router().route_many(requests).await.into_iter().map(|decided| (decided, None)).collect()
         };
         (decided, started.elapsed())
     }

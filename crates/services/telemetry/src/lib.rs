@@ -51,7 +51,7 @@ use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
-use tollgate_node::{AcquireError, Event, Events, Request, Verdict};
+use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 
 pub use alerts::ReceiverKind;
 pub use history::{History, Rolling, Window};
@@ -163,22 +163,47 @@ impl Telemetry {
     /// Counts a decision that took so long, waiting for its turn included.
     #[inline]
     pub fn decided(&self, verdict: &Verdict, request: &Request<'_>, took: Duration) {
-        let series = self.series.load();
-        series.endpoint(request.endpoint).counts.decided(verdict.allowed, verdict.degraded, took);
-        series.tier(request.label("tier")).decided(verdict.allowed, request.costs.requests());
-        let denying = verdict.limits.iter().filter(|limit| !limit.allowed);
+        verdict.view(|verdict| self.decided_all([(request, verdict)], took));
+    }
 
-        // A limit in shadow mode denies nothing, and is counted apart.
-        let mut in_shadow = false;
-        for limit in denying {
-            if limit.limit.shadow {
-                in_shadow = true;
-            } else {
-                self.denials.denied(&limit.limit, |name| request.label(name));
+    /// Counts decisions that took so long together. Neighbours that count alike update the shared counters once.
+    pub fn decided_all<'a>(
+        &self,
+        decided: impl IntoIterator<Item = (&'a Request<'a>, VerdictView<'a>)>,
+        took: Duration,
+    ) {
+        let series = self.series.load();
+        let count = |((endpoint, tier, allowed, degraded), number, units)| {
+            series.endpoint(endpoint).counts.decided(number, allowed, degraded, took);
+            series.tier(tier).decided(number, allowed, units);
+        };
+
+        let mut run: Option<(_, u64, u64)> = None;
+        for (request, verdict) in decided {
+            let (kind, cost) = (
+                (request.endpoint, request.label("tier"), verdict.allowed, verdict.degraded),
+                request.costs.requests(),
+            );
+            match &mut run {
+                Some((same, number, units)) if *same == kind => {
+                    (*number, *units) = (*number + 1, units.wrapping_add(cost))
+                }
+                _ => run.replace((kind, 1, cost)).into_iter().for_each(count),
+            }
+            if verdict.limits.iter().any(|limit| !limit.allowed) {
+                self.count_denials(request, verdict);
             }
         }
+        run.into_iter().for_each(count);
+    }
 
-        if in_shadow {
+    /// A shadow limit denies nothing, and is counted separately.
+    fn count_denials(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
+        let denying = || verdict.limits.iter().filter(|decided| !decided.allowed).map(|decided| decided.limit);
+        denying()
+            .filter(|limit| !limit.shadow)
+            .for_each(|limit| self.denials.denied(limit, |name| request.label(name)));
+        if denying().any(|limit| limit.shadow) {
             self.shadow_denials.increment(1);
         }
     }
@@ -202,7 +227,7 @@ impl Telemetry {
 
     /// Counts a slice of `requests` requests like this one, which cost `units` together.
     pub fn slice_granted(&self, request: &Request<'_>, requests: u64, units: u64) {
-        self.series.load().tier(request.label("tier")).decided(true, units);
+        self.series.load().tier(request.label("tier")).decided(requests, true, units);
         self.sliced_requests.increment(requests);
     }
 

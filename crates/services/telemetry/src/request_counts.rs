@@ -33,16 +33,16 @@ pub(super) struct Totals {
 }
 
 impl RequestCounts {
-    /// Counts a decision.
+    /// Counts `number` equal decisions.
     #[inline]
-    pub(super) fn decided(&self, allowed: bool, degraded: bool, took: Duration) {
+    pub(super) fn decided(&self, number: u64, allowed: bool, degraded: bool, took: Duration) {
         let counts = self.0.mine();
         let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let classes = if allowed { &counts.allowed } else { &counts.denied };
-        add(&classes[class_of(took_ns)], 1);
-        add(&counts.took_ns, took_ns);
+        add(&classes[class_of(took_ns)], number);
+        add(&counts.took_ns, took_ns.saturating_mul(number));
         if degraded {
-            add(&counts.degraded, 1);
+            add(&counts.degraded, number);
         }
     }
 
@@ -141,13 +141,13 @@ mod tests {
     #[test]
     fn what_all_threads_counted_is_one_sum() {
         let counts = RequestCounts::default();
-        counts.decided(true, false, Duration::from_micros(10));
+        counts.decided(1, true, false, Duration::from_micros(10));
         let before = counts.totals();
         std::thread::scope(|scope| {
             for _ in 0..20 {
                 scope.spawn(|| {
-                    counts.decided(true, false, Duration::from_micros(10));
-                    counts.decided(false, true, Duration::from_micros(30));
+                    counts.decided(1, true, false, Duration::from_micros(10));
+                    counts.decided(1, false, true, Duration::from_micros(30));
                     counts.failed();
                 });
             }

@@ -195,14 +195,14 @@ impl Tier {
         }
     }
 
-    /// Counts a decision about so many units.
+    /// Counts `number` decisions about so many units in all.
     #[inline]
-    pub(super) fn decided(&self, allowed: bool, cost: u64) {
+    pub(super) fn decided(&self, number: u64, allowed: bool, cost: u64) {
         let counts = self.counts.mine();
         if allowed {
             counts.consumed.fetch_add(cost, Ordering::Relaxed);
         } else {
-            counts.breaches.fetch_add(1, Ordering::Relaxed);
+            counts.breaches.fetch_add(number, Ordering::Relaxed);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Takes connections and serves HTTP/1.1 on them: the calls of the hot path by [`fast_path`], all others by hyper.
+//! Takes connections and serves HTTP/1.1 on them: the calls of the hot path by [`fast_path`](super::fast_path), all others by hyper.
 //!
 //! hyper is driven directly, because `axum::serve` leaves Nagle's algorithm on, which costs 40 ms stalls, and sets no time for
 //! a request's head to arrive.
@@ -23,7 +23,6 @@ use tollgate_config::Connections;
 use crate::conn::attended::Attended;
 use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::conn::connection_table::{Admission, ConnectionTable};
-use crate::conn::fast_path;
 use crate::conn::shared_stream::SharedStream;
 use crate::{Api, Tls};
 
@@ -35,9 +34,6 @@ const RESERVE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The pause after an error that concerns more than one connection, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-/// Interval at which a connection with a request is looked at while the node stops.
-const STOP_PAUSE: Duration = Duration::from_millis(5);
 
 /// A bound address.
 pub struct Listener {
@@ -174,16 +170,8 @@ impl Connection {
 
     async fn answer(mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
         let (mut received, mut held) = (BytesMut::new(), None);
-        if let Some(gateway) = &self.api.gateway
-            && self.admission == Admission::Regular
-        {
-            let other = tokio::select! {
-                biased;
-                other = fast_path::serve(gateway, (&self.api.pages, &self.api.proxies), &self.stream, &self.stopping) => other?,
-                () = idle_at_stop(&self.stream, self.stopping.clone()) => None,
-            };
-
-            match other {
+        if let Some(fast_path) = self.api.fast_path(&self.stream, self.admission, &self.stopping) {
+            match fast_path.serve(&mut self.stream.clone()).await? {
                 Some((request, bytes)) => (received, held) = (request, Some(bytes)),
                 None => return Ok(()),
             }
@@ -200,14 +188,6 @@ impl Connection {
             _ = self.stopping.wait_for(|stopping| *stopping) => connection.as_mut().graceful_shutdown(),
         }
         Ok(connection.await?)
-    }
-}
-
-/// Waits until the node stops and no request of the connection is under way.
-async fn idle_at_stop(stream: &SharedStream, mut stopping: watch::Receiver<bool>) {
-    drop(stopping.wait_for(|stopping| *stopping).await);
-    while !stream.is_idle() {
-        tokio::time::sleep(STOP_PAUSE).await;
     }
 }
 

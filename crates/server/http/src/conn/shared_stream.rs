@@ -73,6 +73,11 @@ impl SharedStream {
         self.0.client_address
     }
 
+    /// What was read so far was a TLS handshake, and no part of a head.
+    pub(crate) fn end_handshake(&self) {
+        self.0.phase.store(IDLE, Ordering::Relaxed);
+    }
+
     /// A request's head is complete.
     pub(crate) fn begin_answer(&self) {
         let requests = self.0.phase.load(Ordering::Relaxed) & !PHASE;

@@ -12,12 +12,14 @@ use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
 use axum::routing::RouterIntoService;
+use bytes::BytesMut;
 use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -30,6 +32,7 @@ use crate::Api;
 use crate::access::Origin;
 use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::conn::connection_table::Admission;
+use crate::conn::fast_path::FastPath;
 use crate::conn::shared_stream::SharedStream;
 
 /// Deadline of a handshake, and then of the first request.
@@ -40,6 +43,7 @@ const MAX_STREAMS: u32 = 250;
 
 /// Browsers are to come by TLS from then on, for a year (RFC 6797).
 const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
+const HSTS_LINE: &str = "\r\nstrict-transport-security: max-age=31536000";
 
 /// The certificate that clients are shown. Clones are the same.
 #[derive(Clone, Debug)]
@@ -75,26 +79,36 @@ impl Tls {
         mut stopping: watch::Receiver<bool>,
     ) -> io::Result<()> {
         let accepting = timeout(HANDSHAKE_DEADLINE, TlsAcceptor::from(self.0.load_full()).accept(socket.clone()));
-        let stream = tokio::select! {
+        let mut stream = tokio::select! {
             accepted = accepting => accepted??,
             _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
         };
 
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        let (reader, writer) = tokio::io::split(stream);
-        let reader = if is_http2 {
-            CheckedHeads::unchecked(reader)
-        } else {
-            CheckedHeads::new(Default::default(), None, reader)
-        };
-        let stream = tokio::io::join(reader, writer);
 
         let api = apis.borrow_and_update().clone();
+        let mut received = BytesMut::new();
+        if let Some(fast_path) = api.fast_path(&socket, admission, &stopping).filter(|_| !is_http2) {
+            socket.end_handshake();
+            let unserved = tokio::select! {
+                biased;
+                unserved = FastPath { headers: HSTS_LINE, ..fast_path }.serve(&mut stream) => unserved?,
+                () = socket.stalled_head() => None,
+            };
+            let Some((request, _)) = unserved else { return stream.shutdown().await };
+            // This connection type cannot borrow the budget. Hyper counts the body again as it reads it.
+            received = request;
+        }
+
+        let (reader, writer) = tokio::io::split(stream);
+        let reader = if is_http2 { CheckedHeads::unchecked(reader) } else { CheckedHeads::new(received, None, reader) };
+        let stream = tokio::io::join(reader, writer);
+
         let builder = auto::Builder::new(TokioExecutor::new());
         let mut builder = if is_http2 { builder.http2_only() } else { builder.http1_only() };
         builder.http1().max_buf_size(BUFFER_BYTES);
         builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
-        let (router, client) = (TowerToHyperService::new(api.router.into_service()), socket.clone());
+        let (router, client) = (TowerToHyperService::new(api.router.clone().into_service()), socket.clone());
         let service = service_fn(move |request| respond(router.clone(), client.clone(), admission, request));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         tokio::pin!(connection);

@@ -68,7 +68,7 @@ fn refused(error: &BatchError) -> FullResponse {
     let BatchError::QueueFull { retry_after: wait, .. } = error else { return problem.into() };
     let wait_ms = millis(*wait);
     let response = FullResponse::from(problem.with_retry_after(wait_ms));
-    FullResponse { headers: vec![(RETRY_AFTER, retry_after(wait_ms))], ..response }
+    response.with_header(RETRY_AFTER, &retry_after(wait_ms))
 }
 
 fn answer(items: Option<Vec<Box<RawValue>>>, grant: BatchGrant) -> AcquireBatchAnswer {

@@ -9,7 +9,8 @@ use tollgate_api::{BucketAnswer, DEFAULT_PREFIX, Problem, validate_labels, valid
 use tollgate_limiter::Limit;
 
 use crate::place::{Name, Parameters};
-use crate::respond::{ProblemResponse, bad_field, millis, not_found, problem, refusal, wait_ms};
+use crate::render::wait_ms;
+use crate::respond::{ProblemResponse, bad_field, millis, not_found, problem, refusal};
 use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
 
 /// Which bucket a query names.

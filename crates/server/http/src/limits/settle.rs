@@ -11,12 +11,10 @@ use tollgate_node::{RenewError, ReserveOptions, Settled};
 
 use crate::access::refusal;
 use crate::body::{Json, Raw};
-use crate::limits::acquire::with_reservation;
-use crate::respond::{
-    FullResponse, ProblemResponse, acquire_problem, answer, problem, settle_problem, verdict_response,
-};
+use crate::render::verdict_response;
+use crate::respond::{FullResponse, ProblemResponse, acquire_problem, problem, settle_problem};
 use axum::http::StatusCode;
-use tollgate_gateway::{Gateway, Grant};
+use tollgate_gateway::{Gateway, Grant, costs_of};
 use tollgate_limiter::{Costs, Unit};
 
 /// Takes a cost that is only estimated, to be settled when the real one is known. Unsettled it counts as spent in full.
@@ -45,9 +43,8 @@ pub(crate) async fn reserve(
         .acquire(&grant, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
         .await
         .map_err(acquire_problem)?;
-    let answer = answer(&verdict);
-    let answer = if verdict.allowed { with_reservation(&gateway, &request, &verdict, answer) } else { answer };
-    Ok(verdict_response(&verdict, answer))
+    let reservation = verdict.allowed.then(|| gateway.node().reservation(&verdict, costs_of(&request)));
+    Ok(verdict_response(&verdict, reservation))
 }
 
 /// Restarts the `ttl` of each concurrency permit of a reservation. The reservation can be settled as long as it holds a permit.

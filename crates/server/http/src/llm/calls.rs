@@ -23,7 +23,8 @@ use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy
 
 use crate::access::refusal;
 use crate::body::Raw;
-use crate::respond::{FullResponse, ProblemResponse, RETRY_AFTER, acquire_problem, answer, problem, verdict_response};
+use crate::render::verdict_response;
+use crate::respond::{FullResponse, ProblemResponse, RETRY_AFTER, acquire_problem, problem};
 
 /// Roots of the calls in each form.
 const OPENAI: &str = "/openai/";
@@ -281,7 +282,7 @@ fn response(answer: Answer) -> Response {
 
 fn refused(error: CallError) -> FullResponse {
     let status = match error {
-        CallError::Denied(verdict) => return verdict_response(&verdict, answer(&verdict)),
+        CallError::Denied(verdict) => return verdict_response(&verdict, None),
         CallError::NotDecided(error) => return acquire_problem(error).into(),
         CallError::Body(_) | CallError::Form(_) => StatusCode::BAD_REQUEST,
         CallError::Model(_) => StatusCode::NOT_FOUND,
@@ -304,7 +305,7 @@ fn refused(error: CallError) -> FullResponse {
 fn paused(status: StatusCode, left: Duration, error: &CallError) -> FullResponse {
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     let response = FullResponse::from(problem(status, error.to_string()));
-    FullResponse { headers: vec![(RETRY_AFTER, retry_after(left_ms))], ..response }
+    response.with_header(RETRY_AFTER, &retry_after(left_ms))
 }
 
 fn openai_entry((model, route): (String, String)) -> Value {

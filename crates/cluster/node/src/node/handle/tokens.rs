@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arc_swap::Guard;
 use tollgate_auth::{TokenKey, Tokens};
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::state::Change;
@@ -11,8 +12,8 @@ use super::Node;
 impl Node {
     /// The tokens by which clients are judged.
     #[inline]
-    pub fn tokens(&self) -> Arc<Tokens> {
-        self.tokens.load_full()
+    pub fn tokens(&self) -> Guard<Arc<Tokens>> {
+        self.tokens.load()
     }
 
     /// The key by which the cluster knows its tokens.

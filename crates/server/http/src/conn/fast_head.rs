@@ -1,0 +1,188 @@
+//! Recognizes the heads of the calls that [`fast_path`](super::fast_path) serves: a `POST` with a body of known length.
+
+use std::mem::MaybeUninit;
+use std::ops::Range;
+
+use httparse::{Header, Request, Status};
+
+use crate::access::credential_among;
+use crate::body::MAX_BYTES;
+use crate::conn::checked_heads::has_bare_line_feed;
+use crate::limits::deciding::Format;
+use crate::pages::Pages;
+use crate::proxies::FORWARDED_FOR;
+
+/// The most headers and bytes that a head has here. Hyper takes longer ones.
+const MAX_HEADERS: usize = 32;
+const MAX_HEAD_BYTES: usize = 8 << 10;
+
+/// The kind of the bytes that a connection has received.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) enum Received {
+    /// A part of a head, or nothing.
+    Partial,
+    /// A call.
+    Call(Head),
+    /// Any other request.
+    Other,
+}
+
+/// Head of a call.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) struct Head {
+    pub(super) call: Format,
+    /// The body is at these places, and may not all have come.
+    pub(super) body: Range<usize>,
+    /// So is the text by which the client wants to be let in.
+    pub(super) credential: Option<Range<usize>>,
+    /// And the addresses that proxies have named.
+    pub(super) forwarded: Option<Range<usize>>,
+}
+
+/// Rules by which a head is read.
+#[derive(Clone, Copy)]
+pub(super) struct Rules<'a> {
+    pub(super) pages: &'a Pages,
+    /// Something is open without a token, so the host matters.
+    pub(super) is_open: bool,
+}
+
+impl Received {
+    pub(super) fn parse(bytes: &[u8], rules: Rules<'_>) -> Self {
+        let mut headers = [MaybeUninit::uninit(); MAX_HEADERS];
+        let mut request = Request::new(&mut []);
+        let head_bytes = match request.parse_with_uninit_headers(bytes, &mut headers) {
+            Ok(Status::Complete(head_bytes)) if !has_bare_line_feed(&bytes[..head_bytes]) => head_bytes,
+            Ok(Status::Partial) if bytes.len() < MAX_HEAD_BYTES => return Self::Partial,
+            Ok(_) | Err(_) => return Self::Other,
+        };
+
+        let call = match (request.method, request.path, request.version) {
+            (Some("POST"), Some("/v1/acquire"), Some(1)) => Format::Single,
+            (Some("POST"), Some("/v1/acquire_many"), Some(1)) => Format::List,
+            (Some("POST"), Some("/v1/pipeline"), Some(1)) => Format::Frame,
+            _ => return Self::Other,
+        };
+
+        match body_bytes(request.headers, rules) {
+            Some(body_bytes) => {
+                let body = head_bytes..head_bytes + body_bytes;
+                let forwarded = request.headers.iter().rfind(|header| header.name.eq_ignore_ascii_case(FORWARDED_FOR));
+                let forwarded = forwarded.map(|header| place_of(bytes, header.value));
+                let credential = credential_among(request.headers.iter().map(|header| (header.name, header.value)));
+                let credential = credential.map(|text| place_of(bytes, text.as_bytes()));
+                Self::Call(Head { call, body, credential, forwarded })
+            }
+            None => Self::Other,
+        }
+    }
+}
+
+/// Where a part of these bytes is in them.
+fn place_of(bytes: &[u8], part: &[u8]) -> Range<usize> {
+    let start = part.as_ptr().addr() - bytes.as_ptr().addr();
+    start..start + part.len()
+}
+
+/// The length of a body that comes as it is; `None` where the headers ask for more than to read it and to answer.
+fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Option<usize> {
+    let (mut length, mut hosts) = (None, 0);
+    for Header { name, value } in headers {
+        let is = |other: &str| name.eq_ignore_ascii_case(other);
+        hosts += usize::from(is("host"));
+        if is("content-length") {
+            let digits = str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))?;
+            if length.replace(digits.parse().ok()?).is_some() {
+                return None;
+            }
+        } else if is("transfer-encoding")
+            || is("expect")
+            || is("upgrade")
+            || is("origin")
+            || is("sec-fetch-site")
+            || is("host") && is_open && !pages.know_host(value)
+            || is("connection") && !value.eq_ignore_ascii_case(b"keep-alive")
+        {
+            return None;
+        }
+    }
+
+    length.filter(|length| *length <= MAX_BYTES && hosts == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(head: &str) -> Received {
+        parse_bytes(format!("{}\r\n\r\n{{}}", head.replace('|', "\r\n")).as_bytes())
+    }
+
+    fn parse_bytes(bytes: &[u8]) -> Received {
+        Received::parse(bytes, Rules { pages: &Pages::default(), is_open: true })
+    }
+
+    #[test]
+    fn calls_with_a_body_of_known_length_are_answered_here() {
+        for (head, call, body_bytes) in [
+            ("POST /v1/acquire HTTP/1.1|host: localhost:80|content-length: 2", Format::Single, 2),
+            ("POST /v1/acquire_many HTTP/1.1|host: localhost|Content-Length: 1048576", Format::List, 1_048_576),
+            ("POST /v1/acquire HTTP/1.1|host: localhost|Connection: Keep-Alive|CONTENT-LENGTH: 0", Format::Single, 0),
+        ] {
+            let head_bytes = head.replace('|', "\r\n").len() + 4;
+            let expected = Head { call, body: head_bytes..head_bytes + body_bytes, credential: None, forwarded: None };
+            assert_eq!(parse(head), Received::Call(expected), "{head}");
+        }
+    }
+
+    #[test]
+    fn a_token_is_found_where_it_lies() {
+        for (headers, expected) in [
+            ("authorization: Bearer tg_1", Some("tg_1")),
+            ("authorization: Bearer sk-1|x-api-key: tg_1|api-key: tg_2", Some("tg_1")),
+            ("api-key: sk-1", Some("sk-1")),
+            ("cookie: tg_1", None),
+        ] {
+            let text = format!("POST /v1/acquire HTTP/1.1|host: localhost|{headers}|content-length: 2||{{}}")
+                .replace('|', "\r\n");
+            let Received::Call(Head { credential, .. }) = parse_bytes(text.as_bytes()) else { panic!("{text}") };
+            assert_eq!(credential.map(|place| &text[place]), expected, "{headers}");
+        }
+    }
+
+    #[test]
+    fn every_other_request_goes_to_hyper() {
+        for head in [
+            "GET /v1/acquire HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/acquire?a HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/reserve HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/acquire HTTP/1.0|host: localhost|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost",
+            "POST /v1/acquire HTTP/1.1|host: localhost\ncontent-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: +2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2, 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length:",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 1048577",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 99999999999999999999999",
+            "POST /v1/acquire HTTP/1.1|host: localhost|transfer-encoding: chunked|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|expect: 100-continue",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|connection: close",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|upgrade: h2c",
+            "POST /v1/acquire HTTP/1.1|content-length: 2|host: elsewhere",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|origin: http://localhost",
+            "POST /v1/acquire HTTP/1.1|host: localhost|content-length: 2|sec-fetch-site: none",
+            "POST /v1/acquire HTTP/1.1|host: localhost|no header",
+            "POST /v1/acquire HTTP/1.1|content-length: 2",
+            "POST /v1/acquire HTTP/1.1|host: localhost|host: localhost|content-length: 2",
+            "PRI * HTTP/2.0",
+            "\u{1}\u{3}",
+            &format!("POST /v1/acquire HTTP/1.1|host: localhost{}|content-length: 2", "|a: b".repeat(MAX_HEADERS)),
+        ] {
+            assert_eq!(parse(head), Received::Other, "{head}");
+        }
+        assert_eq!(parse_bytes(b"POST /v1/acquire HTTP/1.1\r\na: "), Received::Partial);
+        assert_eq!(parse_bytes(format!("POST /{}", "a".repeat(MAX_HEAD_BYTES)).as_bytes()), Received::Other);
+        assert_eq!(parse_bytes(b""), Received::Partial);
+    }
+}

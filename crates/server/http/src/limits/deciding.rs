@@ -1,0 +1,141 @@
+//! The steps that all bodies with requests share: read, decide, render.
+
+use std::collections::VecDeque;
+
+use axum::http::StatusCode;
+use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
+use tollgate_gateway::{BudgetExhausted, Gateway, Grant, NotDecided, Outcome, to_decide};
+use tollgate_limiter::Costs;
+use tollgate_node::{Request, Verdict, VerdictView};
+
+use crate::limits::plain::PlainRequests;
+use crate::render::{ANSWER_BYTES, Renderer};
+use crate::respond::{JSON, acquire_problem, over_budget};
+
+/// The form of a body and of its response.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Format {
+    /// `POST /v1/acquire`.
+    Single,
+    /// `POST /v1/acquire_many`.
+    List,
+    /// `POST /v1/pipeline`.
+    Frame,
+}
+
+/// One body on its way to a response.
+pub(crate) struct Exchange<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) grant: &'a Grant,
+    pub(crate) format: Format,
+    pub(crate) renderer: &'a mut Renderer,
+}
+
+impl Exchange<'_> {
+    /// Decides a body of plain requests. `None` leaves it to the full parser, with nothing taken.
+    pub(super) async fn decide_plain(&mut self, body: &[u8]) -> Option<()> {
+        let mut plain = PlainRequests::new(self.grant);
+        match self.format {
+            Format::Single => plain.read_one(body)?,
+            Format::List => plain.read_list(body)?,
+            Format::Frame => plain.read_frame(body)?,
+        }
+        let requests = plain.requests(|text| self.gateway.inline_limits_of_text(self.grant, text))?;
+        self.decide(&requests, VecDeque::new()).await;
+        Some(())
+    }
+
+    /// Validates and decides the parsed and bound requests of a list. An invalid one spoils none of the others.
+    pub(super) async fn decide_parsed(&mut self, parsed: Vec<Result<AcquireRequest<'_>, Problem>>) {
+        let (mut valid, mut problems) = (Vec::with_capacity(parsed.len()), VecDeque::new());
+        let convert = |request: &AcquireRequest<'_>| -> Result<_, NotDecided> {
+            self.gateway.check(request.validate())?;
+            self.gateway.inline_limits(self.grant, request, None)
+        };
+        for (place, request) in parsed.into_iter().enumerate() {
+            match request.and_then(|request| Ok((convert(&request).map_err(acquire_problem)?, request))) {
+                Ok(request) => valid.push(request),
+                Err(problem) => problems.push_back((place, problem)),
+            }
+        }
+        let tenant = self.grant.tenant();
+        let requests: Vec<_> = valid.iter().map(|(inline, request)| to_decide(tenant, request, inline, None)).collect();
+        self.decide(&requests, problems).await;
+    }
+
+    /// Writes the result of each request, and between them the `problems` at their places.
+    async fn decide(&mut self, requests: &[Request<'_>], mut problems: VecDeque<(usize, Problem)>) {
+        let response = &mut self.renderer.response;
+        response.reset(StatusCode::OK, if self.format == Format::Frame { frames::MEDIA_TYPE } else { JSON });
+        response.body.reserve(ANSWER_BYTES * requests.len());
+        let (opening, closing): (&[u8], &[u8]) = match self.format {
+            Format::Single => (b"", b""),
+            Format::List => (b"{\"results\":[", b"]}"),
+            Format::Frame => (&[frames::VERSION], b""),
+        };
+        response.body.extend_from_slice(opening);
+
+        let (gateway, mut place) = (self.gateway, 0);
+        let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
+            while let Some((_, problem)) = problems.pop_front_if(|(other, _)| *other == place) {
+                self.write_problem(place, problem);
+                place += 1;
+            }
+            self.write_outcome(place, request, outcome);
+            place += 1;
+        };
+        gateway.acquire_each(requests, &mut render).await;
+        problems.into_iter().for_each(|(place, problem)| self.write_problem(place, problem));
+        self.renderer.response.body.extend_from_slice(closing);
+    }
+
+    /// Sets the document to a verdict. It names a reservation if a permit was given, since only settling returns that.
+    pub(super) fn describe(&mut self, verdict: &Verdict, costs: Costs<'_>) {
+        let reservation = verdict.holds_permit().then(|| self.gateway.node().reservation(verdict, costs));
+        self.renderer.describe_reserved(verdict, reservation);
+    }
+
+    fn write_outcome(&mut self, place: usize, request: &Request<'_>, outcome: Outcome<'_>) {
+        match outcome {
+            Outcome::Direct(verdict) => {
+                self.renderer.describe(verdict);
+                self.write_document(place, verdict);
+            }
+            Outcome::Routed(Ok(verdict)) => {
+                self.describe(&verdict, request.costs);
+                verdict.view(|verdict| self.write_document(place, verdict));
+            }
+            Outcome::Routed(Err(error)) => self.write_problem(place, acquire_problem(error)),
+            Outcome::OverBudget => self.write_problem(place, over_budget(BudgetExhausted)),
+        }
+    }
+
+    fn write_document(&mut self, place: usize, verdict: VerdictView<'_>) {
+        let Renderer { response, document } = self.renderer;
+        match self.format {
+            Format::Single => self.renderer.respond(verdict),
+            Format::List => document.write_result_json(separated(&mut response.body, place)),
+            Format::Frame => frames::write_answer(&mut response.body, document),
+        }
+    }
+
+    fn write_problem(&mut self, place: usize, mut problem: Problem) {
+        let response = &mut self.renderer.response;
+        match self.format {
+            Format::Single => *response = problem.into(),
+            Format::List => {
+                problem.field = problem.field.map(|field| format!("requests[{place}].{field}"));
+                AcquireResult::from(problem).write_json(separated(&mut response.body, place));
+            }
+            Format::Frame => frames::write_result(&mut response.body, &Err(problem)),
+        }
+    }
+}
+
+/// Makes room for the item of a JSON array at this place.
+fn separated(body: &mut Vec<u8>, place: usize) -> &mut Vec<u8> {
+    if place > 0 {
+        body.push(b',');
+    }
+    body
+}

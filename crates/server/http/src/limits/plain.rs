@@ -1,0 +1,279 @@
+//! Reads, validates and binds the usual requests in one pass, borrowing all text.
+//!
+//! A body with anything else, or with any mistake, gives `None` and goes to the full parser. So this module defines no
+//! behaviour: what it accepts, the full parser reads the same way.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use smallvec::SmallVec;
+use tollgate_api::{
+    DEFAULT_PREFIX, MAX_LABELS, MAX_REQUESTS, MAX_WAIT_MS, frames, validate_endpoint, validate_labels, validate_prefix,
+};
+use tollgate_gateway::Grant;
+use tollgate_limiter::Costs;
+use tollgate_node::{InlineLimit, Label, Request};
+
+use crate::limits::scanner::Scanner;
+
+/// About the least size of a request with one label, to size the lists.
+const REQUEST_BYTES: usize = 32;
+
+/// The requests of a body.
+pub(super) struct PlainRequests<'a> {
+    grant: &'a Grant,
+    items: SmallVec<[Item<'a>; 1]>,
+    labels: SmallVec<[Label<'a>; 6]>,
+    /// The JSON of inline limits, without repeats in a row, and what it converts to.
+    inline_texts: SmallVec<[&'a str; 1]>,
+    inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
+}
+
+struct Item<'a> {
+    prefix: &'a str,
+    endpoint: &'a str,
+    labels: Range<usize>,
+    cost: u64,
+    wait_ms: u64,
+    inline: Option<usize>,
+}
+
+impl<'a> PlainRequests<'a> {
+    pub(super) fn new(grant: &'a Grant) -> Self {
+        Self {
+            grant,
+            items: SmallVec::new(),
+            labels: SmallVec::new(),
+            inline_texts: SmallVec::new(),
+            inline: SmallVec::new(),
+        }
+    }
+
+    /// Reads a body of `POST /v1/acquire`.
+    pub(super) fn read_one(&mut self, body: &'a [u8]) -> Option<()> {
+        Scanner::read(body, |scanner| self.read_object(scanner))
+    }
+
+    /// Reads a body of `POST /v1/acquire_many`.
+    pub(super) fn read_list(&mut self, body: &'a [u8]) -> Option<()> {
+        self.reserve(body);
+        let mut lists = 0;
+        Scanner::read(body, |scanner| {
+            scanner.object(|scanner, name| {
+                lists += 1;
+                (name == "requests").then(|| scanner.sequence(*b"[]", |scanner| self.read_object(scanner)))?
+            })
+        })?;
+        (lists == 1).then_some(())
+    }
+
+    /// Reads a frame whose requests all have the compact form: see [`frames`].
+    pub(super) fn read_frame(&mut self, body: &'a [u8]) -> Option<()> {
+        self.reserve(body);
+        let mut rest = body.strip_prefix(&[frames::VERSION])?;
+        while !rest.is_empty() {
+            rest = rest.strip_prefix(&[0])?;
+            let (prefix, endpoint) = (frame_text(&mut rest)?, frame_text(&mut rest)?);
+            let cost = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
+            let first = self.labels.len();
+            for _ in 0..*rest.split_off_first()? {
+                self.labels.push((frame_text(&mut rest)?.into(), frame_text(&mut rest)?.into()));
+            }
+            is_ascending(&self.labels[first..]).then_some(())?;
+            self.push(Item { prefix, endpoint, labels: first..first, cost, wait_ms: 0, inline: None })?;
+        }
+        Some(())
+    }
+
+    /// The requests that were read, with the inline limits that `convert` makes of their JSON.
+    pub(super) fn requests(
+        &mut self,
+        convert: impl Fn(&str) -> Option<Arc<[InlineLimit]>>,
+    ) -> Option<SmallVec<[Request<'_>; 1]>> {
+        for text in &self.inline_texts {
+            self.inline.push(convert(text)?);
+        }
+        let tenant = self.grant.tenant();
+        let requests = self.items.iter().map(|item| Request {
+            prefix: item.prefix,
+            endpoint: item.endpoint,
+            labels: &self.labels[item.labels.clone()],
+            costs: Costs::of_requests(item.cost),
+            inline: item.inline.map_or(&[], |place| &self.inline[place]),
+            tenant,
+            patience: Duration::from_millis(item.wait_ms),
+            reserve: None,
+        });
+        Some(requests.collect())
+    }
+
+    fn reserve(&mut self, body: &[u8]) {
+        let requests = MAX_REQUESTS.min(body.len() / REQUEST_BYTES);
+        self.items.reserve_exact(requests);
+        self.labels.reserve_exact(requests);
+    }
+
+    fn read_object(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
+        let first = self.labels.len();
+        let (mut prefix, mut endpoint, mut labels, mut cost, mut wait_ms, mut inline) =
+            (None, None, None, None, None, None);
+        scanner.object(|scanner, name| match name {
+            "prefix" => set_once(&mut prefix, scanner.string()?),
+            "endpoint" => set_once(&mut endpoint, scanner.string()?),
+            "labels" => set_once(&mut labels, self.read_labels(scanner)?),
+            "cost" => set_once(&mut cost, scanner.digits()?.parse().ok()?),
+            "wait_ms" => set_once(&mut wait_ms, scanner.digits()?.parse().ok()?),
+            "limit" => set_once(&mut inline, scanner.nested(b'{')?),
+            "limits" => set_once(&mut inline, scanner.nested(b'[')?),
+            _ => None,
+        })?;
+
+        let inline = inline.map(|text| {
+            if self.inline_texts.last() != Some(&text) {
+                self.inline_texts.push(text);
+            }
+            self.inline_texts.len() - 1
+        });
+        let (prefix, labels) = (prefix.unwrap_or(DEFAULT_PREFIX), labels.unwrap_or(first..first));
+        self.push(Item {
+            prefix,
+            endpoint: endpoint?,
+            labels,
+            cost: cost.unwrap_or(1),
+            wait_ms: wait_ms.unwrap_or(0),
+            inline,
+        })
+    }
+
+    fn read_labels(&mut self, scanner: &mut Scanner<'a>) -> Option<Range<usize>> {
+        let first = self.labels.len();
+        scanner.object(|scanner, name| {
+            self.labels.push((name.into(), scanner.string_or_digits()?.into()));
+            (self.labels.len() - first <= MAX_LABELS).then_some(())
+        })?;
+        Some(first..self.labels.len())
+    }
+
+    /// Binds and validates a request whose labels are the last of the list.
+    fn push(&mut self, mut item: Item<'a>) -> Option<()> {
+        self.grant.binds_plainly(item.prefix, &self.labels[item.labels.start..]).then_some(())?;
+        self.grant.bound_labels().for_each(|(name, value)| self.labels.push((name.into(), value.into())));
+        item.labels.end = self.labels.len();
+
+        let labels = &mut self.labels[item.labels.clone()];
+        if !is_ascending(labels) {
+            labels.sort_unstable_by(|left, right| left.0.cmp(&right.0));
+            is_ascending(labels).then_some(())?;
+        }
+        validate_labels(labels.iter().map(|(name, value)| (name, value))).ok()?;
+        if self.items.last().is_none_or(|last| (last.prefix, last.endpoint) != (item.prefix, item.endpoint)) {
+            validate_prefix(item.prefix).and(validate_endpoint(item.endpoint)).ok()?;
+        }
+        let is_plain = item.wait_ms <= MAX_WAIT_MS && labels.iter().all(|(name, _)| name != "endpoint");
+        (is_plain && self.items.len() < MAX_REQUESTS).then(|| self.items.push(item))
+    }
+}
+
+fn is_ascending(labels: &[Label<'_>]) -> bool {
+    labels.is_sorted_by(|left, right| left.0 < right.0)
+}
+
+fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+    field.replace(value).is_none().then_some(())
+}
+
+fn frame_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let length = *rest.split_off_first()?;
+    str::from_utf8(rest.split_off(..usize::from(length))?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_api::{AcquireManyRequest, AcquireRequest, parse_json};
+    use tollgate_gateway::to_decide;
+
+    use super::*;
+
+    const ONE: &str =
+        r#"{"prefix":"p", "endpoint":"a/b","labels":{"user":"ü1","org":10,"orh":""},"cost":20,"wait_ms":600000}"#;
+
+    /// The body, and every body that one replaced, inserted or removed byte makes of it.
+    fn mutations(body: &[u8]) -> Vec<Vec<u8>> {
+        let mut bodies = vec![body.to_vec()];
+        for place in 0..body.len() {
+            bodies.push([&body[..place], &body[place + 1..]].concat());
+            for byte in b"\0\x01\n\x0c \"\\,:{}[]-.019eg\x7f\xff" {
+                bodies.extend([0, 1].map(|cut| [&body[..place], &[*byte], &body[place + cut..]].concat()));
+            }
+        }
+        bodies
+    }
+
+    fn assert_agrees(
+        body: &[u8],
+        read: for<'a> fn(&mut PlainRequests<'a>, &'a [u8]) -> Option<()>,
+        parse: fn(&[u8]) -> Option<Vec<AcquireRequest<'_>>>,
+    ) {
+        let (grant, mut accepted) = (Grant::default(), 0);
+        for body in mutations(body) {
+            let mut plain = PlainRequests::new(&grant);
+            if read(&mut plain, &body).is_none() {
+                continue;
+            }
+            let text = String::from_utf8_lossy(&body);
+            let parsed = parse(&body).unwrap_or_else(|| panic!("the full parser rejects {text}"));
+            assert!(parsed.iter().all(|request| request.validate().is_ok()), "{text}");
+            let expected: Vec<_> = parsed.iter().map(|request| to_decide(None, request, &[], None)).collect();
+            assert_eq!(format!("{:?}", plain.requests(|_| None)), format!("{:?}", Some(expected)), "{text}");
+            accepted += 1;
+        }
+        assert!(accepted > 100, "{accepted}");
+    }
+
+    #[test]
+    fn the_full_parser_reads_every_accepted_request_alike() {
+        assert_agrees(ONE.as_bytes(), |plain, body| plain.read_one(body), |body| Some(vec![parse_json(body).ok()?]));
+    }
+
+    #[test]
+    fn the_full_parser_reads_every_accepted_list_alike() {
+        let list = format!(r#"{{"requests":[{ONE},{{"endpoint":"e"}}]}}"#);
+        assert_agrees(
+            list.as_bytes(),
+            |plain, body| plain.read_list(body),
+            |body| Some(parse_json::<AcquireManyRequest<'_>>(body).ok()?.requests),
+        );
+    }
+
+    #[test]
+    fn the_full_parser_reads_every_accepted_frame_alike() {
+        let mut frame = vec![frames::VERSION];
+        let request = AcquireRequest { wait_ms: 0, ..parse_json(ONE.as_bytes()).expect("a valid request") };
+        (0..2).for_each(|_| frames::write_request(&mut frame, &request));
+        assert_agrees(&frame, |plain, body| plain.read_frame(body), |body| frames::read_requests(body).ok());
+    }
+
+    #[test]
+    fn inline_limits_are_found_by_their_text_and_unusual_fields_are_left_to_the_full_parser() {
+        for (fields, expected) in [
+            (r#""limit": {"name":"}","by":["a"]} "#, Some(r#"{"name":"}","by":["a"]}"#)),
+            (r#""limits":[{},{}]"#, Some("[{},{}]")),
+            (r#""limit":[{}]"#, None),
+            (r#""limit":{},"limits":[]"#, None),
+            (r#""endpoint":"e""#, None),
+            (r#""slice":1"#, None),
+            (r#""labels":{"token":"t"}"#, None),
+            (r#""labels":{"provider":"p"}"#, None),
+            (r#""labels":{"endpoint":"other"}"#, None),
+        ] {
+            let (grant, body) = (Grant::default(), format!(r#"{{"endpoint":"e",{fields}}}"#));
+            let mut plain = PlainRequests::new(&grant);
+            assert_eq!(
+                plain.read_one(body.as_bytes()).map(|()| plain.inline_texts.concat()).as_deref(),
+                expected,
+                "{body}"
+            );
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads the subset of JSON that clients normally send. `None` leaves the body to the full parser, which explains any error.
+
+/// The unread part of a body.
+pub(super) struct Scanner<'a>(&'a str);
+
+impl<'a> Scanner<'a> {
+    /// Reads a whole body.
+    pub(super) fn read(body: &'a [u8], read: impl FnOnce(&mut Self) -> Option<()>) -> Option<()> {
+        let mut scanner = Self(str::from_utf8(body).ok()?);
+        read(&mut scanner)?;
+        scanner.peek().is_none().then_some(())
+    }
+
+    /// Reads an object. `member` gets each name, and reads the value.
+    #[inline]
+    pub(super) fn object(&mut self, mut member: impl FnMut(&mut Self, &'a str) -> Option<()>) -> Option<()> {
+        self.sequence(*b"{}", |this| {
+            let name = this.string()?;
+            this.token(b':')?;
+            member(this, name)
+        })
+    }
+
+    /// Reads items between two brackets.
+    #[inline]
+    pub(super) fn sequence(
+        &mut self,
+        [open, close]: [u8; 2],
+        mut item: impl FnMut(&mut Self) -> Option<()>,
+    ) -> Option<()> {
+        self.token(open)?;
+        if self.peek()? != close {
+            while item(self).map(|()| self.token(b','))?.is_some() {}
+        }
+        self.token(close)
+    }
+
+    /// A string without escapes.
+    #[inline]
+    pub(super) fn string(&mut self) -> Option<&'a str> {
+        self.token(b'"')?;
+        let text = self.take(self.0.bytes().position(|byte| byte == b'"' || byte == b'\\' || byte < b' ')?);
+        self.0 = self.0.strip_prefix('"')?;
+        Some(text)
+    }
+
+    /// The digits of an integer below 10¹⁹.
+    pub(super) fn digits(&mut self) -> Option<&'a str> {
+        let first = self.peek()?;
+        let length = self.0.bytes().take_while(u8::is_ascii_digit).count();
+        (length == 1 || first != b'0' && (2..=19).contains(&length)).then(|| self.take(length))
+    }
+
+    /// The value of a label.
+    #[inline]
+    pub(super) fn string_or_digits(&mut self) -> Option<&'a str> {
+        if self.peek()? == b'"' { self.string() } else { self.digits() }
+    }
+
+    /// The text of an object or array up to its closing bracket, unchecked.
+    pub(super) fn nested(&mut self, open: u8) -> Option<&'a str> {
+        self.peek().filter(|first| *first == open)?;
+        let (mut depth, mut is_quoted) = (0_usize, false);
+        for (place, byte) in self.0.bytes().enumerate() {
+            match byte {
+                b'\\' => return None,
+                b'"' => is_quoted = !is_quoted,
+                _ if is_quoted => {}
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' if depth == 1 => return Some(self.take(place + 1)),
+                b'}' | b']' => depth -= 1,
+                _ => {}
+            }
+        }
+        None
+    }
+
+    #[inline]
+    fn token(&mut self, expected: u8) -> Option<()> {
+        (self.peek()? == expected).then(|| self.0 = &self.0[1..])
+    }
+
+    /// Skips whitespace, and returns the next byte.
+    #[inline]
+    fn peek(&mut self) -> Option<u8> {
+        loop {
+            match *self.0.as_bytes().first()? {
+                b' ' | b'\t' | b'\n' | b'\r' => self.0 = &self.0[1..],
+                byte => return Some(byte),
+            }
+        }
+    }
+
+    #[inline]
+    fn take(&mut self, length: usize) -> &'a str {
+        let taken;
+        (taken, self.0) = self.0.split_at(length);
+        taken
+    }
+}

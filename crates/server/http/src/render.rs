@@ -1,0 +1,196 @@
+//! From verdicts to bytes. The buffers are reused, so a warm connection allocates nothing.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use tollgate_api::headers::{
+    PolicyItem, RATE_LIMIT, RATE_LIMIT_POLICY, StateItem, push_rate_limit, push_rate_limit_policy,
+};
+use tollgate_api::{AcquireAnswer, LimitAnswer, Problem};
+use tollgate_limiter::{Algorithm, BucketStatus, Limit};
+use tollgate_node::{Verdict, VerdictView};
+
+use crate::respond::{FullResponse, JSON, RETRY_AFTER, millis};
+
+/// Units that draft-ietf-httpapi-ratelimit-headers registers beside requests. A header names no other.
+const REGISTERED_UNITS: [&str; 2] = ["content-bytes", "concurrent-requests"];
+
+/// Sizes of the usual response to one request.
+pub(crate) const ANSWER_BYTES: usize = 320;
+const HEADER_BYTES: usize = 128;
+
+type LimitVerdict<'a> = tollgate_node::LimitVerdict<&'a Arc<Limit>>;
+
+/// A response, and the document of the verdict that is being written to it.
+pub(crate) struct Renderer {
+    pub(crate) response: FullResponse,
+    pub(crate) document: AcquireAnswer,
+}
+
+impl Default for Renderer {
+    fn default() -> Self {
+        let document = AcquireAnswer {
+            allowed: false,
+            remaining: None,
+            retry_after_ms: None,
+            reset_after_ms: 0,
+            degraded: false,
+            limits: Vec::new(),
+            reservation: None,
+            ttl_ms: None,
+            slice: None,
+        };
+        Self { response: FullResponse::default(), document }
+    }
+}
+
+impl Renderer {
+    /// Sets the document to a verdict without a reservation or slice.
+    pub(crate) fn describe(&mut self, verdict: VerdictView<'_>) {
+        let (document, status) = (&mut self.document, most_restrictive(verdict).map(|limit| limit.status));
+        (document.allowed, document.degraded) = (verdict.allowed, verdict.degraded);
+        document.remaining = status.map(|status| status.remaining);
+        document.retry_after_ms = status.map_or(Some(0), |status| retry_after_ms(verdict.allowed, &status));
+        document.reset_after_ms = status.map_or(0, |status| millis(status.reset_after_ns));
+        (document.reservation, document.ttl_ms, document.slice) = (None, None, None);
+
+        document.limits.truncate(verdict.limits.len());
+        for (index, decided) in verdict.limits.iter().enumerate() {
+            match document.limits.get_mut(index) {
+                // All threads share the reference count of a name, so the name of the last verdict is kept.
+                Some(last) if std::ptr::eq(&*last.name, decided.limit.name.as_str()) => update(last, decided),
+                Some(last) => *last = limit_answer(decided),
+                None => document.limits.push(limit_answer(decided)),
+            }
+        }
+    }
+
+    /// Like [`Renderer::describe`], with the token of a reservation if there is one.
+    pub(crate) fn describe_reserved(&mut self, verdict: &Verdict, reservation: Option<String>) {
+        verdict.view(|verdict| self.describe(verdict));
+        self.document.ttl_ms = reservation.is_some().then(|| millis(verdict.ttl_ns));
+        self.document.reservation = reservation;
+    }
+
+    /// Makes the document of this verdict the whole response.
+    pub(crate) fn respond(&mut self, verdict: VerdictView<'_>) {
+        let Self { response, document } = self;
+        response.reset(StatusCode::OK, JSON);
+        response.body.reserve(ANSWER_BYTES);
+        response.headers.reserve(HEADER_BYTES);
+        write_rate_limits(response, verdict);
+        if document.allowed {
+            return document.write_json(&mut response.body);
+        }
+
+        (response.status, response.media_type) = (StatusCode::TOO_MANY_REQUESTS, Problem::MEDIA_TYPE);
+        if let Some(wait_ms) = document.retry_after_ms {
+            response.header(RETRY_AFTER).push_str(itoa::Buffer::new().format(wait_ms.div_ceil(1_000)));
+        }
+        document.write_result_json(&mut response.body);
+    }
+}
+
+/// The response to a request that was decided.
+pub(crate) fn verdict_response(verdict: &Verdict, reservation: Option<String>) -> FullResponse {
+    let mut renderer = Renderer::default();
+    renderer.describe_reserved(verdict, reservation);
+    verdict.view(|verdict| renderer.respond(verdict));
+    renderer.response
+}
+
+fn retry_after_ms(allowed: bool, status: &BucketStatus) -> Option<u64> {
+    if allowed { Some(0) } else { wait_ms(status) }
+}
+
+/// Retry delay in milliseconds; `None` for a ban.
+pub(crate) fn wait_ms(status: &BucketStatus) -> Option<u64> {
+    (status.retry_after_ns != BucketStatus::NEVER).then(|| millis(status.retry_after_ns))
+}
+
+/// Of the limits that are enforced, the one that a client should heed: of those that deny the one that denies longest, else the one
+/// with the least left. A limit in shadow only where there is no other.
+fn most_restrictive(verdict: VerdictView<'_>) -> Option<&LimitVerdict<'_>> {
+    let rank = |limit: &&LimitVerdict<'_>| {
+        let denies = !limit.allowed && !limit.limit.shadow;
+        let wait_ns = if denies { limit.status.retry_after_ns } else { 0 };
+        let left = std::cmp::Reverse(limit.status.remaining);
+        (!limit.limit.shadow, denies, wait_ns, left, limit.status.reset_after_ns)
+    };
+    verdict.limits.iter().filter(|limit| !limit.is_undecided).max_by_key(rank)
+}
+
+fn limit_answer(verdict: &LimitVerdict<'_>) -> LimitAnswer {
+    let mut shown = LimitAnswer {
+        name: verdict.limit.name.shared(),
+        unit: None,
+        allowed: false,
+        limit: 0,
+        remaining: 0,
+        retry_after_ms: None,
+        reset_after_ms: 0,
+        shard: 0,
+        shadow: false,
+        undecided: false,
+    };
+    update(&mut shown, verdict);
+    shown
+}
+
+/// Sets everything but the name.
+fn update(shown: &mut LimitAnswer, verdict: &LimitVerdict<'_>) {
+    let LimitVerdict { limit, allowed, status, is_undecided, shard } = *verdict;
+    (shown.unit, shown.shadow, shown.shard) = (limit.unit.shared(), limit.shadow, shard);
+    (shown.allowed, shown.undecided) = (allowed, is_undecided);
+    (shown.limit, shown.remaining) = (status.limit, status.remaining);
+    (shown.retry_after_ms, shown.reset_after_ms) = (retry_after_ms(allowed, &status), millis(status.reset_after_ns));
+}
+
+/// The fields of draft-ietf-httpapi-ratelimit-headers; none where no limit was asked.
+fn write_rate_limits(response: &mut FullResponse, verdict: VerdictView<'_>) {
+    let limits = || verdict.limits.iter().filter(|limit| !limit.is_undecided);
+    if limits().next().is_none() {
+        return;
+    }
+
+    let policies = limits().map(|limit| PolicyItem {
+        name: limit.limit.name.as_str(),
+        quota: limit.status.limit,
+        unit: Some(limit.limit.unit.as_str()).filter(|unit| REGISTERED_UNITS.contains(unit)),
+        window_seconds: window_seconds(&limit.limit.algorithm),
+    });
+
+    let states = limits().map(|limit| StateItem {
+        name: limit.limit.name.as_str(),
+        remaining: limit.status.remaining,
+        reset_after_ms: more_quota_after_ms(limit),
+    });
+
+    push_rate_limit_policy(response.header(RATE_LIMIT_POLICY), policies);
+    push_rate_limit(response.header(RATE_LIMIT), states);
+}
+
+/// The parameter `t`: the time until more quota is available. `None` for a ban.
+fn more_quota_after_ms(decided: &LimitVerdict<'_>) -> Option<u64> {
+    let BucketStatus { limit, remaining, reset_after_ns, .. } = decided.status;
+    match decided.limit.algorithm {
+        _ if !decided.allowed => wait_ms(&decided.status),
+        // Units return one by one. The later ones take a known time.
+        Algorithm::TokenBucket(pace) if remaining < limit => {
+            let later_ns = i128::from(limit - remaining - 1) * i128::from(pace.per_ns()) / i128::from(pace.rate());
+            Some(millis(reset_after_ns.saturating_sub(later_ns.try_into().unwrap_or(i64::MAX)).max(1)))
+        }
+        _ => Some(millis(reset_after_ns)),
+    }
+}
+
+/// The window of a quota in whole seconds, rounded up. Permits have none: they return when they are settled.
+fn window_seconds(algorithm: &Algorithm) -> Option<u64> {
+    match algorithm {
+        Algorithm::Concurrency { .. } => None,
+        Algorithm::TokenBucket(_)
+        | Algorithm::LeakyBucket(_)
+        | Algorithm::SlidingWindow(_)
+        | Algorithm::FixedWindow(..) => Some(algorithm.window_ns().unsigned_abs().div_ceil(1_000_000_000)),
+    }
+}

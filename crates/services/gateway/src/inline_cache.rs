@@ -1,0 +1,76 @@
+//! Converted inline limits by their JSON text. Clients send the same few texts with every request.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustc_hash::FxBuildHasher;
+use tokio::time::Instant;
+use tollgate_limiter::TenantId;
+use tollgate_node::InlineLimit;
+
+/// A text replaces the one in its slot. A miss costs one conversion.
+const SLOTS: usize = 1_024;
+const MAX_TEXT_BYTES: usize = 1_024;
+
+/// After this time a text is converted again, which renews its shapes.
+const LIFETIME: Duration = Duration::from_secs(1);
+
+pub(crate) struct InlineCache(Box<[Mutex<Option<Entry>>]>);
+
+struct Entry {
+    tenant: Option<TenantId>,
+    text: Box<str>,
+    expires: Instant,
+    limits: Arc<[InlineLimit]>,
+}
+
+impl Default for InlineCache {
+    fn default() -> Self {
+        Self((0..SLOTS).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl InlineCache {
+    /// The limits that a tenant means by a text. They depend on the labels of its tokens.
+    pub(crate) fn get(
+        &self,
+        tenant: Option<TenantId>,
+        text: &str,
+        now: Instant,
+        convert: impl FnOnce() -> Option<Vec<InlineLimit>>,
+    ) -> Option<Arc<[InlineLimit]>> {
+        let slot = &self.0[FxBuildHasher.hash_one((tenant, text)) as usize % SLOTS];
+        if let Some(entry) = &*slot.lock()
+            && (entry.tenant, &*entry.text) == (tenant, text)
+            && now < entry.expires
+        {
+            return Some(Arc::clone(&entry.limits));
+        }
+        let limits: Arc<[_]> = convert()?.into();
+        if text.len() <= MAX_TEXT_BYTES {
+            *slot.lock() =
+                Some(Entry { tenant, text: text.into(), expires: now + LIFETIME, limits: Arc::clone(&limits) });
+        }
+        Some(limits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_serves_only_its_tenant_and_text_until_it_expires() {
+        let (cache, now, owner) = (InlineCache::default(), Instant::now(), Some(TenantId::of("owner")));
+        cache.get(owner, "{}", now, || Some(Vec::new()));
+        let is_cached = |tenant, text: &str, at| cache.get(tenant, text, at, || None).is_some();
+
+        assert!(is_cached(owner, "{}", now));
+        assert!(!is_cached(owner, "{}", now + LIFETIME));
+        for other in 0..10 * SLOTS {
+            assert!(!is_cached(Some(TenantId::of(other)), "{}", now) && !is_cached(owner, &other.to_string(), now));
+        }
+    }
+}
