@@ -10,6 +10,7 @@
 
 mod action;
 mod admitted;
+mod allowance;
 mod bounds;
 mod check;
 mod leader;
@@ -22,6 +23,7 @@ mod witnesses;
 mod world;
 
 pub use action::{Action, Refund, Spend};
+pub use allowance::{AllowanceBug, AllowanceModel};
 pub use bounds::Bounds;
 pub use check::{Counterexample, Verified, falsify, verify};
 pub use model::EXACT;

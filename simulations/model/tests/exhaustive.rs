@@ -3,7 +3,7 @@
 //! Nothing but the bounds themselves limits what is looked at: no depth, no time, no number of states.
 #![expect(clippy::print_stdout, reason = "how many states there are is worth a look")]
 
-use tollgate_model::{Bounds, Rule, falsify, verify};
+use tollgate_model::{AllowanceBug, AllowanceModel, Bounds, Rule, falsify, verify};
 
 fn holds(bounds: Bounds) {
     let found = verify(bounds);
@@ -126,4 +126,16 @@ fn a_handover_has_to_stop_the_spending_first() {
 #[test]
 fn a_handover_has_to_commit_what_was_spent() {
     needs(Rule::HandoverCommitsArrivals, 16);
+}
+
+#[test]
+fn an_allowance_is_exact_and_each_deviation_is_not() {
+    use AllowanceBug::{CarriedIntoNextWindow, ForgottenAtTakeover, RenewedBeforeCommit, UsedWhileClosing};
+    for units in [1, 2] {
+        let is_exact = |bug| AllowanceModel { quota: 4, units, bug }.is_exact();
+        assert!(is_exact(None), "{units} units");
+        for bug in [ForgottenAtTakeover, RenewedBeforeCommit, CarriedIntoNextWindow, UsedWhileClosing] {
+            assert!(!is_exact(Some(bug)), "{bug:?} with {units} units");
+        }
+    }
 }
