@@ -1,5 +1,6 @@
 //! Runs that follow one sequence of steps which random faults would hardly ever produce. The seed varies their details.
 
+mod busy_quota;
 mod clean_restarts;
 mod mixed_limits;
 mod replaced_node;
@@ -24,6 +25,7 @@ pub(crate) enum Story {
     MixedLimits,
     TwoTenants,
     CleanRestarts,
+    BusyQuota,
 }
 
 impl Story {
@@ -35,6 +37,7 @@ impl Story {
             16 => Some(Self::MixedLimits),
             17 => Some(Self::TwoTenants),
             28 => Some(Self::CleanRestarts),
+            29 | 39 => Some(Self::BusyQuota),
             _ => None,
         }
     }
@@ -47,6 +50,7 @@ impl Story {
             Self::MixedLimits => (3, mixed_limits::run),
             Self::TwoTenants => (3, two_tenants::run),
             Self::CleanRestarts => (3, clean_restarts::run),
+            Self::BusyQuota => (3, busy_quota::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, founders, max_buckets, trace);

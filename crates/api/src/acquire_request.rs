@@ -52,7 +52,7 @@ pub struct AcquireRequest<'a> {
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and `shared_strict`. It has one
+    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. It has one
     /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
     /// anything else, such as `per` or the optional `name`, have separate buckets.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
@@ -192,7 +192,7 @@ pub struct ReserveRequest<'a> {
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and `shared_strict`. It has one
+    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. It has one
     /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
     /// anything else, such as `per` or the optional `name`, have separate buckets.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
@@ -235,6 +235,7 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("match", limit.matches.is_empty()),
         ("adaptive", !limit.adaptive),
         ("shared_strict", !limit.shared_strict),
+        ("max_loss", limit.max_loss.is_none()),
     ];
     match fields.into_iter().find(|(_, is_absent)| !is_absent) {
         Some((field, _)) => Err(FieldError::new(field, "is for limits of the cluster: leave it out")),

@@ -77,6 +77,11 @@ pub struct LimitDocument {
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_debt: Option<u64>,
+    /// The most units that a bucket may spend before they are committed. A failover under load costs every bucket that many. At most a tenth
+    /// of the burst or quota; absent: 1 %, and 0 for the unit `cost_micros`.
+    #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub max_loss: Option<u64>,
     /// Guarantee across the death of a node.
     #[serde(default)]
     pub consistency: Consistency,

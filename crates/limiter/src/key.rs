@@ -75,6 +75,9 @@ impl Key {
     /// Key of an empty slot of a [`crate::Table`]; no bucket has it.
     pub(crate) const VACANT: Self = Self([0, 0]);
 
+    /// The key under which a limit's table holds its allowances.
+    pub(crate) const ALLOWANCE: Self = Self([u64::MAX; 2]);
+
     /// The key of the bucket of `limit` for these label values, in the order of the limit's `by`.
     pub fn of_bucket(
         prefix: &str,

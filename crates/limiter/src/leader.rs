@@ -1,5 +1,6 @@
 //! Memory of a shard's leader: what it has spent of its grants.
 
+mod allowances;
 mod arrivals;
 mod bucket;
 mod budget;
@@ -24,6 +25,8 @@ pub use budget::Budget;
 pub use context::{AcquireOrigin, DecisionMode};
 pub use options::LeaderOptions;
 
+use self::allowances::Allowances;
+use crate::limits::Limits;
 use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
 use crate::{
@@ -113,6 +116,7 @@ pub struct Leader {
     inline_limits: InlineLimits,
     /// The owners of rationed buckets.
     owners: Owners,
+    allowances: Allowances,
 }
 
 impl Leader {
@@ -137,6 +141,7 @@ impl Leader {
             counting: Steps::default(),
             forgetting: Steps::default(),
             inline_limits: InlineLimits::default(),
+            allowances: Allowances::default(),
         }
     }
 
@@ -145,6 +150,17 @@ impl Leader {
         let is_capped = !Planted::CommitTimeWithoutCap.is_made();
         debug_assert!(commit_ns >= 0, "a commit takes time, and not {commit_ns} ns");
         self.options.commit_ns = if is_capped { commit_ns.min(MAX_COMMIT_NS) } else { commit_ns };
+    }
+
+    /// Sets whether the next [`Leader::proposal`] may hold allowances, and the limits whose `max_loss` bounds them.
+    /// A leader that is never permitted any commits every unit before it gives it.
+    pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
+        self.allowances.govern(limits, is_permitted, self.options.horizon_lead_ns);
+    }
+
+    /// Withdraws that permission. If it returns true, a proposal has to be committed before the limits can change.
+    pub fn close_allowances(&mut self) -> bool {
+        self.allowances.suspend()
     }
 
     /// Catches up with the state. `false` when this leadership is over: then nothing may be decided any more.
@@ -252,6 +268,7 @@ impl Leader {
             granted,
             wanted: &mut self.wanted,
             holding: &mut self.holding,
+            allowances: &mut self.allowances,
         };
 
         let decision = decide_by_algorithm(&mut context, &algorithm, spending);
@@ -500,6 +517,7 @@ impl Leader {
         mut shapes: Vec<LimitSpec>,
         removed: Vec<LimitId>,
     ) -> Command {
+        assert!(!self.close_allowances(), "the limits change under an open allowance");
         self.reshaping = Some(Reshaping::new(state, version, &shapes, &removed, stamp.at));
 
         // Replicas do not look up calendars: their time zone databases may differ.
@@ -524,7 +542,7 @@ impl Leader {
     /// Time from which [`Leader::proposal`] grants what buckets ask for ahead of their need; `None` if none does.
     pub fn next_early_proposal(&self) -> Option<ShardTime> {
         let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
-        self.wanted.is_any_bucket().then(|| self.proposed.plus(pause_ns))
+        self.wanted.patience_ns().map(|patience_ns| self.proposed.plus(pause_ns.max(patience_ns)))
     }
 
     /// Time until which [`Leader::proposal`] can be put off, so that one entry takes more settlements; `None` if a request waits for the next one.
@@ -547,7 +565,7 @@ impl Leader {
 
         let horizon = self.due_horizon(state, stamp.at);
         let is_early = self.next_early_proposal().is_some_and(|next| stamp.at < next);
-        if is_early && horizon.is_none() && !self.wanted.is_urgent() {
+        if is_early && horizon.is_none() && !self.wanted.is_urgent() && !self.allowances.is_closing_due() {
             return None;
         }
 
@@ -562,7 +580,8 @@ impl Leader {
                 continue;
             };
 
-            let bucket = Bucket { id, granted, is_reset: self.wanted.is_resetting(id) };
+            let headroom = self.allowances.headroom(id.limit, &granted.algorithm, self.options.horizon_lead_ns);
+            let bucket = Bucket { id, granted, headroom, is_reset: self.wanted.is_resetting(id) };
             spending.grants_for(&mut grants, &bucket, want, &self.options, id.limit.covered(covered), stamp.at);
             if want.units > granted.algorithm.capacity() / 10 {
                 self.wanted.ask_for_much(id);
@@ -570,6 +589,7 @@ impl Leader {
         }
 
         self.lower_unused(state, stamp.at, &mut grants);
+        self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
 
         // Ceilings that stand too high are lowered in passing.
         for id in self.wanted.take_trims(!grants.is_empty()) {
@@ -594,7 +614,8 @@ impl Leader {
         for id in self.wanted.take_unused() {
             // The limit may have gone meanwhile.
             let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
-            match spending.lowered(granted, id.key, id.limit.covered(state.horizon()), &self.options, now) {
+            let most = self.allowances.headroom(id.limit, &granted.algorithm, self.options.horizon_lead_ns).most;
+            match spending.lowered(granted, id.key, most, id.limit.covered(state.horizon()), &self.options, now) {
                 Lowered::None => {}
                 Lowered::Ceiling(ceiling) => {
                     grants.ceilings.push((id, ceiling));
@@ -613,6 +634,7 @@ impl Leader {
     /// or not it asked in time for that command. Returns the buckets to which permits have come back.
     pub fn grants_committed(&mut self, state: &State) -> Vec<BucketId> {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
+        self.allowances.committed();
         let Committed { released, spare } = self.wanted.grants_committed();
         for id in spare {
             if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
@@ -667,6 +689,7 @@ impl Leader {
     /// Looks after the shard once a second: forgets resets and buckets in memory, and has the group forget some where the node is nearly
     /// full, whether or not anybody asks for any.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
+        self.allowances.tick();
         if self.reshaping.is_none() {
             self.resets.forget(now);
             self.sweep_inline(state, now);
@@ -743,7 +766,7 @@ impl Leader {
             // The leader has entries for those in flight already.
             let (asked, in_flight) = self.wanted.new_buckets(id);
             let known = known.saturating_sub(in_flight);
-            let buckets = granted.buckets().max(known) + asked + in_flight;
+            let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + asked + in_flight;
             holding = holding.with_buckets(buckets as u64, budget.bucket_bytes(&granted.algorithm));
         }
         budget.replace(&mut self.holding, holding);
@@ -770,6 +793,11 @@ impl Leader {
         let handed = self.handed(state, stamp.at).parts(most).into_iter();
         let handed = handed.map(|handed| Grants { handed, ..Grants::default() });
         commands.extend(rest.chunks(most).into_iter().chain(handed).map(grant));
+        if self.close_allowances() {
+            let mut closing = Grants::default();
+            self.allowances.propose(&mut closing, state, stamp.at, self.options.horizon_lead_ns);
+            commands.push(grant(closing));
+        }
         commands.push(Command::HandOver { leadership, stamp });
         commands
     }

@@ -1,5 +1,7 @@
 //! A limit: which requests it matches, what it counts by, and how.
 
+mod stored;
+
 use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
@@ -84,6 +86,7 @@ impl fmt::Display for LimitName {
 
 /// A named rule.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "stored::StoredLimit", into = "stored::StoredLimit")]
 pub struct Limit {
     /// Its name, unique in the cluster.
     pub name: LimitName,
@@ -116,6 +119,8 @@ pub struct Limit {
     pub reservation_ttl_ns: i64,
     /// The most units that a settlement may charge beyond what was reserved; `None` for ten times what a bucket holds.
     pub max_debt: Option<u64>,
+    /// The most units that a bucket may spend before they are committed; `None` for the default of [`Limit::max_loss`].
+    pub max_loss: Option<u64>,
     /// Slices for clients; `None` if each request is decided here.
     pub slices: Option<ClientSlices>,
 }
@@ -146,8 +151,15 @@ impl Limit {
             shadow: false,
             reservation_ttl_ns: Self::RESERVATION_TTL_NS,
             max_debt: None,
+            max_loss: None,
             slices: None,
         }
+    }
+
+    /// The most units that a bucket may spend before they are committed, which a failover under load costs every bucket.
+    /// The default is 1 % of the capacity, and 0 for money.
+    pub fn max_loss(&self) -> u64 {
+        self.max_loss.unwrap_or(if self.unit.as_str() == "cost_micros" { 0 } else { self.algorithm.capacity() / 100 })
     }
 
     /// The most units that a settlement may charge beyond what was reserved; `None` where it charges none, as with permits.

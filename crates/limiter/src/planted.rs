@@ -123,6 +123,12 @@ tollgate_planted_bugs::planted! {
     ShadowSkipsHolds = "shadow-skips-holds",
     /// A request that is decided where it was read passes the queue of its bucket.
     DirectOvertakes = "direct-overtakes",
+    /// A new leader does not count an open allowance as spent.
+    AllowanceForgotten = "allowance-forgotten",
+    /// A bucket's allowance is renewed when its usage is proposed, before the commit.
+    AllowanceRenewedEarly = "allowance-renewed-early",
+    /// An allowance is used in windows that the committed one does not reach.
+    AllowanceCarriedOver = "allowance-carried-over",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{Handed, Reset};
-pub(crate) use limit_state::LimitState;
+pub(crate) use limit_state::{Allowance, LimitState};
 
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
@@ -208,6 +208,7 @@ impl State {
     }
 
     fn take_over(&mut self, stamp: Stamp, node: u64) -> Applied {
+        let last_entry = self.stamp.at;
         self.advance(stamp);
         self.leadership += 1;
 
@@ -229,6 +230,7 @@ impl State {
             let horizon = if is_ignored { ShardTime::MIN } else { self.horizon };
             let reach = if is_own { limit.spent_until(now) } else { ShardTime::MAX };
             limit.take_over(id.covered(horizon.min(reach)));
+            limit.forfeit_allowance(last_entry, self.horizon);
         }
 
         self.assert_consistent();

@@ -221,6 +221,11 @@ impl WindowUse {
         self.slices.iter().fold(0, |sum, slice| sum.saturating_add(slice.units))
     }
 
+    /// The start and the units of each slice.
+    pub(crate) fn by_slice(&self) -> impl Iterator<Item = (ShardTime, u64)> {
+        self.slices.iter().map(|slice| (slice.start, slice.units))
+    }
+
     /// Units spent in the slice that begins at `start`.
     pub(crate) fn units_in(&self, start: ShardTime) -> u64 {
         self.slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)

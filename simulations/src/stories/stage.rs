@@ -23,6 +23,8 @@ pub(super) struct Stage {
     pub(super) world: World,
     /// The events of the last millisecond.
     pub(super) events: Vec<(NodeId, Event)>,
+    /// The entries that shards have proposed.
+    pub(super) proposals: u64,
     outcome: Outcome,
 }
 
@@ -44,7 +46,7 @@ impl Stage {
             faults: BTreeMap::new(),
             judged: Vec::new(),
         };
-        Self { world, events: Vec::new(), outcome }
+        Self { world, events: Vec::new(), proposals: 0, outcome }
     }
 
     pub(super) fn finish(self, violation: Option<Violation>) -> Outcome {
@@ -54,6 +56,8 @@ impl Stage {
     pub(super) fn pass(&mut self, span: Ms) {
         for _ in 0..span {
             self.events = self.world.step();
+            self.proposals +=
+                self.events.iter().filter(|(_, event)| matches!(event, Event::Proposed { .. })).count() as u64;
             self.outcome.takeovers +=
                 self.events.iter().filter(|(_, event)| matches!(event, Event::TookOver { .. })).count() as u64;
         }

@@ -185,7 +185,7 @@ prop_compose! {
         let [monthly, eventual, deny, shadow, adaptive, shared_strict] = choices;
         LimitDocument {
 source: None,
-            name, prefix, matches, unit, by, algorithm, requests_per_minute, rate, per, burst_limit, ttl, max_debt, shadow, adaptive,
+            name, prefix, matches, unit, by, algorithm, requests_per_minute, rate, per, burst_limit, ttl, max_debt, max_loss: None, shadow, adaptive,
             shared_strict,
             calendar: monthly.then_some(Calendar("utc".into())),
             consistency: if eventual { Consistency::Eventual } else { Consistency::Exact },

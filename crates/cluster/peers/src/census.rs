@@ -73,8 +73,10 @@ struct Known {
     awaited: BTreeSet<NodeId>,
     /// The last answer of each peer, with the time of its request; `None` from an older release.
     answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
-    /// Peers with an earlier [`REVISION`]. An upgraded peer reports its revision when it starts.
+    /// Peers of version 0.2.0. An upgraded peer reports its revision when it starts.
     older: BTreeSet<NodeId>,
+    /// Peers that last reported at least this [`REVISION`].
+    current: BTreeSet<NodeId>,
     wall_clocks: WallClocks,
     owed_shards: Vec<ShardId>,
     fill: Fill,
@@ -141,6 +143,12 @@ impl Census {
         self.has_older_peer.load(Ordering::Relaxed)
     }
 
+    /// Returns whether each of these nodes has just reported at least this [`REVISION`]. One that is down may return as an older release.
+    pub fn are_current(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
+        let (reports, known) = (self.reports(), self.known.lock());
+        nodes.all(|node| node == self.me || reports.contains_key(&node) && known.current.contains(&node))
+    }
+
     /// The peers that this node has checked in with.
     pub fn checked_peers(&self) -> Vec<NodeId> {
         self.known.lock().checked.iter().copied().collect()
@@ -160,6 +168,11 @@ impl Census {
     pub fn note_revision(&self, peer: NodeId, revision: u32) {
         let mut known = self.known.lock();
         if revision < REVISION {
+            known.current.remove(&peer);
+        } else {
+            known.current.insert(peer);
+        }
+        if revision == 0 {
             known.older.insert(peer);
         } else {
             known.older.remove(&peer);
@@ -305,9 +318,11 @@ impl Census {
         let has_extensions = nodes.contains(&self.me) && leads_ns.len() == nodes.len();
         let mut known = self.known.lock();
         known.older.retain(|node| nodes.contains(node));
+        known.current.retain(|node| nodes.contains(node));
+        let has_allowances = nodes.contains(&self.me) && known.current.len() + 1 == nodes.len();
         self.has_older_peer.store(!known.older.is_empty(), Ordering::Relaxed);
         let wall_lead_ns = known.wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
-        self.agreement.store(Arc::new(Agreement { has_extensions, wall_lead_ns }));
+        self.agreement.store(Arc::new(Agreement { has_extensions, has_allowances, wall_lead_ns }));
     }
 
     async fn save(&self) -> Result<(), StorageError> {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 pub const VERSION: u8 = 11;
 
 /// Counts the sets of variants that were added to this version since 0.2.0. A node writes them only while all nodes read them.
-pub const EXTENSIONS: u32 = 1;
+pub const EXTENSIONS: u32 = 2;
 
 /// The most bytes that a decoder allocates for, whatever a frame or an entry claims.
 const MAX_DECODED_BYTES: usize = 1 << 30;

@@ -62,6 +62,18 @@ pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, Fie
     named_limit(name, document)
 }
 
+fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<u64>, FieldError> {
+    let (most, reason) = match algorithm {
+        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => (0, "this algorithm commits every unit first"),
+        _ if is_ban(document) => return Ok(document.max_loss),
+        _ => (algorithm.capacity() / 10, "a tenth of the burst or quota"),
+    };
+    match document.max_loss {
+        Some(units) if units > most => Err(FieldError::new("max_loss", format!("must be at most {most}: {reason}"))),
+        max_loss => Ok(max_loss),
+    }
+}
+
 fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, FieldError> {
     // Ranges are checked before any figure is converted, so the conversions below cannot overflow.
     document.validate()?;
@@ -82,6 +94,7 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         shadow: document.shadow,
         reservation_ttl_ns: reservation_ttl_ns(document, algorithm)?,
         max_debt: document.max_debt,
+        max_loss: max_loss_of(document, algorithm)?,
         slices: slices_of(document, algorithm)?,
     })
 }

@@ -232,6 +232,7 @@ fn what_is_absent_has_the_documented_default() {
         shadow: false,
         reservation_ttl_ns: 600 * SECOND_NS,
         max_debt: None,
+        max_loss: None,
         slices: None,
     };
     assert_eq!(limit("rate: 5, per: 1s"), expected);
@@ -368,7 +369,7 @@ prop_compose! {
             by: by.into_iter().collect(),
             consistency: if eventual { Consistency::Eventual } else { Consistency::Exact },
             reservation_ttl_ns: permit_ttl_ns.unwrap_or(ttl_ms * 1_000_000),
-            max_debt,
+            max_debt, max_loss: None,
             slices: None,
         }
     }

@@ -20,6 +20,7 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
         by: limit.by.clone(),
         ttl: Some(period_of(limit.reservation_ttl_ns)),
         max_debt: limit.max_debt,
+        max_loss: limit.max_loss,
         consistency: consistency_document(limit.consistency),
         on_unavailable: on_unavailable_document(limit.on_unavailable),
         shadow: limit.shadow,

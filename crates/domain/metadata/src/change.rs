@@ -98,6 +98,9 @@ pub enum ChangeFailure {
     /// The group has stopped on the node that leads it, whose disk has failed.
     #[error("group 0 has stopped on the node that leads it")]
     GroupStopped,
+    /// A member may not be able to decode the change. This is never sent to another node.
+    #[error("the first `max_loss` can be set only while every node is up and runs a version that knows it")]
+    OlderPeer,
 }
 
 /// The applied change, unless it had no effect.

@@ -22,6 +22,8 @@ pub struct Context<'a> {
 pub struct Agreement {
     /// All nodes read the extensions of the encoding.
     pub has_extensions: bool,
+    /// All nodes would count an allowance at a takeover, and read `max_loss`.
+    pub has_allowances: bool,
     /// Lead of the wall clocks of a majority over this node's monotonic clock, in nanoseconds; `None` while they differ.
     pub wall_lead_ns: Option<i64>,
 }

@@ -350,16 +350,19 @@ impl<W: Waiter> Shard<W> {
 
     /// The command that is due.
     fn due(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
-        let Context { state, limits, .. } = *leading.context;
-        if limits.version() > state.limits_version() {
+        let Context { state, limits, agreement, .. } = *leading.context;
+        leading.leader.permit_allowances(limits, agreement.has_allowances);
+        if limits.version() > state.limits_version() && !leading.leader.close_allowances() {
             return leading.follow_limits(stamp, self.options.leader.horizon_lead_ns);
         }
 
         if self.calendars == Calendars::Due {
-            let command = leading.correct_calendars(stamp);
-            self.calendars = if command.is_some() { Calendars::Correcting } else { Calendars::Checked };
-            if command.is_some() {
-                return command;
+            let shapes = leading.corrected_calendars();
+            if shapes.is_empty() {
+                self.calendars = Calendars::Checked;
+            } else if !leading.leader.close_allowances() {
+                self.calendars = Calendars::Correcting;
+                return Some(leading.leader.amend(state, stamp, state.limits_version(), shapes, Vec::new()));
             }
         }
 

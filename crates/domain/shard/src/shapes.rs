@@ -27,12 +27,11 @@ impl<'a> Leading<'a> {
         Some(self.leader.amend(state, stamp, limits.version(), shapes, removed))
     }
 
-    /// The command that sets calendars by the wall clock; `None` if all are right. What was spent counts on in the corrected window.
-    pub(crate) fn correct_calendars(&mut self, stamp: Stamp) -> Option<Command> {
+    /// The limits whose calendars differ from the wall clock, corrected. What was spent counts on in the corrected window.
+    pub(crate) fn corrected_calendars(&self) -> Vec<LimitSpec> {
         let (state, shape) = (self.state(), self.shaper());
         let shapes = state.calendar_limits().map(|(id, algorithm)| shape(id, algorithm));
-        let shapes: Vec<_> = shapes.filter(|shape| !state.counts_by(shape)).collect();
-        (!shapes.is_empty()).then(|| self.leader.amend(state, stamp, state.limits_version(), shapes, Vec::new()))
+        shapes.filter(|shape| !state.counts_by(shape)).collect()
     }
 
     /// A function that gives a limit as this shard is to count it.

@@ -363,8 +363,11 @@ impl Runner for Script {
             }
             // All nodes are of this release, and their wall clocks so much ahead.
             "agree" => {
-                self.agreement =
-                    Agreement { has_extensions: true, wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?) };
+                self.agreement = Agreement {
+                    has_extensions: true,
+                    has_allowances: true,
+                    wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?),
+                };
                 Ok(String::new())
             }
             "lose_node" => {

@@ -1,5 +1,6 @@
 //! A bucket with its grants.
 
+use super::allowances::Headroom;
 use crate::state::LimitState;
 use crate::window::SliceGrant;
 use crate::{BucketId, ShardTime};
@@ -10,6 +11,7 @@ pub(super) struct Bucket<'a> {
     pub(super) granted: &'a LimitState,
     /// Its grants are forgotten by the very entry that is being made.
     pub(super) is_reset: bool,
+    pub(super) headroom: Headroom,
 }
 
 impl Bucket<'_> {

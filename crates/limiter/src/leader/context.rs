@@ -2,10 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::allowances::Allowances;
 use super::budget::Holding;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use super::shares::Owners;
+use crate::planted::Planted;
 use crate::state::LimitState;
 use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt, TenantId};
 
@@ -44,6 +46,7 @@ pub(super) struct DecisionContext<'a> {
     pub(super) granted: &'a LimitState,
     pub(super) wanted: &'a mut PendingGrants,
     pub(super) holding: &'a mut Holding,
+    pub(super) allowances: &'a mut Allowances,
 }
 
 impl DecisionContext<'_> {
@@ -70,6 +73,40 @@ impl DecisionContext<'_> {
         }
     }
 
+    /// Returns whether the request takes its units if they fit.
+    pub(super) fn takes(&self) -> bool {
+        self.mode != DecisionMode::Check
+    }
+
+    pub(super) fn note_load(&mut self) {
+        self.allowances.note(self.ask.bucket, self.ask.cost);
+    }
+
+    /// The longest time before a commit that no request is waiting for. It is well within half of the horizon's lead.
+    pub(super) fn patience_ns(&self) -> i64 {
+        self.options.horizon_lead_ns / 4
+    }
+
+    /// Spends from an `allowance` if it covers all that would then be `uncommitted`. Both have the same unit.
+    pub(super) fn draw_on_allowance(&mut self, uncommitted: i128, allowance: i128, is_new: bool) -> bool {
+        let bucket = self.ask.bucket;
+        let is_covered =
+            uncommitted <= allowance || Planted::AllowanceRenewedEarly.is_made() && self.wanted.is_in_flight(bucket);
+        if allowance == 0 || !is_covered || !(self.wanted.has_room() || self.mode == DecisionMode::Checked) {
+            return false;
+        }
+        if self.takes() {
+            self.note_load();
+
+            // A bucket that keeps spending gets a grant of its own before the allowance runs out.
+            if uncommitted > allowance / 2 && self.wanted.is_wanted(bucket) {
+                self.wanted.ask_early(bucket);
+            }
+            self.wanted.commit_behind(bucket, is_new, self.patience_ns());
+        }
+        true
+    }
+
     /// Counts a bucket that nothing was known of.
     pub(super) fn claim_room(&mut self) {
         let budget = &self.options.budget;
@@ -92,6 +129,7 @@ impl DecisionContext<'_> {
             self.claim_room();
             self.wanted.count_new_bucket(bucket.limit);
         }
+        self.note_load();
         let waited_for = self.wanted.units_waited_for(bucket);
         let units = if fits(waited_for.saturating_add(self.ask.cost)) { self.ask.cost } else { 0 };
         self.wanted.wait_for(bucket, units, self.ask.usable_ns);

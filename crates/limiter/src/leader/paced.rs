@@ -1,7 +1,8 @@
 //! Decisions on the virtual time axis: token bucket and leaky bucket.
 
+use super::allowances::Headroom;
 use super::arrivals::Arrivals;
-use super::context::{DecisionContext, DecisionMode};
+use super::context::DecisionContext;
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;
@@ -51,13 +52,13 @@ impl DecisionContext<'_> {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        if !self.draw_on_grant(pace, pace.at(end)) {
+        if !self.draw_on_grant(pace, pace.at(end), is_new) {
             let last_use = self.last_use(pace);
             let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
             return self.wait_for_grant(is_new, fits);
         }
 
-        if self.mode == DecisionMode::Check {
+        if !self.takes() {
             return self.admitted(self.paced_status(pace, passing, arrival, 0), 0, SpentAt::Nothing);
         }
         if is_new {
@@ -109,7 +110,7 @@ impl DecisionContext<'_> {
 
     /// True if the leader has the right to spend up to `end`; asks for more before that runs out. A bucket that earns no
     /// unit within a horizon is asked for only when a request waits: it is used so rarely that its memory counts more.
-    fn draw_on_grant(&mut self, pace: Pace, end: ShardTime) -> bool {
+    fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, is_new: bool) -> bool {
         // Most are far within the horizon, and nothing else is looked at.
         let bucket = self.ask.bucket;
         if self.horizon.since(end) >= most_a_grant_ns(pace, self.options.commit_ns) / 2 {
@@ -117,25 +118,48 @@ impl DecisionContext<'_> {
         }
 
         // A ceiling that is being lowered counts as the lower one.
+
+        let ceiling = self.granted.ceiling(bucket.key).map(|ceiling| self.wanted.untrimmed(bucket, ceiling));
+        let right = ceiling.unwrap_or(ShardTime::MIN).max(self.horizon);
+        let allowance =
+            if self.now <= self.horizon { pace.span(self.allowances.units(bucket.limit, self.now)) } else { 0 };
+        if end <= right {
+            if self.takes() && uses_horizon(pace, self.options) {
+                self.ask_ahead(pace, end, right, pace.ceil_ns(allowance));
+            }
+            return true;
+        }
+        if self.draw_on_allowance(pace.ticks(end) - pace.ticks(right.max(self.granted.floor())), allowance, is_new) {
+            return true;
+        }
+
+        let passes = !self.needs_grant() || Planted::SpendsBeforeCommit.is_made();
+        if passes && self.takes() {
+            self.note_load();
+            self.wanted.catch_up(bucket);
+        }
+        passes
+    }
+
+    /// Requests the next grant of a bucket that has spent up to `end`, before its `right` runs out.
+    fn ask_ahead(&mut self, pace: Pace, end: ShardTime, right: ShardTime, allowance_ns: i64) {
+        let bucket = self.ask.bucket;
+        let Headroom { least, .. } =
+            self.allowances.headroom(bucket.limit, &self.granted.algorithm, self.options.horizon_lead_ns);
         let units = units_a_grant(pace, pace.ticks(end), self.options, self.now);
         let grantable_ns = latest_ceiling(pace, self.options, self.now).since(end).max(0);
         let reserve_ns = pace.ceil_ns(pace.span(units)).min(grantable_ns) / 2;
-        let ceiling = self.granted.ceiling(bucket.key).map(|ceiling| self.wanted.untrimmed(bucket, ceiling));
-        let right = ceiling.unwrap_or(ShardTime::MIN).max(self.horizon);
-        if end > right && self.needs_grant() && !Planted::SpendsBeforeCommit.is_made() {
-            return false;
-        }
 
-        if self.mode == DecisionMode::Check {
-            return true;
-        }
-        if end > right {
-            self.wanted.catch_up(bucket);
-        } else if uses_horizon(pace, self.options) && right.since(end) < reserve_ns {
-            self.wanted.ask_early(bucket);
-        }
-
-        true
+        // A slow bucket is topped up in an entry that many share.
+        let patience_ns = if right.since(end) < pace.ceil_ns(pace.span(least)) {
+            pace.interval_ns() / 4
+        } else if right.since(end).saturating_add(allowance_ns) < reserve_ns {
+            0
+        } else {
+            return;
+        };
+        self.note_load();
+        self.wanted.ask_within(bucket, patience_ns);
     }
 
     fn paced_status(&self, pace: Pace, passing: Passing, arrival: Ticks, retry_after_ns: i64) -> BucketStatus {
@@ -178,19 +202,20 @@ fn uses_horizon(pace: Pace, options: &LeaderOptions) -> bool {
     pace.interval_ns() <= options.horizon_lead_ns
 }
 
-/// The lower ceiling of a bucket that has more granted than it spends and than the horizon covers, by more than a tenth of the burst: what
+/// The lower ceiling of a bucket that has more granted than it spends and than the horizon covers, by more than `most_unused` units: what
 /// would be granted now if nobody waited. `None` when it is not more than that, which a crash may cost.
 pub(super) fn lowered_ceiling(
     pace: Pace,
     arrival: Ticks,
     ceiling: ShardTime,
+    most_unused: u64,
     horizon: ShardTime,
     options: &LeaderOptions,
     now: ShardTime,
 ) -> Option<ShardTime> {
     let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
-    let most = pace.end(arrival.max(pace.ticks(horizon)), by, (pace.burst() / 10).max(1));
-    (pace.ticks(ceiling) > most).then(|| ceiling_for(pace, arrival, (0, 0), options, now))
+    let most = pace.end(arrival.max(pace.ticks(horizon)), by, most_unused);
+    (pace.ticks(ceiling) > most).then(|| ceiling_for(pace, arrival, (0, 0), options, now).min(pace.at(most)))
 }
 
 /// The latest ceiling that is of use: a bucket that spends all its burst in 20 commits from now reaches it.
@@ -202,7 +227,7 @@ fn latest_ceiling(pace: Pace, options: &LeaderOptions, now: ShardTime) -> ShardT
 /// The ceiling for a bucket at which requests wait for `units`, to be used within `usable_ns`; 0 if none waits.
 ///
 /// They are decided once it is committed, and then take an interval that is later by as long as that took.
-pub(super) fn ceiling_for(
+fn ceiling_for(
     pace: Pace,
     arrival: Ticks,
     (units, usable_ns): (u64, i64),
@@ -215,4 +240,26 @@ pub(super) fn ceiling_for(
     let ceiling = pace.end(arrival, by, units.saturating_add(spare)).min(most).max(arrival);
     debug_assert!(ceiling >= arrival, "what is spent stays granted");
     pace.at(ceiling)
+}
+
+/// A ceiling for a bucket at which requests wait for `units`, moved within the bounds of its headroom.
+pub(super) fn with_headroom(
+    pace: Pace,
+    arrival: Ticks,
+    (units, usable_ns): (u64, i64),
+    headroom: Headroom,
+    options: &LeaderOptions,
+    now: ShardTime,
+) -> ShardTime {
+    let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)).plus(usable_ns));
+    let ahead = |spare: u64| pace.at(pace.end(arrival, by, units.max(1).saturating_add(spare.saturating_sub(1))));
+    let ceiling = ceiling_for(pace, arrival, (units, usable_ns), options, now).min(ahead(headroom.most));
+    if headroom.least == 0 {
+        return ceiling;
+    }
+
+    // An empty bucket is granted the unit that refills next, if a horizon would cover as much.
+    let next_unit_ns = if uses_horizon(pace, options) { pace.interval_ns() } else { 0 };
+    let topped_up = ahead(headroom.least).min(latest_ceiling(pace, options, now).plus(next_unit_ns));
+    ceiling.max(topped_up)
 }

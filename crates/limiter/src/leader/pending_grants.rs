@@ -30,6 +30,8 @@ pub(super) struct PendingGrants {
     is_request_waiting: bool,
     /// True if a settlement waits for the debt of one of them.
     is_debt_waiting: bool,
+    /// How long after the last entry the most pressing of them should be proposed, in nanoseconds.
+    patience_ns: i64,
     /// Permits, releases, settlements and resets, which stand in the next entry as they are, with what resets leave.
     grants: Grants,
     /// Permits that are asked for and not known to be committed, by bucket.
@@ -56,6 +58,8 @@ pub(super) struct PendingGrants {
     /// Buckets that nothing was known of before, asked for and in flight.
     new_buckets: BTreeMap<LimitId, usize>,
     new_buckets_in_flight: BTreeMap<LimitId, usize>,
+    /// New buckets that have spent from an allowance. The leader has entries for them, as for those in flight.
+    new_buckets_behind: BTreeMap<LimitId, usize>,
 }
 
 /// Changes by an entry that its leader acts on.
@@ -77,6 +81,10 @@ pub(super) struct Want {
     pub(super) next_slice: bool,
     /// It was overdrawn by a settlement, which is told to be done when the next entry is.
     pub(super) is_in_debt: bool,
+    /// It has spent from an allowance, so the next entry must carry its usage.
+    pub(super) is_behind: bool,
+    /// It needs nothing beyond that usage.
+    pub(super) is_only_behind: bool,
 }
 
 impl PendingGrants {
@@ -87,6 +95,7 @@ impl PendingGrants {
             buckets: BTreeMap::new(),
             is_request_waiting: false,
             is_debt_waiting: false,
+            patience_ns: i64::MAX,
             grants: Grants::default(),
             pending_permits: BTreeMap::new(),
             take_next: BucketId::default(),
@@ -101,12 +110,39 @@ impl PendingGrants {
             lowered_in_flight: BTreeMap::new(),
             new_buckets: BTreeMap::new(),
             new_buckets_in_flight: BTreeMap::new(),
+            new_buckets_behind: BTreeMap::new(),
         }
     }
 
-    /// True if buckets ask for grants.
-    pub(super) fn is_any_bucket(&self) -> bool {
-        !self.buckets.is_empty()
+    /// How long after the last entry the grants of buckets are due, in nanoseconds; `None` if no bucket needs one.
+    pub(super) fn patience_ns(&self) -> Option<i64> {
+        (!self.buckets.is_empty()).then_some(if self.buckets.len() < MOST_BUCKETS / 2 { self.patience_ns } else { 0 })
+    }
+
+    /// Returns whether the next entry can take the usage of another bucket.
+    pub(super) fn has_room(&self) -> bool {
+        self.buckets.len() < MOST_BUCKETS
+    }
+
+    fn want(&mut self, bucket: BucketId, patience_ns: i64) -> &mut Want {
+        self.patience_ns = self.patience_ns.min(patience_ns);
+        let want = self.buckets.entry(bucket).or_default();
+        want.is_only_behind = false;
+        want
+    }
+
+    /// The bucket has spent from an allowance. `is_new` if nothing was known of it before.
+    pub(super) fn commit_behind(&mut self, bucket: BucketId, is_new: bool, patience_ns: i64) {
+        self.patience_ns = self.patience_ns.min(patience_ns);
+        self.buckets.entry(bucket).or_insert(Want { is_only_behind: true, ..Want::default() }).is_behind = true;
+        if is_new {
+            *self.new_buckets_behind.entry(bucket.limit).or_default() += 1;
+        }
+    }
+
+    /// The bucket will need more, but not within `patience_ns`.
+    pub(super) fn ask_within(&mut self, bucket: BucketId, patience_ns: i64) {
+        self.want(bucket, patience_ns);
     }
 
     /// True if the next entry is not to be delayed: somebody waits for it, or a crash would cost less after it. Else it holds only what
@@ -204,7 +240,7 @@ impl PendingGrants {
     /// Buckets of a limit that are held when what is asked for has committed: asked for, and in flight.
     pub(super) fn new_buckets(&self, limit: LimitId) -> (usize, usize) {
         let of_limit = |buckets: &BTreeMap<LimitId, usize>| buckets.get(&limit).copied().unwrap_or(0);
-        (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight))
+        (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight) + of_limit(&self.new_buckets_behind))
     }
 
     /// Units that requests wait for at a bucket, of those that the next entry will ask for.
@@ -239,7 +275,7 @@ impl PendingGrants {
 
     /// A request waits for `units`, which it may use for `usable_ns`.
     pub(super) fn wait_for(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
-        let want = self.buckets.entry(bucket).or_default();
+        let want = self.want(bucket, 0);
         want.units = want.units.saturating_add(units);
         want.usable_ns = want.usable_ns.max(usable_ns);
         self.is_request_waiting = true;
@@ -253,7 +289,7 @@ impl PendingGrants {
 
     /// The bucket will soon need more; nobody waits yet.
     pub(super) fn ask_early(&mut self, bucket: BucketId) {
-        self.buckets.entry(bucket).or_default();
+        self.want(bucket, 0);
     }
 
     /// The bucket has spent more than it was granted, as a limit of eventual consistency lets it: until that is committed, a crash forgets it.
@@ -264,13 +300,13 @@ impl PendingGrants {
 
     /// The bucket was overdrawn: its debt goes with the next entry.
     pub(super) fn owe(&mut self, bucket: BucketId) {
-        self.buckets.entry(bucket).or_default().is_in_debt = true;
+        self.want(bucket, 0).is_in_debt = true;
         self.is_debt_waiting = true;
     }
 
     /// The bucket will need the next slice of its window.
     pub(super) fn ask_next_slice(&mut self, bucket: BucketId) {
-        self.buckets.entry(bucket).or_default().next_slice = true;
+        self.want(bucket, 0).next_slice = true;
     }
 
     pub(super) fn permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
@@ -371,14 +407,15 @@ impl PendingGrants {
     }
 
     /// Takes the buckets that need a grant. Nothing is in flight: what was taken before has committed, or was not proposed because
-    /// none of it was due. Where it is too much for one entry, debts come first, and the next entry begins where this one ends.
+    /// none of it was due. Where it is too much for one entry, debts and usage are all taken, and the next entry begins where this one ends.
     pub(super) fn take_buckets(&mut self) -> impl Iterator<Item = (BucketId, Want)> + use<> {
         let mut wanted = std::mem::take(&mut self.buckets);
         let taken = if wanted.len() <= MOST_BUCKETS {
             self.new_buckets_in_flight = std::mem::take(&mut self.new_buckets);
             wanted
         } else {
-            let mut taken: BTreeMap<_, _> = wanted.extract_if(.., |_, want| want.is_in_debt).collect();
+            let mut taken: BTreeMap<_, _> =
+                wanted.extract_if(.., |_, want| want.is_in_debt || want.is_behind).collect();
             let later = wanted.split_off(&self.take_next);
             let mut others = later.into_iter().chain(wanted);
             taken.extend(others.by_ref().take(MOST_BUCKETS.saturating_sub(taken.len())));
@@ -390,6 +427,10 @@ impl PendingGrants {
             taken
         };
 
+        for (limit, count) in std::mem::take(&mut self.new_buckets_behind) {
+            *self.new_buckets_in_flight.entry(limit).or_default() += count;
+        }
+        self.patience_ns = if self.buckets.is_empty() { i64::MAX } else { 0 };
         self.is_request_waiting &= !self.buckets.is_empty();
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.keys().copied().collect();
@@ -414,6 +455,7 @@ impl PendingGrants {
 
     /// Nothing of what was taken is due, so no entry is in flight.
     pub(super) fn propose_nothing(&mut self) {
+        self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
     }
 

@@ -279,6 +279,7 @@ impl Spending {
         &self,
         granted: &LimitState,
         key: Key,
+        most_unused: u64,
         horizon: ShardTime,
         options: &LeaderOptions,
         now: ShardTime,
@@ -291,12 +292,19 @@ impl Spending {
                 };
 
                 // The horizon covers some of it anyhow.
-                let lowered = paced::lowered_ceiling(pace, arrival, ceiling, horizon, options, now);
+                let lowered = paced::lowered_ceiling(pace, arrival, ceiling, most_unused, horizon, options, now);
                 lowered.map_or(Lowered::None, Lowered::Ceiling)
             }
             Self::Windowed(algorithm, uses) => {
                 let (Some(rule), Some(used)) = (WindowRule::of(algorithm), uses.get(key)) else { return Lowered::None };
-                Lowered::Slices(windowed::lowered_slices(rule, used, granted.slices(key), options.commit_ns, now))
+                Lowered::Slices(windowed::lowered_slices(
+                    rule,
+                    used,
+                    granted.slices(key),
+                    most_unused,
+                    options.commit_ns,
+                    now,
+                ))
             }
             Self::Permitted => Lowered::None,
         }
@@ -338,7 +346,11 @@ impl Spending {
                 let known = arrivals.get(pace, id.key);
                 let arrival = known.unwrap_or_else(|| pace.ticks(granted.start(id.key)));
                 let right = bucket.ceiling().unwrap_or(ShardTime::MIN).max(covered);
-                let ceiling = paced::ceiling_for(pace, arrival, (want.units, want.usable_ns), options, now);
+                let ceiling = if want.is_only_behind {
+                    pace.at(arrival)
+                } else {
+                    paced::with_headroom(pace, arrival, (want.units, want.usable_ns), bucket.headroom, options, now)
+                };
 
                 // Without an entry the bucket would stand at the new ceiling, as if all of that were spent.
                 if ceiling > right || want.units > 0 || want.is_in_debt {
@@ -354,7 +366,7 @@ impl Spending {
                 let Some(rule) = WindowRule::of(algorithm) else { return };
                 let used = uses.expand(rule, id.key, bucket.slices());
                 used.prune(now);
-                let needed = windowed::slices_for(rule, used, want, bucket.slices(), options.commit_ns, now);
+                let needed = windowed::slices_for(rule, used, want, bucket, options.commit_ns, now);
                 grants.slices.extend(needed.into_iter().map(|slice| (id, slice)));
             }
             Self::Permitted => {}

@@ -1,6 +1,9 @@
 //! Decisions that count in windows: sliding, fixed, calendar.
 
-use super::context::{DecisionContext, DecisionMode};
+use std::borrow::Cow;
+
+use super::bucket::Bucket;
+use super::context::DecisionContext;
 use super::pending_grants::Want;
 use super::window_uses::WindowUses;
 use crate::window::{Slice, SliceGrant, WindowRule, WindowUse};
@@ -38,7 +41,8 @@ impl DecisionContext<'_> {
         used.prune(now);
 
         let to_fit = self.units_to_fit();
-        let wait_ns = used.wait_ns(rule, to_fit.saturating_add(ahead), now).max(i64::from(ahead > 0));
+        let wait_ns =
+            self.with_losses(rule, used).wait_ns(rule, to_fit.saturating_add(ahead), now).max(i64::from(ahead > 0));
         if wait_ns > 0 || to_fit > rule.quota().units() {
             return Decision::Denied(self.windowed_standing(rule, used, wait_ns.max(1)));
         }
@@ -53,11 +57,11 @@ impl DecisionContext<'_> {
 
         // Units are spent of the slice that is now, if it has grants left, and are used before it ends.
         let slice = rule.slice(now);
-        if !self.draw_on_slice(rule, slice, used) {
+        if !self.draw_on_slice(rule, slice, used, is_new) {
             return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
         }
 
-        if self.mode == DecisionMode::Check {
+        if !self.takes() {
             return self.admitted(self.windowed_standing(rule, used, 0), 0, SpentAt::Nothing);
         }
         if is_new {
@@ -71,16 +75,25 @@ impl DecisionContext<'_> {
     }
 
     /// True if the leader has the right to spend in `slice`; asks for more before that runs out.
-    fn draw_on_slice(&mut self, rule: WindowRule, slice: Slice, used: &WindowUse) -> bool {
+    fn draw_on_slice(&mut self, rule: WindowRule, slice: Slice, used: &WindowUse, is_new: bool) -> bool {
         let bucket = self.ask.bucket;
         let slices = self.granted.slices(bucket.key);
         let right = self.wanted.unlowered(bucket, slice.start, units_granted(slices, slice.start));
         let spent = used.units_in(slice.start).saturating_add(self.ask.cost);
+        let allowance = self.allowances.units(bucket.limit, self.now);
+        if spent > right && allowance > 0 {
+            let uncommitted = |(start, units): (_, u64)| {
+                i128::from(units.saturating_sub(self.wanted.unlowered(bucket, start, units_granted(slices, start))))
+            };
+            let earlier: i128 = used.by_slice().filter(|(start, _)| *start != slice.start).map(uncommitted).sum();
+            if self.draw_on_allowance(earlier + i128::from(spent - right), allowance.into(), is_new) {
+                return true;
+            }
+        }
         if spent > right && self.needs_grant() {
             return false;
         }
-
-        if self.mode == DecisionMode::Check {
+        if !self.takes() {
             return true;
         }
 
@@ -88,21 +101,41 @@ impl DecisionContext<'_> {
         let free = rule.quota().units().saturating_sub(used.units().saturating_add(self.ask.cost));
         let reserve = units_a_grant(rule, used, self.options.commit_ns).min(free) / 2;
         if spent > right {
+            self.note_load();
             self.wanted.catch_up(bucket);
-        } else if right - spent < reserve {
+        } else if right - spent + allowance < reserve {
+            self.note_load();
             self.wanted.ask_early(bucket);
         }
 
         let late = slice.end.since(self.now) < self.now.since(slice.start);
         let sliding = matches!(rule, WindowRule::Sliding(_));
-        if sliding && late && !used.is_empty() && units_granted(slices, slice.end) == 0 {
+        if sliding
+            && late
+            && (allowance == 0 || reserve > allowance)
+            && !used.is_empty()
+            && units_granted(slices, slice.end) == 0
+        {
+            self.note_load();
             self.wanted.ask_next_slice(bucket);
         }
 
         true
     }
 
+    /// The use of a bucket, and what earlier leaders may have spent from their allowances.
+    fn with_losses<'u>(&self, rule: WindowRule, used: &'u WindowUse) -> Cow<'u, WindowUse> {
+        let mut counted = Cow::Borrowed(used);
+        for lost in
+            self.granted.lost_slices(self.leadership).filter(|lost| rule.grant_counts_until(lost.end) > self.now)
+        {
+            counted.to_mut().spend(rule, lost.units, lost.end.plus(-1));
+        }
+        counted
+    }
+
     fn windowed_standing(&self, rule: WindowRule, used: &WindowUse, retry_after_ns: i64) -> BucketStatus {
+        let used = self.with_losses(rule, used);
         let limit = rule.quota().units();
         // Units that requests ahead wait for count as taken now.
         let slice = rule.slice(self.now);
@@ -141,12 +174,12 @@ pub(super) fn slices_for(
     rule: WindowRule,
     used: &WindowUse,
     want: Want,
-    granted: &[SliceGrant],
+    bucket: &Bucket<'_>,
     commit_ns: i64,
     now: ShardTime,
 ) -> Vec<SliceGrant> {
-    let present = rule.slice(now);
-    let chunk = units_a_grant(rule, used, commit_ns);
+    let (present, granted) = (rule.slice(now), bucket.slices());
+    let chunk = units_a_grant(rule, used, commit_ns).min(bucket.headroom.most).max(bucket.headroom.least).max(1);
     let free = rule.quota().units().saturating_sub(used.units());
     let more_in = |slice: Slice, units: u64| {
         let units = used.units_in(slice.start).saturating_add(units.min(free));
@@ -164,24 +197,25 @@ pub(super) fn slices_for(
         (units > 0 || early > 0).then(|| more_in(slice, units.max(early)))
     });
 
-    let present = more_in(present, want.units.max(1).saturating_add(chunk - 1));
+    let present = more_in(present, if want.is_only_behind { 0 } else { want.units.max(1).saturating_add(chunk - 1) });
     past.chain(present).chain(coming.flatten()).collect()
 }
 
-/// The lower grants of a bucket that has more granted than it spends, by more than a tenth of the window and a single grant: a grant in the
+/// The lower grants of a bucket that has more granted than it spends, by more than `most_unused` units and a single grant: a grant in the
 /// present slice, and nothing in others. Empty when it is not more than that, which a crash may cost.
 pub(super) fn lowered_slices(
     rule: WindowRule,
     used: &WindowUse,
     granted: &[SliceGrant],
+    most_unused: u64,
     commit_ns: i64,
     now: ShardTime,
 ) -> Vec<SliceGrant> {
     // Only grants that still count could be spent, or would be lost.
-    let (present, chunk) = (rule.slice(now), units_a_grant(rule, used, commit_ns));
+    let (present, chunk) = (rule.slice(now), units_a_grant(rule, used, commit_ns).min(most_unused));
     let live = || granted.iter().filter(|slice| rule.grant_counts_until(slice.end) > now);
     let unused = live().map(|slice| slice.units.saturating_sub(used.units_in(slice.start)));
-    let most = (rule.quota().units() / 10).max(1).saturating_add(units_by_rate(rule, commit_ns));
+    let most = most_unused.saturating_add(units_by_rate(rule, commit_ns));
     if unused.fold(0, u64::saturating_add) <= most {
         return Vec::new();
     }

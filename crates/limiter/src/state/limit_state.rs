@@ -1,11 +1,15 @@
 //! The replicated state of one limit in one shard: what is granted to its buckets.
 
+mod allowance;
+
 use serde::{Deserialize, Serialize};
 
 use super::command::LimitSpec;
 use crate::permits::{Permit, units_out};
 use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
+
+pub(crate) use self::allowance::Allowance;
 
 /// The most changes of one limit through which a receipt is followed. Receipts from before count as spent.
 pub(super) const MAX_CHANGES: usize = 8;
@@ -255,7 +259,11 @@ impl LimitState {
             }
             Granted::Slices(_) => {
                 let counts = |slice: &&SliceGrant| self.is_any_live(std::slice::from_ref(*slice), now);
-                self.slices(key).iter().filter(counts).fold(0, |units, slice| units.saturating_add(slice.units))
+                self.slices(key)
+                    .iter()
+                    .chain(self.slices(Key::ALLOWANCE))
+                    .filter(counts)
+                    .fold(0, |units, slice| units.saturating_add(slice.units))
             }
             Granted::Permits(_) => units_out(self.permits(key), now),
         }
@@ -264,7 +272,9 @@ impl LimitState {
     /// Units left in the bucket when all that was granted is spent.
     pub(super) fn remaining(&self, key: Key, now: ShardTime) -> u64 {
         match self.algorithm {
-            Algorithm::TokenBucket(pace) => pace.remaining(pace.ticks(self.start(key)), pace.ticks(now)),
+            Algorithm::TokenBucket(pace) => {
+                pace.remaining(pace.ticks(self.start(key).max(now).plus(self.allowance_ns())), pace.ticks(now))
+            }
             // Only what has drained lets anybody pass.
             Algorithm::LeakyBucket(pace) if self.start(key) <= now => pace.burst(),
             Algorithm::LeakyBucket(_) => 0,

@@ -1,5 +1,6 @@
 //! The limiter as a whole: scripts of its behaviour, naive models beside it, and histories of many leaders of one log.
 
+mod allowances;
 mod changes;
 mod cluster;
 mod extremes;

@@ -108,9 +108,9 @@ def acquire(
         labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers
             and booleans stand for their text.
         limit: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`,
-            `match`, `adaptive` and `shared_strict`. It has one bucket for each prefix, endpoint and
-            labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ
-            in anything else, such as `per` or the optional `name`, have separate buckets.
+            `match`, `adaptive`, `max_loss` and `shared_strict`. It has one bucket for each prefix,
+            endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits
+            that differ in anything else, such as `per` or the optional `name`, have separate buckets.
         limits: Up to 16 further inline limits, each written like `limit`. The request takes from all of
             its limits or from none.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
@@ -271,9 +271,9 @@ def reserve(
         labels: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers
             and booleans stand for their text.
         limit: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`,
-            `match`, `adaptive` and `shared_strict`. It has one bucket for each prefix, endpoint and
-            labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ
-            in anything else, such as `per` or the optional `name`, have separate buckets.
+            `match`, `adaptive`, `max_loss` and `shared_strict`. It has one bucket for each prefix,
+            endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits
+            that differ in anything else, such as `per` or the optional `name`, have separate buckets.
         limits: Up to 16 further inline limits, each written like `limit`. The request takes from all of
             its limits or from none.
         prefix: Namespace of the request; equal labels under two prefixes are two buckets.
@@ -358,6 +358,7 @@ def put_limit(
     consistency: Optional[Consistency] = None,
     match: Optional[Mapping[str, LabelPatterns]] = None,
     max_debt: Optional[int] = None,
+    max_loss: Optional[int] = None,
     on_unavailable: Optional[OnUnavailable] = None,
     per: Optional[Period] = None,
     prefix: Optional[str] = None,
@@ -387,6 +388,9 @@ def put_limit(
             request.
         max_debt: The most units that a settlement may charge beyond what was reserved; absent: ten times
             the burst, or the quota of the window.
+        max_loss: The most units that a bucket may spend before they are committed. A failover under load
+            costs every bucket that many. At most a tenth of the burst or quota; absent: 1 %, and 0 for
+            the unit `cost_micros`.
         on_unavailable: Fallback while the limit's group cannot be reached.
         per: The time that `rate` is for. `1mo` needs `calendar`.
         prefix: Matches only requests of this prefix; absent: of every prefix.
@@ -418,6 +422,7 @@ def put_limit(
                 "consistency": consistency,
                 "match": match,
                 "max_debt": max_debt,
+                "max_loss": max_loss,
                 "on_unavailable": on_unavailable,
                 "per": per,
                 "prefix": prefix,

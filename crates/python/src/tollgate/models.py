@@ -219,10 +219,10 @@ class AcquireRequest:
     #: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand
     #: for their text.
     labels: Optional[dict[str, str]] = None
-    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and
-    #: `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if given). A changed
-    #: rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the optional `name`, have
-    #: separate buckets.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`,
+    #: `max_loss` and `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if
+    #: given). A changed rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the
+    #: optional `name`, have separate buckets.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None
@@ -926,6 +926,9 @@ class LimitDocument:
     #: Unit that it counts, `requests` unless another is named. It takes a request's cost in this unit, and is not met
     #: by a request without one.
     unit: Optional[str] = None
+    #: The most units that a bucket may spend before they are committed. A failover under load costs every bucket that
+    #: many. At most a tenth of the burst or quota; absent: 1 %, and 0 for the unit `cost_micros`.
+    max_loss: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -1588,10 +1591,10 @@ class ReserveRequest:
     #: Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand
     #: for their text.
     labels: Optional[dict[str, str]] = None
-    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive` and
-    #: `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if given). A changed
-    #: rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the optional `name`, have
-    #: separate buckets.
+    #: Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`,
+    #: `max_loss` and `shared_strict`. It has one bucket for each prefix, endpoint and labels (those of `by`, if
+    #: given). A changed rate or burst keeps the usage. Limits that differ in anything else, such as `per` or the
+    #: optional `name`, have separate buckets.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request; equal labels under two prefixes are two buckets.
     prefix: Optional[str] = None

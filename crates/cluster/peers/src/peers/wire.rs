@@ -12,8 +12,8 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
-/// Counts the sets of messages that were added since version 0.2.0.
-pub const REVISION: u32 = 1;
+/// Counts the sets of messages that were added since version 0.2.0. Revision 2 knows allowances and `max_loss`.
+pub const REVISION: u32 = 2;
 
 /// Request of a node to another that is answered. Each says what answers it.
 #[derive(Debug, Deserialize, Serialize)]

@@ -1,0 +1,172 @@
+//! Allowances: under load, any bucket of a limit may spend a few units first and commit them afterwards.
+//!
+//! The next leader counts an open allowance as spent in every bucket. So a leader opens one only while many buckets of the
+//! limit need commits, and closes it when that ends, before the limits change, and at a handover. Every entry carries all
+//! usage that is not committed yet, so the entry that closes an allowance leaves nothing behind.
+//!
+//! Inline limits get none: a new leader must know under which figures a bucket has spent. Under load, their buckets get
+//! longer grants instead.
+
+use std::collections::BTreeMap;
+
+use crate::key::{BucketId, Key, LimitId};
+use crate::limit::{Algorithm, Limit};
+use crate::limits::Limits;
+use crate::planted::Planted;
+use crate::state::{Allowance, Grants, LimitState, State};
+use crate::time::ShardTime;
+use crate::window::WindowRule;
+
+/// A limit is busy once so many requests in a tick have needed a commit, each for another bucket than the last.
+/// It stays busy until a tick has fewer than a quarter of that.
+const BUSY_REQUESTS: u64 = 32;
+
+/// An allowance holds at most so many requests of average cost. A bucket that spends more between two entries has its own grants.
+const MAX_REQUESTS: u64 = 16;
+
+/// Units that a slow token bucket of a busy limit keeps granted, if it has no allowance.
+const TOP_UP_UNITS: u64 = 4;
+
+/// The load of the limits that have needed commits lately, and their allowances.
+#[derive(Debug, Default)]
+pub(super) struct Allowances {
+    loads: BTreeMap<LimitId, Load>,
+    /// The version of the limits that all loads have their terms from.
+    version: Option<u64>,
+    is_permitted: bool,
+}
+
+#[derive(Debug, Default)]
+struct Load {
+    /// The most units of an allowance.
+    max_units: u64,
+    /// Its buckets get no more granted than those of an idle limit.
+    is_strict: bool,
+    /// Requests and their units in this tick.
+    requests: u64,
+    units: u64,
+    last_key: Key,
+    is_busy: bool,
+    /// The allowance that may be used, and the one in flight.
+    open: Option<Allowance>,
+    proposed: Option<Allowance>,
+}
+
+/// Bounds on what a bucket is granted beyond its need.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Headroom {
+    pub(super) least: u64,
+    pub(super) most: u64,
+}
+
+impl Allowances {
+    /// Notes a request that needs a commit, now or later.
+    pub(super) fn note(&mut self, bucket: BucketId, cost: u64) {
+        let load = self.loads.entry(bucket.limit).or_insert_with(|| {
+            self.version = None;
+            Load::default()
+        });
+        if std::mem::replace(&mut load.last_key, bucket.key) != bucket.key {
+            (load.requests, load.units) = (load.requests + 1, load.units.saturating_add(cost));
+            load.is_busy |= load.requests >= BUSY_REQUESTS;
+        }
+    }
+
+    /// The units that a bucket may have spent beyond its committed grants.
+    pub(super) fn units(&self, limit: LimitId, now: ShardTime) -> u64 {
+        let open = self.loads.get(&limit).and_then(|load| load.open);
+        open.filter(|open| now < open.until || Planted::AllowanceCarriedOver.is_made()).map_or(0, |open| open.units)
+    }
+
+    pub(super) fn headroom(&self, limit: LimitId, algorithm: &Algorithm, horizon_lead_ns: i64) -> Headroom {
+        let (load, capacity) = (self.loads.get(&limit), algorithm.capacity());
+
+        // Grants and allowance together cost a bucket at most a tenth.
+        let most = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_units));
+        let mut headroom = Headroom { least: 0, most };
+        if self.is_permitted && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none()) {
+            if algorithm.pace().is_some_and(|pace| pace.interval_ns() <= horizon_lead_ns) {
+                headroom.least = TOP_UP_UNITS.min(most);
+            } else if limit.is_inline() {
+                headroom.least = MAX_REQUESTS.min(capacity / 100);
+            }
+        }
+        headroom
+    }
+
+    pub(super) fn govern(&mut self, limits: &Limits, is_permitted: bool, horizon_lead_ns: i64) {
+        self.is_permitted = is_permitted;
+        if !self.loads.is_empty() && self.version.replace(limits.version()) != Some(limits.version()) {
+            for (id, limit) in limits.iter() {
+                if let Some(load) = self.loads.get_mut(&id) {
+                    (load.max_units, load.is_strict) = (max_units(limit, horizon_lead_ns), limit.max_loss == Some(0));
+                }
+            }
+        }
+    }
+
+    /// Has the next entry close all allowances. Returns whether any is open.
+    pub(super) fn suspend(&mut self) -> bool {
+        self.is_permitted = false;
+        self.is_closing_due()
+    }
+
+    pub(super) fn is_closing_due(&self) -> bool {
+        self.loads.values().any(|load| load.open.is_some() && !(self.is_permitted && load.is_busy))
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.loads.retain(|_, load| {
+            let is_kept = load.requests > 0 || load.open.or(load.proposed).is_some();
+            load.is_busy &= load.requests >= BUSY_REQUESTS / 4;
+            (load.requests, load.units, load.last_key) = (0, 0, Key::VACANT);
+            is_kept
+        });
+    }
+
+    /// Adds the allowances to open, extend or close to an entry that carries all uncommitted usage.
+    pub(super) fn propose(&mut self, grants: &mut Grants, state: &State, now: ShardTime, horizon_lead_ns: i64) {
+        for (id, load) in &mut self.loads {
+            let Some(granted) = state.limit(*id) else { continue };
+            let is_wanted = self.is_permitted && load.is_busy && load.max_units > 0;
+            let wanted = is_wanted.then(|| load.wanted(granted, state.leadership(), now, horizon_lead_ns)).flatten();
+            if wanted != load.open {
+                granted.grant_allowance(grants, *id, state.leadership(), wanted);
+                (load.open, load.proposed) = (wanted.and(load.open), wanted);
+            }
+        }
+    }
+
+    pub(super) fn committed(&mut self) {
+        self.loads.values_mut().for_each(|load| load.open = load.proposed.take().or(load.open));
+    }
+}
+
+impl Load {
+    /// The allowance for this load, which is never less than the open one.
+    fn wanted(&self, granted: &LimitState, leadership: u64, now: ShardTime, lead_ns: i64) -> Option<Allowance> {
+        // Failovers in a row must not use up a quota.
+        let affordable = (granted.algorithm.capacity() / 10).saturating_sub(granted.lost_units(leadership, now));
+        let useful = (self.units / self.requests.max(1)).saturating_mul(MAX_REQUESTS);
+        let units = self.max_units.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
+
+        let lasting = self
+            .open
+            .map(|open| open.until)
+            .filter(|until| now.plus(lead_ns / 2) < *until || Planted::AllowanceCarriedOver.is_made());
+        let reach =
+            || WindowRule::of(&granted.algorithm).map_or(ShardTime::MAX, |rule| rule.slice(now.plus(lead_ns)).end);
+        (units > 0).then(|| Allowance { units, until: lasting.unwrap_or_else(reach) })
+    }
+}
+
+/// The largest allowance of a limit. Half of the tenth that a failover may cost is kept for the grants of hot buckets.
+fn max_units(limit: &Limit, horizon_lead_ns: i64) -> u64 {
+    let is_useful = match limit.algorithm {
+        // The horizon covers more than a tenth of a faster one.
+        Algorithm::TokenBucket(pace) => pace.tolerance_ns() / 10 >= horizon_lead_ns,
+        Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => true,
+        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
+    };
+    if is_useful { limit.max_loss().min(limit.algorithm.capacity() / 20) } else { 0 }
+}

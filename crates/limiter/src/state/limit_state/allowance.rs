@@ -1,0 +1,87 @@
+//! Allowances in the replicated state. They are ordinary grants under [`Key::ALLOWANCE`], so they need no new encoding.
+//!
+//! - In a window, each leadership has one slice whose `start` is its number. Those of earlier leaderships count as spent in
+//!   every bucket, until they expire like any other grant.
+//! - In a token bucket, the ceiling is [`ORIGIN`] plus the time that the units take. A takeover adds that time to all buckets.
+
+use super::{Granted, LimitState};
+use crate::gcra::MAX_SPAN_NS;
+use crate::key::{BucketId, Key, LimitId};
+use crate::planted::Planted;
+use crate::state::command::Grants;
+use crate::time::ShardTime;
+use crate::window::SliceGrant;
+
+/// Far enough ahead that no sweep drops the ceiling.
+const ORIGIN: ShardTime = ShardTime::from_nanos(i64::MAX - MAX_SPAN_NS / 10);
+
+/// The right to spend from any bucket of a limit beyond what is committed for it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Allowance {
+    pub(crate) units: u64,
+    /// The end of the last slice that it reaches. In a token bucket it lasts as long as the horizon.
+    pub(crate) until: ShardTime,
+}
+
+impl LimitState {
+    /// Adds the grant that sets a leadership's allowance, or closes it.
+    pub(crate) fn grant_allowance(
+        &self,
+        grants: &mut Grants,
+        id: LimitId,
+        leadership: u64,
+        allowance: Option<Allowance>,
+    ) {
+        let bucket = BucketId::new(id, Key::ALLOWANCE);
+        let Allowance { units, until } = allowance.unwrap_or(Allowance { units: 0, until: ShardTime::MIN });
+        match self.algorithm.pace() {
+            Some(_) if units == 0 => grants.reset.push(bucket),
+            Some(pace) => grants.ceilings.push((bucket, ORIGIN.plus(pace.ceil_ns(pace.span(units))))),
+            None => grants.slices.push((bucket, SliceGrant { start: owner(leadership), end: until, units })),
+        }
+    }
+
+    /// The allowances of a window that earlier leaderships left open, expired ones among them.
+    pub(crate) fn lost_slices(&self, leadership: u64) -> impl Iterator<Item = &SliceGrant> {
+        self.slices(Key::ALLOWANCE)
+            .iter()
+            .filter(move |slice| slice.start != owner(leadership) && !Planted::AllowanceForgotten.is_made())
+    }
+
+    /// The units that earlier leaderships still cost an unused bucket.
+    pub(crate) fn lost_units(&self, leadership: u64, now: ShardTime) -> u64 {
+        match self.algorithm.pace() {
+            Some(pace) => pace.units(pace.ticks(self.floor.max(now)) - pace.ticks(now)),
+            None => self
+                .lost_slices(leadership)
+                .filter(|slice| self.is_any_live(&[**slice], now))
+                .map(|slice| slice.units)
+                .sum(),
+        }
+    }
+
+    /// Returns whether the table has an entry for allowances, which is no bucket.
+    pub(crate) fn has_allowance(&self) -> bool {
+        self.ceiling(Key::ALLOWANCE).is_some() || !self.slices(Key::ALLOWANCE).is_empty()
+    }
+
+    /// The time that the open allowance of a token bucket takes to refill; 0 without one.
+    pub(super) fn allowance_ns(&self) -> i64 {
+        self.ceiling(Key::ALLOWANCE).map_or(0, |ceiling| ceiling.since(ORIGIN).clamp(0, self.algorithm.window_ns()))
+    }
+
+    /// Counts the open allowance of a token bucket as spent in every bucket. Ceilings before `last_entry` may have been swept.
+    pub(in crate::state) fn forfeit_allowance(&mut self, last_entry: ShardTime, horizon: ShardTime) {
+        let (span_ns, emptied) = (self.allowance_ns(), horizon.plus(self.algorithm.window_ns()));
+        let Granted::Ceilings(ceilings) = &mut self.granted else { return };
+        if ceilings.remove(Key::ALLOWANCE).is_some() && !Planted::AllowanceForgotten.is_made() {
+            let raised = |ceiling: ShardTime| ceiling.plus(span_ns).min(emptied).max(ceiling);
+            self.granted.rescale_ceilings(raised);
+            self.floor = raised(self.floor.max(last_entry));
+        }
+    }
+}
+
+fn owner(leadership: u64) -> ShardTime {
+    ShardTime::from_nanos(leadership.cast_signed())
+}

@@ -1,0 +1,198 @@
+//! Spending ahead of the log: when it starts and ends, what it costs, and that it stays exact.
+
+use tollgate_limiter::{
+    AcquireInput, Algorithm, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace, Quota, State,
+    Unit,
+};
+
+use crate::shard::{Shard, ask, at, decoded, encoded};
+
+const SECOND: i64 = 1_000_000_000;
+const YEAR: i64 = 365 * 86_400 * SECOND;
+
+fn limits(units: u64, per_ns: i64) -> [Limit; 3] {
+    let (pace, quota) = (Pace::new(units, per_ns, units).expect("a pace"), Quota::new(units, per_ns).expect("a quota"));
+    [Algorithm::TokenBucket(pace), Algorithm::SlidingWindow(quota), Algorithm::FixedWindow(quota, None)]
+        .map(|algorithm| Limit::new(LimitName::new("quota").expect("a name"), algorithm))
+}
+
+fn key(user: u64) -> Key {
+    Key::of_bucket("app", &LimitName::inline(), [Some(user.to_string())])
+}
+
+/// Sends requests of many new users. Returns whether the last one passed without a commit.
+fn load(shard: &mut Shard, limit: &Limit) -> bool {
+    let mut limits = Limits::default();
+    limits.put(limit.clone());
+    let (first, mut commits) = (1_000 * shard.log.len() as u64, 0);
+    for user in first..first + 40 {
+        shard.leader.permit_allowances(&limits, true);
+        commits = shard.decide(ask(key(user))).1;
+    }
+    commits == 0
+}
+
+/// A busy shard in which user 1 has spent three uncommitted units.
+fn busy(limit: &Limit) -> Shard {
+    let mut shard = Shard::of(limit.algorithm, at(SECOND));
+    assert!(load(&mut shard, limit), "{limit:?}");
+    assert_eq!(shard.decide(AcquireInput { cost: 3, ..ask(key(1)) }).1, 0);
+    shard
+}
+
+/// What user 1 and an unknown user have left, once the horizon has passed.
+fn remaining(shard: &mut Shard) -> [u64; 2] {
+    shard.now = shard.now.plus(3 * SECOND);
+    [1, 2].map(|user| shard.peek(key(user)).remaining)
+}
+
+#[test]
+fn a_crash_costs_every_bucket_the_allowance_and_a_handover_nothing() {
+    for limit in limits(1_000, YEAR) {
+        for (end, expected) in [
+            (Shard::crash as fn(&mut Shard), [990, 990]),
+            (Shard::restart, [990, 990]),
+            (Shard::hand_over, [997, 1_000]),
+        ] {
+            let mut shard = busy(&limit);
+            shard.state = decoded(&encoded(&shard.state));
+            end(&mut shard);
+            assert_eq!(remaining(&mut shard), expected, "{limit:?}");
+        }
+    }
+}
+
+#[test]
+fn a_limit_that_has_become_idle_loses_nothing() {
+    for limit in limits(1_000, YEAR) {
+        let mut shard = busy(&limit);
+        (0..2).for_each(|_| shard.leader.tick(&shard.state, shard.now, 100));
+        assert!(shard.commit());
+        shard.crash();
+        assert_eq!(remaining(&mut shard), [997, 1_000], "{limit:?}");
+    }
+}
+
+#[test]
+fn a_change_keeps_the_uncommitted_usage() {
+    for (limit, changed) in limits(1_000, YEAR).into_iter().zip(limits(500, 2 * YEAR)) {
+        let mut shard = busy(&limit);
+        assert!(shard.leader.close_allowances() && shard.commit());
+        shard.set_limit(LimitId(0), changed.algorithm);
+        shard.crash();
+        assert_eq!(remaining(&mut shard), [497, 500], "{limit:?}");
+    }
+}
+
+#[test]
+fn crashes_in_a_row_cost_a_tenth_at_most() {
+    for limit in limits(1_000, YEAR) {
+        let mut shard = busy(&limit);
+        for _ in 0..30 {
+            shard.crash();
+            load(&mut shard, &limit);
+        }
+        assert_eq!(remaining(&mut shard), [900, 900], "{limit:?}");
+    }
+}
+
+#[test]
+fn a_refunded_grant_and_the_allowance_together_cost_a_tenth_at_most() {
+    for limit in limits(1_000, YEAR) {
+        let mut shard = busy(&limit);
+        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 99, ..ask(key(2)) }) else {
+            panic!("it fits")
+        };
+        shard.leader.give_back(&shard.state, shard.now, &receipt, 99);
+        shard.commit();
+        shard.crash();
+        assert!(remaining(&mut shard)[1] >= 900, "{limit:?}");
+    }
+}
+
+#[test]
+fn small_quotas_money_and_a_max_loss_of_zero_commit_first() {
+    let strict = limits(1_000, YEAR).map(|limit| Limit { max_loss: Some(0), ..limit });
+    let money = limits(1_000, YEAR).map(|limit| Limit { unit: Unit::new("cost_micros").expect("a unit"), ..limit });
+    for limit in [limits(99, YEAR), strict, money].concat() {
+        assert!(!load(&mut Shard::of(limit.algorithm, at(SECOND)), &limit), "{limit:?}");
+    }
+}
+
+#[test]
+fn max_loss_is_stored_as_a_variant_of_the_consistency() {
+    let [plain, ..] = limits(1_000, YEAR);
+    let extended = Limit { consistency: Consistency::Eventual, max_loss: Some(7), ..plain.clone() };
+    let mut bytes = encoded(&plain);
+    let consistency = bytes.len() - 19;
+    bytes.splice(consistency..consistency + 4, [2, 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!((encoded(&extended), decoded::<Limit>(&bytes)), (bytes.clone(), extended));
+}
+
+/// Runs random steps in which deposed leaders keep spending, and entries stay in flight. Returns the times and costs admitted.
+fn random_history(limit: &Limit, seed: u64) -> Vec<(i64, u64)> {
+    let (mut random, mut shard) = (fastrand::Rng::with_seed(seed), Shard::of(limit.algorithm, at(SECOND)));
+    let (mut deposed, mut in_flight, mut admitted) = (Vec::<(Leader, State)>::new(), None, Vec::new());
+    for _ in 0..3_000 {
+        match random.u8(..100) {
+            0 => {
+                deposed.push((
+                    std::mem::replace(&mut shard.leader, Leader::new(0, shard.options.clone())),
+                    shard.state.clone(),
+                ));
+                in_flight.take().filter(|_| random.bool()).map(|command| shard.state.apply(&command));
+                shard.crash();
+            }
+            1..5 if in_flight.is_none() => drop(load(&mut shard, limit)),
+            5..8 => shard.leader.tick(&shard.state, shard.now, 1_000),
+            8..20 => shard.now = shard.now.plus(random.i64(0..SECOND / 2)),
+            20..40 => match in_flight.take() {
+                None => in_flight = shard.leader.proposal(&shard.state, shard.stamp()),
+                Some(command) => {
+                    shard.state.apply(&command);
+                    shard.leader.grants_committed(&shard.state);
+                }
+            },
+            _ => {
+                let (leader, state) = deposed
+                    .iter_mut()
+                    .nth_back(random.usize(..2))
+                    .filter(|_| random.u8(..4) == 0)
+                    .map_or((&mut shard.leader, &shard.state), |(leader, state)| (leader, state));
+                if let Decision::Admitted(_, receipt) =
+                    leader.decide(state, shard.now, &AcquireInput { cost: random.u64(1..4), ..ask(key(1)) })
+                {
+                    let refunded = if random.u8(..10) == 0 {
+                        leader.give_back(state, shard.now, &receipt, receipt.units)
+                    } else {
+                        0
+                    };
+                    admitted.push((shard.now.nanos(), receipt.units - refunded));
+                }
+            }
+        }
+    }
+    admitted
+}
+
+#[test]
+fn deposed_leaders_and_their_successors_together_stay_within_the_limit() {
+    const UNITS: u64 = 100;
+    const PER: i64 = 20 * SECOND;
+    for (seed, limit) in (0..150).zip(limits(UNITS, PER).into_iter().cycle()) {
+        let admitted = random_history(&Limit { max_loss: Some(5), ..limit.clone() }, seed);
+        assert!(admitted.len() > 50, "seed {seed}");
+        for (first, (start, _)) in admitted.iter().enumerate() {
+            let mut sum = 0;
+            for (end, units) in &admitted[first..] {
+                sum += units;
+                let refilled = match limit.algorithm {
+                    Algorithm::TokenBucket(_) => (end - start) * UNITS as i64 / PER,
+                    Algorithm::SlidingWindow(_) => (end - start) / PER * UNITS as i64,
+                    _ => (end / PER - start / PER) * UNITS as i64,
+                };
+                assert!(sum <= UNITS + refilled as u64, "seed {seed}: {sum} units from {start} to {end}");
+            }
+        }
+    }
+}
