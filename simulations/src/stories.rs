@@ -1,5 +1,6 @@
 //! Runs that follow one sequence of steps which random faults would hardly ever produce. The seed varies their details.
 
+mod busy_inline;
 mod busy_quota;
 mod clean_restarts;
 mod mixed_limits;
@@ -26,6 +27,7 @@ pub(crate) enum Story {
     TwoTenants,
     CleanRestarts,
     BusyQuota,
+    BusyInline,
 }
 
 impl Story {
@@ -38,6 +40,7 @@ impl Story {
             17 => Some(Self::TwoTenants),
             28 => Some(Self::CleanRestarts),
             29 | 39 => Some(Self::BusyQuota),
+            38 => Some(Self::BusyInline),
             _ => None,
         }
     }
@@ -51,6 +54,7 @@ impl Story {
             Self::TwoTenants => (3, two_tenants::run),
             Self::CleanRestarts => (3, clean_restarts::run),
             Self::BusyQuota => (3, busy_quota::run),
+            Self::BusyInline => (3, busy_inline::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, founders, max_buckets, trace);

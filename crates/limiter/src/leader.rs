@@ -25,7 +25,7 @@ pub use budget::Budget;
 pub use context::{AcquireOrigin, DecisionMode};
 pub use options::LeaderOptions;
 
-use self::allowances::Allowances;
+use self::allowances::{Allowances, inline_horizons};
 use crate::limits::Limits;
 use crate::state::{Handed, Reset, share_of};
 use crate::window::WindowRule;
@@ -590,6 +590,7 @@ impl Leader {
 
         self.lower_unused(state, stamp.at, &mut grants);
         self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
+        self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
 
         // Ceilings that stand too high are lowered in passing.
         for id in self.wanted.take_trims(!grants.is_empty()) {
@@ -606,6 +607,7 @@ impl Leader {
         }
 
         self.proposed = stamp.at;
+        self.inline_limits.note_proposal(&grants);
         Some(Command::Grant { leadership: self.leadership, stamp, grants })
     }
 
@@ -635,6 +637,7 @@ impl Leader {
     pub fn grants_committed(&mut self, state: &State) -> Vec<BucketId> {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();
+        self.inline_limits.note_proposal(&Grants::default());
         let Committed { released, spare } = self.wanted.grants_committed();
         for id in spare {
             if let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) {
@@ -785,6 +788,9 @@ impl Leader {
             }
         }
 
+        // A horizon would revive the ceiling of a bucket that has just moved.
+        rest.ceilings.retain(|(bucket, _)| self.stands_here(*bucket));
+
         let leadership = self.leadership;
         let grant = |grants| Command::Grant { leadership, stamp, grants };
         let mut commands: Vec<_> = Some(first).filter(|first| !first.is_empty()).map(grant).into_iter().collect();
@@ -793,11 +799,10 @@ impl Leader {
         let handed = self.handed(state, stamp.at).parts(most).into_iter();
         let handed = handed.map(|handed| Grants { handed, ..Grants::default() });
         commands.extend(rest.chunks(most).into_iter().chain(handed).map(grant));
-        if self.close_allowances() {
-            let mut closing = Grants::default();
-            self.allowances.propose(&mut closing, state, stamp.at, self.options.horizon_lead_ns);
-            commands.push(grant(closing));
-        }
+        let mut closing = Grants { reset: inline_horizons(state, ShardTime::MAX).collect(), ..Grants::default() };
+        self.close_allowances();
+        self.allowances.propose(&mut closing, state, stamp.at, self.options.horizon_lead_ns);
+        commands.extend(Some(closing).filter(|closing| !closing.is_empty()).map(grant));
         commands.push(Command::HandOver { leadership, stamp });
         commands
     }

@@ -129,6 +129,8 @@ tollgate_planted_bugs::planted! {
     AllowanceRenewedEarly = "allowance-renewed-early",
     /// An allowance is used in windows that the committed one does not reach.
     AllowanceCarriedOver = "allowance-carried-over",
+    /// A takeover ignores the horizon of an inline limit.
+    InlineHorizonForgotten = "inline-horizon-forgotten",
     /// Every request passes. The simulation plants it only for seeds that 100 divides.
     Canary = "canary",
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{Handed, Reset};
-pub(crate) use limit_state::{Allowance, LimitState};
+pub(crate) use limit_state::{Allowance, KEPT_NS, LimitState};
 
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
@@ -230,6 +230,9 @@ impl State {
             let horizon = if is_ignored { ShardTime::MIN } else { self.horizon };
             let reach = if is_own { limit.spent_until(now) } else { ShardTime::MAX };
             limit.take_over(id.covered(horizon.min(reach)));
+            if id.is_inline() {
+                limit.forfeit_horizon(now, is_own);
+            }
             limit.forfeit_allowance(last_entry, self.horizon);
         }
 
@@ -306,11 +309,13 @@ impl State {
             self.with_limit(bucket.limit, |limit| limit.reset(bucket.key));
         }
 
+        let now = self.stamp.at;
         for (bucket, ceiling) in &grants.ceilings {
+            if bucket.key == Key::ALLOWANCE && bucket.limit.is_inline() {
+                self.with_limit(bucket.limit, |limit| limit.prepare_horizon(now));
+            }
             self.with_limit(bucket.limit, |limit| limit.set_ceiling(bucket.key, *ceiling));
         }
-
-        let now = self.stamp.at;
         for (bucket, slice) in &grants.slices {
             self.with_limit(bucket.limit, |limit| limit.set_slice(bucket.key, *slice, now));
         }

@@ -4,11 +4,12 @@
 //! limit need commits, and closes it when that ends, before the limits change, and at a handover. Every entry carries all
 //! usage that is not committed yet, so the entry that closes an allowance leaves nothing behind.
 //!
-//! Inline limits get none: a new leader must know under which figures a bucket has spent. Under load, their buckets get
-//! longer grants instead.
+//! Inline limits get none: a new leader must know under which figures a bucket has spent. Under load they get a horizon
+//! for their known buckets, or longer grants if they refill too slowly for one.
 
 use std::collections::BTreeMap;
 
+use super::options::LeaderOptions;
 use crate::key::{BucketId, Key, LimitId};
 use crate::limit::{Algorithm, Limit};
 use crate::limits::Limits;
@@ -137,6 +138,21 @@ impl Allowances {
         }
     }
 
+    /// Adds the horizons of busy inline limits that are half used. While memory is short, it drops those that have passed.
+    pub(super) fn propose_horizons(&self, grants: &mut Grants, state: &State, now: ShardTime, options: &LeaderOptions) {
+        let lead_ns = options.horizon_lead_ns;
+        if options.budget.is_rationed() {
+            return grants.reset.extend(inline_horizons(state, now));
+        }
+        for (id, _) in self.loads.iter().filter(|(id, load)| id.is_inline() && load.is_busy && self.is_permitted) {
+            let Some(granted) = state.limit(*id) else { continue };
+            let is_useful = granted.algorithm.pace().is_some_and(|pace| pace.interval_ns() <= lead_ns);
+            if is_useful && granted.inline_horizon().is_none_or(|horizon| horizon.since(now) < lead_ns / 2) {
+                grants.ceilings.push((BucketId::new(*id, Key::ALLOWANCE), now.plus(lead_ns)));
+            }
+        }
+    }
+
     pub(super) fn committed(&mut self) {
         self.loads.values_mut().for_each(|load| load.open = load.proposed.take().or(load.open));
     }
@@ -169,4 +185,11 @@ fn max_units(limit: &Limit, horizon_lead_ns: i64) -> u64 {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
     };
     if is_useful { limit.max_loss().min(limit.algorithm.capacity() / 20) } else { 0 }
+}
+
+/// The keys of the inline horizons that end by `until`.
+pub(super) fn inline_horizons(state: &State, until: ShardTime) -> impl Iterator<Item = BucketId> {
+    let ending =
+        state.limits().filter(move |(_, limit)| limit.inline_horizon().is_some_and(|horizon| horizon <= until));
+    ending.map(|(id, _)| BucketId::new(id, Key::ALLOWANCE))
 }

@@ -4,14 +4,14 @@
 //! whatever the figures, and stands in the table of one of them. A request with other figures moves it there, rescaled as by a change of a limit.
 //! Permits need no move: all concurrency limits share one table, and each request compares the permits that are out with its own figure.
 //!
-//! The horizon does not cover inline limits. All that their buckets may have spent is granted to them one by one, so a new leader knows from the
+//! The shard's horizon does not cover inline limits. Each of their buckets has a grant of its own before it spends, so a new leader knows from the
 //! replicated state where each bucket stands.
 
 use std::collections::BTreeMap;
 
 use super::Leader;
 use super::spending::Spending;
-use crate::state::{LimitState, Reset};
+use crate::state::{Grants, LimitState, Reset};
 use crate::{
     AcquireInput, Algorithm, BucketId, BucketStatus, Key, LimitId, Planted, Receipt, Settlement, ShardTime, State,
     Table,
@@ -39,9 +39,20 @@ pub(super) struct InlineLimits {
     holders: Table<Holder>,
     /// For each base key, the variants that took over its usage during this leadership.
     heirs: Table<Vec<Key>>,
+    /// The limits for which the entry in flight has a horizon.
+    proposed_horizons: Vec<LimitId>,
 }
 
 impl InlineLimits {
+    pub(super) fn note_proposal(&mut self, grants: &Grants) {
+        self.proposed_horizons = grants
+            .ceilings
+            .iter()
+            .filter(|(bucket, _)| bucket.key == Key::ALLOWANCE)
+            .map(|(bucket, _)| bucket.limit)
+            .collect();
+    }
+
     /// The buckets that also owe a debt of the bucket with this key, because they no longer read its usage.
     pub(super) fn heirs_of(&self, base: Key) -> Vec<BucketId> {
         let heirs = self.heirs.get(base).into_iter().flatten();
@@ -256,11 +267,15 @@ impl Leader {
 
     /// Removes limits that have no buckets and no requests, and forgets where whole buckets stood.
     pub(super) fn sweep_inline(&mut self, state: &State, now: ShardTime) {
-        let InlineLimits { kept_until, holders, heirs } = &mut self.inline_limits;
+        let InlineLimits { kept_until, holders, heirs, proposed_horizons } = &mut self.inline_limits;
         let (limits, wanted) = (&self.limits, &self.wanted);
         let keys = SWEPT_KEYS.max(holders.len() / SWEPT_PART);
         holders.sweep(keys, |key, holder| {
-            let is_granted = state.limit(holder.limit).is_some_and(|granted| granted.is_live(key, now));
+            // A horizon revives ceilings that have passed, so their buckets must not start again in another table.
+            let is_granted = state.limit(holder.limit).is_some_and(|granted| {
+                let has_horizon = granted.inline_horizon().is_some() || proposed_horizons.contains(&holder.limit);
+                if has_horizon { granted.ceiling(key).is_some() } else { granted.is_live(key, now) }
+            });
             let has_spent = || limits.get(&holder.limit).is_some_and(|spending| spending.has_spent(key, now));
             let is_asked = || wanted.is_asked(BucketId::new(holder.limit, key));
             !is_granted && !has_spent() && !is_asked()

@@ -6,6 +6,7 @@ use super::context::DecisionContext;
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;
+use crate::state::KEPT_NS;
 use crate::{BucketStatus, Decision, Pace, Planted, Refusal, ShardTime, SpentAt};
 
 /// A single grant is sized to last for so many commits at the bucket's own pace.
@@ -48,6 +49,9 @@ impl DecisionContext<'_> {
         // What is spent must have been granted before.
         let end = pace.end(arrival, self.last_use(pace), self.ask.cost);
         let is_new = known.is_none() && self.granted.ceiling(key).is_none();
+        if self.ask.inline.is_some() {
+            self.use_inline_horizon();
+        }
         if !self.has_room(is_new) {
             return Decision::Refused(Refusal::NoRoom);
         }
@@ -78,6 +82,22 @@ impl DecisionContext<'_> {
         debug_assert!(pace.wait_ns(end, now) == 0 || passing == Passing::OneByOne || Planted::Canary.is_made());
         let spent = SpentAt::Interval { end: refunds.end_in_receipt(self.granted.generation, key, end) };
         self.admitted(self.paced_status(pace, passing, end, 0), self.ask.cost, spent)
+    }
+
+    /// Has the horizon of an inline limit cover the bucket, if its ceiling stays in the state until then. Renews both in time.
+    fn use_inline_horizon(&mut self) {
+        let bucket = self.ask.bucket;
+        let (Some(horizon), Some(ceiling)) = (self.granted.inline_horizon(), self.granted.ceiling(bucket.key)) else {
+            return;
+        };
+        let ceiling = self.wanted.untrimmed(bucket, ceiling);
+        self.horizon = horizon.min(ceiling.plus(KEPT_NS));
+        if self.takes() && self.now < self.horizon {
+            self.note_load();
+            if horizon.since(self.now) < self.options.horizon_lead_ns / 2 || self.now.since(ceiling) > KEPT_NS / 2 {
+                self.wanted.ask_within(bucket, self.patience_ns());
+            }
+        }
     }
 
     /// True if a bucket that has spent up to `end` stands where a missing one starts, because it has spent all that was granted.

@@ -1,6 +1,7 @@
 //! The replicated state of one limit in one shard: what is granted to its buckets.
 
 mod allowance;
+mod inline_horizon;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
 
 pub(crate) use self::allowance::Allowance;
+pub(crate) use self::inline_horizon::KEPT_NS;
 
 /// The most changes of one limit through which a receipt is followed. Receipts from before count as spent.
 pub(super) const MAX_CHANGES: usize = 8;
@@ -253,7 +255,8 @@ impl LimitState {
         match &self.granted {
             Granted::Ceilings(_) => {
                 let Some(pace) = self.algorithm.pace() else { return 0 };
-                let span = (pace.ticks(self.start(key)) - pace.ticks(now)).max(0);
+                let covered = self.ceiling(key).and(self.inline_horizon()).unwrap_or(ShardTime::MIN);
+                let span = (pace.ticks(self.start(key).max(covered)) - pace.ticks(now)).max(0);
                 let units = pace.units(span);
                 units + u64::from(pace.span(units) < span)
             }
@@ -353,8 +356,9 @@ impl LimitState {
 
     pub(super) fn sweep(&mut self, now: ShardTime, keys: usize) {
         let rule = WindowRule::of(&self.algorithm);
+        let kept_ns = self.inline_horizon().map_or(0, |_| KEPT_NS);
         match &mut self.granted {
-            Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| *ceiling <= now),
+            Granted::Ceilings(table) => table.sweep(keys, |_, ceiling| ceiling.plus(kept_ns) <= now),
             Granted::Slices(table) => table.sweep(keys, |_, slices| {
                 slices.retain(|slice| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now));
                 slices.is_empty()

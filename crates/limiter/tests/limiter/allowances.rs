@@ -1,8 +1,8 @@
 //! Spending ahead of the log: when it starts and ends, what it costs, and that it stays exact.
 
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace, Quota, State,
-    Unit,
+    AcquireInput, Algorithm, BucketId, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace,
+    Quota, State, Unit,
 };
 
 use crate::shard::{Shard, ask, at, decoded, encoded};
@@ -194,5 +194,60 @@ fn deposed_leaders_and_their_successors_together_stay_within_the_limit() {
                 assert!(sum <= UNITS + refilled as u64, "seed {seed}: {sum} units from {start} to {end}");
             }
         }
+    }
+}
+
+/// A request with an inline limit of 100 units at this rate per second.
+fn inline(user: u64, rate: u64, cost: u64) -> AcquireInput {
+    let algorithm = Algorithm::TokenBucket(Pace::new(rate, SECOND, 100).expect("a pace"));
+    AcquireInput {
+        bucket: BucketId::new(LimitId::inline(&algorithm), key(user)),
+        cost,
+        inline: Some(algorithm),
+        ..ask(key(user))
+    }
+}
+
+/// Keeps the inline limit of rate 20 busy for five seconds. Returns the commits that requests waited for in each.
+fn inline_load(shard: &mut Shard) -> [usize; 5] {
+    shard.leader.permit_allowances(&Limits::default(), true);
+    [(); 5].map(|()| {
+        shard.now = shard.now.plus(SECOND + 1);
+        shard.leader.tick(&shard.state, shard.now, 1_000);
+        let commits = (10..60).map(|user| shard.decide(inline(user, 20, 1)).1).sum();
+        shard.commit();
+        commits
+    })
+}
+
+#[test]
+fn known_buckets_of_a_busy_inline_limit_wait_for_no_commit_and_keep_their_usage() {
+    // After a crash, everything up to the horizon counts as spent: 2 s at 20 a second.
+    for (end, expected) in [(Shard::crash as fn(&mut Shard), 60), (Shard::restart, 60), (Shard::hand_over, 69)] {
+        let mut shard = Shard::of(limits(1, YEAR)[0].algorithm, at(SECOND));
+        assert_eq!(inline_load(&mut shard)[1..], [0; 4]);
+        assert_eq!(shard.decide(inline(10, 20, 30)).1, 0);
+        end(&mut shard);
+
+        for (user, rate, expected) in [(10, 20, expected), (10, 1, expected), (1, 20, 100)] {
+            let (decision, _) = shard.decide(inline(user, rate, 0));
+            assert!(
+                matches!(decision, Decision::Admitted(status, _) if status.remaining == expected),
+                "{user} {rate}: {decision:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_bucket_that_has_left_a_busy_inline_limit_does_not_return_to_it_in_a_crash() {
+    let mut shard = Shard::of(limits(1, YEAR)[0].algorithm, at(SECOND));
+    inline_load(&mut shard);
+    shard.decide(inline(1, 20, 1));
+    inline_load(&mut shard);
+    shard.decide(inline(1, 1, 100));
+    shard.restart();
+    for rate in [1, 20] {
+        assert!(matches!(shard.decide(inline(1, rate, 1)).0, Decision::Denied(_)), "{rate}");
     }
 }
