@@ -2,6 +2,7 @@
 //!
 //! Lock order: slots by ascending shard, then the replicated states of those slots. No lock is held across an await or I/O.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, Decision
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
-use tollgate_shard::Shard;
+use tollgate_shard::{Shard, ShardRequest, ShardResponse};
 
 use crate::leadership::Leadership;
 use crate::msg::BucketMsg;
@@ -49,6 +50,25 @@ impl ShardSlot {
             leadership.handle(BucketMsg::Drain);
         }
         Some(locked)
+    }
+
+    /// The response to a request, if the shard can give it at once. Otherwise the request belongs in the inbox.
+    pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
+        let mut response = None;
+        let respond = AssertUnwindSafe(|| {
+            let mut locked = self.try_lock()?;
+            let args = &locked.leadership()?.args;
+            let mono_ns = args.environment.clock.mono_ns();
+            let version = args.lease.is_valid(mono_ns).then(|| args.limits.borrow().version())?;
+            response = locked.begin(mono_ns, version)?.respond(request, is_remote);
+            locked.finish();
+            Some(())
+        });
+        if self.is_open() && (request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_))) {
+            // After a panic the shard restarts. A response that it gave before still holds.
+            drop(catch_unwind(respond));
+        }
+        response
     }
 
     pub(crate) fn lock(&self) -> LockedShard<'_> {
@@ -131,6 +151,10 @@ pub struct Deciding<'a> {
 }
 
 impl Deciding<'_> {
+    fn respond(&mut self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
+        self.shard.respond_directly(&self.state, self.now, request, is_remote).inspect(|_| self.left.decided += 1)
+    }
+
     /// See [`Shard::fetch`].
     #[inline]
     pub fn fetch(&self, bucket: BucketId) {

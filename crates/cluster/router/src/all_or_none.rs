@@ -107,7 +107,7 @@ impl AllOrNone {
     /// Gives back what a verdict took that nobody has heard of.
     async fn refund_verdict(&self, verdict: &Verdict) {
         let refund = |part: &Part| Refund { receipt: part.receipt, hold: None };
-        self.refunds.refund_parts(verdict.parts.iter().map(refund)).await;
+        Box::pin(self.refunds.refund_parts(verdict.parts.iter().map(refund))).await;
     }
 
     fn verdict(&self, taken: Vec<LimitResult>, options: AcquireOptions) -> Verdict {
@@ -147,7 +147,7 @@ impl AllOrNone {
             let turn = tokio::select! {
                 biased;
                 () = client.closed() => return Err(AcquireError::Unavailable),
-                turn = self.buckets.acquire_one(blocking, self.turn_options(options, left)) => turn?,
+                turn = Box::pin(self.buckets.acquire_one(blocking, self.turn_options(options, left))) => turn?,
             };
 
             if turn.is_contended() {
@@ -187,7 +187,7 @@ impl AllOrNone {
         let (mut is_contended, mut has_waited) = (false, false);
         let mut taken = loop {
             let taken = match until.filter(|_| is_contended) {
-                Some(until) => self.acquire_in_order(matched, options, until).await?,
+                Some(until) => Box::pin(self.acquire_in_order(matched, options, until)).await?,
                 None => self.acquire_each(matched, options, held.take()).await?,
             };
 
@@ -280,7 +280,7 @@ impl AllOrNone {
         let decides = |answer: &Result<LimitResult, AcquireError>| answer.as_ref().is_ok_and(LimitResult::lets_pass);
         let is_last = there.len() == 1 && answers.iter().all(decides);
         let remote = match there.as_slice() {
-            [last] if is_last => vec![self.buckets.acquire_one((*last).clone(), options).await],
+            [last] if is_last => vec![Box::pin(self.buckets.acquire_one((*last).clone(), options)).await],
             _ => join_all(there.iter().map(acquire_holding)).await,
         };
 
@@ -363,11 +363,11 @@ impl AllOrNone {
     /// Tells the bucket actor of this node that what it holds is spent. If it leads the shard no more, what it held counts as spent anyhow.
     fn confirm_here(&self, taken: &mut LimitResult) {
         let Some(hold) = taken.hold.take() else { return };
-        self.shards.inboxes[self.shards.shard(taken.matched.bucket.key) as usize].tell(ShardRequest::Confirm(hold.id));
+        self.shards.tell(self.shards.me, self.shards.shard(taken.matched.bucket.key), ShardRequest::Confirm(hold.id));
     }
 
     async fn refund(&self, taken: &[LimitResult]) {
         self.degraded.refund_shares(taken);
-        self.refunds.refund_parts(taken.iter().filter_map(LimitResult::refund)).await;
+        Box::pin(self.refunds.refund_parts(taken.iter().filter_map(LimitResult::refund))).await;
     }
 }

@@ -86,7 +86,6 @@ pub struct Router {
     limits: Arc<ArcSwap<Limits>>,
     denials: Arc<DenialCache>,
     shards: Arc<ShardClient>,
-    slots: Arc<[Arc<ShardSlot>]>,
     refunds: Arc<Refunds>,
     settler: Arc<Settler>,
     degraded: Arc<DegradedMode>,
@@ -109,6 +108,7 @@ impl Router {
         let shards = Arc::new(ShardClient {
             me: args.me,
             inboxes: args.inboxes,
+            slots: args.slots,
             routes: args.routes,
             peers: args.peers,
             outboxes: args.outboxes,
@@ -162,7 +162,7 @@ impl Router {
             limits,
             denials,
             shards,
-            slots: args.slots,
+
             refunds,
             settler,
             degraded,
@@ -230,7 +230,9 @@ impl Router {
             let mono_ns = self.shards.environment.clock.mono_ns();
             (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
         };
-        !self.charges.is_any_owed() && !self.census.has_older_peer() && decisions.decide_run(&self.slots, &valid_time)
+        !self.charges.is_any_owed()
+            && !self.census.has_older_peer()
+            && decisions.decide_run(&self.shards.slots, &valid_time)
     }
 
     /// Decides requests that are independent of each other. The results are in their order.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketId, Consistency, Key, Receipt, ShardId, ShardTime};
 use tollgate_peers::environment::{Environment, Event};
 use tollgate_peers::lease::Lease;
@@ -28,6 +29,7 @@ pub struct ShardClient {
     pub me: NodeId,
     /// Inboxes of all shards; those that are led here are served.
     pub inboxes: Arc<[Arc<Inbox>]>,
+    pub slots: Arc<[Arc<ShardSlot>]>,
     pub routes: Arc<Routes>,
     pub peers: Arc<Peers>,
     pub outboxes: Arc<Outboxes>,
@@ -144,7 +146,13 @@ impl ShardClient {
     ) -> Result<Asked<T>, Overloaded> {
         Ok(match self.locate(shard) {
             Some(ShardLocation::Here(inbox)) => {
-                let answer = AwaitedAnswer::new(inbox.ask(request())?, AskedOf::Here(inbox), waits_at);
+                let answer = {
+                    let request = request();
+                    if let Some(response) = self.slots[shard as usize].respond(&request, false) {
+                        return Ok(Asked { answer: response.try_into().ok(), of: None });
+                    }
+                    AwaitedAnswer::new(inbox.ask(request)?, AskedOf::Here(inbox), waits_at)
+                };
                 Asked { answer: answer.await, of: None }
             }
             Some(ShardLocation::There(node)) => {
@@ -239,10 +247,10 @@ impl ShardClient {
 
     /// Has the bucket actor of a node do something.
     pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
-        if node == self.me {
-            self.inboxes[shard as usize].tell(request);
-        } else {
+        if node != self.me {
             self.outboxes.to(node).tell(shard, request);
+        } else if self.slots[shard as usize].respond(&request, false).is_none() {
+            self.inboxes[shard as usize].tell(request);
         }
     }
 

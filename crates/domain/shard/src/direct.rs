@@ -3,6 +3,7 @@
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime, State};
 
 use crate::leading::Leading;
+use crate::request::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 use crate::waiter::Waiter;
 use crate::{Phase, SWEEP_BUCKETS_PER_REQUEST, Shard};
 
@@ -53,12 +54,68 @@ impl<W: Waiter> Shard<W> {
         decision
     }
 
+    /// The response to a request of this node's router or a remote one, at the [`Shard::direct_time`]. `None` if it has to come
+    /// as an input.
+    pub fn respond_directly(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        request: &ShardRequest,
+        is_remote: bool,
+    ) -> Option<ShardResponse> {
+        match request {
+            ShardRequest::Acquire(acquire) => {
+                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), is_remote)
+            }
+            ShardRequest::AcquireFrom(acquire, origin) => {
+                self.acquire_directly(state, now, acquire, *origin, is_remote)
+            }
+            ShardRequest::Confirm(hold) if self.waiting.for_holds.buckets().next().is_none() => {
+                Some(self.holds.confirm(*hold, now).is_some().into())
+            }
+            _ => None,
+        }
+    }
+
+    fn acquire_directly(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        acquire: &Acquire,
+        origin: AcquireOrigin,
+        is_remote: bool,
+    ) -> Option<ShardResponse> {
+        if acquire.version > state.limits_version() {
+            return None;
+        }
+        let ask = acquire.input();
+        let before = match acquire.hold.map(|_| self.decide_directly(DecisionMode::Check, state, now, &ask, origin)) {
+            Some(Decision::Admitted(status, _)) => Some(status),
+            Some(Decision::Wait(_) | Decision::Refused(_)) => return None,
+            Some(Decision::Denied(_)) | None => None,
+        };
+        match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
+            Decision::Admitted(status, receipt) => {
+                Some(self.admit(acquire.hold, is_remote, status, receipt, before).into())
+            }
+            Decision::Denied(status) if acquire.patience_ns == 0 => {
+                if is_remote {
+                    self.remotely_cached.note(acquire.bucket, now.plus(status.retry_after_ns));
+                }
+                Some(Answer::decided(Outcome::Denied(status), now).into())
+            }
+            Decision::Denied(_) | Decision::Wait(_) | Decision::Refused(_) => None,
+        }
+    }
+
     /// Returns whether direct decisions have left work for an [`Input::Decided`](crate::Input::Decided): a sweep, a proposal or a timer.
-    pub fn needs_step(&self, state: &State, now: ShardTime) -> bool {
+    pub fn needs_step(&mut self, state: &State, now: ShardTime) -> bool {
         let Phase::Leading(leader) = &self.phase else { return false };
-        let needs_timer = || leader.next_early_proposal().is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
+        let needs_timer = |next: Option<ShardTime>| next.is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
         self.unswept >= BUCKETS_PER_SWEEP
-            || self.proposed_mono_ns.is_none() && (leader.is_proposal_due(state, now) || needs_timer())
+            || needs_timer(self.holds.next_end())
+            || self.proposed_mono_ns.is_none()
+                && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
     }
 
     pub(crate) fn sweep_after_decisions(&mut self, leading: &mut Leading<'_>) {

@@ -688,7 +688,10 @@ impl<W: Waiter> Shard<W> {
         }
 
         match decision {
-            Decision::Admitted(status, receipt) => self.admit(pending, status, receipt, before, now),
+            Decision::Admitted(status, receipt) => {
+                let answer = self.admit(pending.acquire.hold, pending.waiter.is_remote(), status, receipt, before);
+                self.reply(pending.waiter, answer);
+            }
             Decision::Refused(refusal) => {
                 pending.release_permit(leading);
                 self.answer(pending, Outcome::Refused(refusal), now);
@@ -729,18 +732,17 @@ impl<W: Waiter> Shard<W> {
         !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
     }
 
-    /// Answers that units were taken, and holds them if that was asked for.
+    /// The response for units that were taken. It holds them if that was requested; the hold of another node `expires`.
     fn admit(
         &mut self,
-        pending: Pending<W>,
+        hold: Option<HoldId>,
+        expires: bool,
         status: BucketStatus,
         receipt: Receipt,
         before: Option<BucketStatus>,
-        at: ShardTime,
-    ) {
-        let Pending { acquire, waiter, .. } = pending;
-        let (holder, expires) = (self.options.node, waiter.is_remote());
-        let held = acquire.hold.filter(|_| receipt.units > 0).map(|id| Held { id, holder, expires, before });
+    ) -> Answer {
+        let (holder, at) = (self.options.node, receipt.taken());
+        let held = hold.filter(|_| receipt.units > 0).map(|id| Held { id, holder, expires, before });
 
         // Units that are taken for a part of a request are held until its other parts are decided.
         if let Some(held) = held {
@@ -748,7 +750,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         let answer = Answer::decided(Outcome::Admitted(status, Some(receipt)), at);
-        self.reply(waiter, Answer { held, ..answer });
+        Answer { held, ..answer }
     }
 
     /// Denies a request, unless the denial rests on units that may still come back: then the request waits for their outcome.

@@ -49,8 +49,7 @@ impl<W: Waiter> Pending<W> {
 
     /// The question for the leader, with so many units of others ahead.
     pub(crate) fn ask(&self, ahead: u64) -> AcquireInput {
-        let Acquire { bucket, cost, consistency, ttl_ns, claim, inline, usable_ns, .. } = self.acquire;
-        AcquireInput { bucket, cost, consistency, ahead, permit: self.permit, ttl_ns, claim, inline, usable_ns }
+        AcquireInput { ahead, permit: self.permit, ..self.acquire.input() }
     }
 
     /// Status of its bucket without what it asks for, as one that lets the request pass.

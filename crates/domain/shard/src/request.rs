@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::holds::HoldId;
 use tollgate_limiter::{
-    AcquireOrigin, Algorithm, BucketId, BucketStatus, Consistency, Receipt, Refusal, SettleError, Settled, Settlement,
-    SettlementRecord, ShardTime,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, BucketStatus, Consistency, Receipt, Refusal, SettleError,
+    Settled, Settlement, SettlementRecord, ShardTime,
 };
 
 /// A request to the leader of a shard.
@@ -133,6 +133,14 @@ pub struct Acquire {
     pub inline: Option<Algorithm>,
     /// Longest time in which the units may be used, in nanoseconds; 0 unless they are a slice.
     pub usable_ns: i64,
+}
+
+impl Acquire {
+    /// The input of the leader, for a request that has not waited.
+    pub(crate) fn input(&self) -> AcquireInput {
+        let Self { bucket, cost, consistency, ttl_ns, claim, inline, usable_ns, .. } = *self;
+        AcquireInput { bucket, cost, consistency, ahead: 0, permit: None, ttl_ns, claim, inline, usable_ns }
+    }
 }
 
 /// Decision on an [`Acquire`].

@@ -166,6 +166,7 @@ impl Components {
     pub(crate) fn services(&self, me: NodeId) -> LocalServices {
         LocalServices {
             me,
+            slots: Arc::clone(&self.slots),
             inboxes: Arc::clone(&self.inboxes),
             routes: Arc::clone(&self.routes),
             quorums: Arc::clone(&self.quorums),

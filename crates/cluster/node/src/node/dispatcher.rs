@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use ractor::ActorRef;
 use serde::Serialize;
 use tokio::sync::oneshot;
+use tollgate_bucket_actor::ShardSlot;
 use tollgate_limiter::{BucketId, ShardId};
 use tollgate_metadata::change::ChangeFailure;
 use tollgate_peers::census::Census;
@@ -69,6 +70,7 @@ pub(crate) struct LocalServices {
     pub(crate) me: NodeId,
     /// By shard, of all shards; those that are led here are served.
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) slots: Arc<[Arc<ShardSlot>]>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) denials: Arc<DenialCache>,
@@ -264,7 +266,14 @@ impl RpcDispatcher {
         for RemoteAsk { number, shard, request } in asks {
             tracing::debug!(from, shard, number, "request of another node");
             let address = ReturnAddress { outbox: Arc::clone(&outbox), incarnation, number };
-            by_shard.entry(shard).or_default().push((address, request));
+
+            // Once a request has to wait, the later ones of its shard stay behind it.
+            let slot = self.services.get().and_then(|services| services.slots.get(shard as usize));
+            let slot = slot.filter(|_| address.is_reachable() && !by_shard.contains_key(&shard));
+            match slot.and_then(|slot| slot.respond(&request, true)) {
+                Some(response) => address.send(response),
+                None => by_shard.entry(shard).or_default().push((address, request)),
+            }
         }
 
         for (shard, requests) in by_shard {
