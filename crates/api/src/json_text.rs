@@ -136,7 +136,13 @@ fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
     let LimitAnswer { name, unit, allowed, limit, remaining, retry_after_ms, reset_after_ms, shard, shadow, undecided } =
         answer;
     text.extend_from_slice(b"{\"name\":");
-    write_value(text, name);
+    if is_verbatim(name) {
+        text.push(b'"');
+        text.extend_from_slice(name.as_bytes());
+        text.push(b'"');
+    } else {
+        write_value(text, name);
+    }
     if let Some(unit) = unit {
         text.extend_from_slice(b",\"unit\":");
         write_value(text, unit);
@@ -159,7 +165,11 @@ fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
 #[inline(always)]
 fn write_number(text: &mut Vec<u8>, name: &[u8], number: u64) {
     text.extend_from_slice(name);
-    text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    if number < 10 {
+        text.push(b'0' + number as u8);
+    } else {
+        text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    }
 }
 
 /// A number whose field is left out where there is none.
@@ -173,7 +183,7 @@ fn write_some(text: &mut Vec<u8>, name: &[u8], number: Option<u64>) {
 #[inline(always)]
 fn write_flag(text: &mut Vec<u8>, name: &[u8], value: bool) {
     text.extend_from_slice(name);
-    text.extend_from_slice(if value { b"true" } else { b"false" });
+    if value { text.extend_from_slice(b"true") } else { text.extend_from_slice(b"false") }
 }
 
 /// Appends a value as serde writes it, with the escapes that it needs.

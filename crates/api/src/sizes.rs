@@ -51,6 +51,7 @@ pub fn validate_labels(
     labels.try_for_each(|(name, value)| validate_label(name.as_ref(), value.as_ref()))
 }
 
+#[inline]
 fn validate_label(name: &str, value: &str) -> Result<(), FieldError> {
     validate_label_name("labels", name)?;
     validate_label_value(value).map_err(|problem| FieldError::new(format!("labels.{name}"), problem))
@@ -72,7 +73,7 @@ pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
     }
-    if value.chars().any(char::is_control) {
+    if !value.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && value.chars().any(char::is_control) {
         return Err("must not contain control characters");
     }
     Ok(())

@@ -89,6 +89,9 @@ impl Pace {
 
     /// GCRA's emission interval T in nanoseconds, rounded up; at least 1.
     pub fn interval_ns(self) -> i64 {
+        if self.ticks_per_ns == 1 {
+            return self.ticks_per_unit;
+        }
         self.ticks_per_unit / self.ticks_per_ns + i64::from(self.ticks_per_unit % self.ticks_per_ns != 0)
     }
 
@@ -141,7 +144,11 @@ impl Pace {
 
     /// Whole units that a span of the axis holds.
     pub(crate) fn units(self, span: Ticks) -> u64 {
-        (span / i128::from(self.ticks_per_unit)).clamp(0, i128::from(u64::MAX)) as u64
+        // A division of 64 bits is several times faster.
+        match u64::try_from(span) {
+            Ok(span) => span / self.ticks_per_unit.unsigned_abs(),
+            Err(_) => (span / i128::from(self.ticks_per_unit)).clamp(0, i128::from(u64::MAX)) as u64,
+        }
     }
 
     /// The number of units that is nearest to a span of the axis; of two that are equally near, the smaller.

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 
 use crate::{Algorithm, LimitName, ShardTime};
 
@@ -84,20 +83,28 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
-        // Nearly every identity fits one block of the hash, and none of the usual ones needs memory of its own.
-        let mut identity = SmallVec::<[u8; 256]>::new();
+        // The usual identity fits the stack.
+        let (mut short, mut long, mut filled) = ([0; 128], Vec::new(), 0);
         let mut add = |part: Option<&str>| {
-            let text = part.unwrap_or("");
-            let length = part.map_or(u32::MAX, |_| text.len() as u32);
-            identity.extend_from_slice(&length.to_le_bytes());
-            identity.extend_from_slice(text.as_bytes());
+            let text = part.unwrap_or("").as_bytes();
+            let length = part.map_or(u32::MAX, |_| text.len() as u32).to_le_bytes();
+            let end = filled + length.len() + text.len();
+            if let Some(free) = short.get_mut(filled..end) {
+                free[..length.len()].copy_from_slice(&length);
+                free[length.len()..].copy_from_slice(text);
+            } else {
+                [short.get(..filled).unwrap_or_default(), &length, text]
+                    .iter()
+                    .for_each(|bytes| long.extend_from_slice(bytes));
+            }
+            filled = end;
         };
 
         add(Some(prefix));
         add(Some(limit.as_str()));
         values.into_iter().for_each(|value| add(value.as_ref().map(AsRef::as_ref)));
 
-        let hash = blake3::hash(&identity);
+        let hash = blake3::hash(short.get(..filled).unwrap_or(&long));
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Self::from_bits(u128::from_le_bytes(*bits))
     }
@@ -205,5 +212,17 @@ mod tests {
     #[test]
     fn no_key_is_vacant() {
         assert_ne!(Key::from_bits(0), Key::VACANT);
+    }
+
+    #[test]
+    fn identities_of_any_length_hash_their_parts_with_their_lengths() {
+        for length in 0..300 {
+            let (value, name) = ("v".repeat(length), LimitName::new("l").expect("a valid name"));
+            let identity = ["app", "l", &value, "w"]
+                .map(|part| [&(part.len() as u32).to_le_bytes(), part.as_bytes()].concat())
+                .concat();
+            let key = Key::of_bucket("app", &name, [Some(value.as_str()), Some("w")]);
+            assert_eq!(key.bits().to_le_bytes(), blake3::hash(&identity).as_bytes()[..16], "{length}");
+        }
     }
 }

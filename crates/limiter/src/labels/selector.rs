@@ -76,7 +76,11 @@ impl Patterns {
         self.written.iter()
     }
 
+    #[inline]
     fn matches(&self, value: &str) -> bool {
+        if let ([only], []) = (&*self.written, &*self.wildcard) {
+            return only.0 == value;
+        }
         self.literal.binary_search_by_key(&value, |place| self.written[*place].as_str()).is_ok()
             || self.wildcard.iter().any(|place| self.written[*place].matches(value))
     }

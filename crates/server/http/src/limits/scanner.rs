@@ -36,10 +36,10 @@ impl<'a> Scanner<'a> {
     }
 
     /// A string without escapes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn string(&mut self) -> Option<&'a str> {
         self.token(b'"')?;
-        let text = self.take(self.0.bytes().position(|byte| byte == b'"' || byte == b'\\' || byte < b' ')?);
+        let text = self.take(string_length(self.0.as_bytes())?);
         self.0 = self.0.strip_prefix('"')?;
         Some(text)
     }
@@ -97,4 +97,19 @@ impl<'a> Scanner<'a> {
         (taken, self.0) = self.0.split_at(length);
         taken
     }
+}
+
+/// The number of bytes before the first quote, backslash or control character. It tests eight at a time.
+#[inline]
+fn string_length(bytes: &[u8]) -> Option<usize> {
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    let below = |word: u64, bound: u8| word.wrapping_sub(each(bound)) & !word & each(0x80);
+    let (words, rest) = bytes.as_chunks();
+    for (index, word) in words.iter().copied().map(u64::from_le_bytes).enumerate() {
+        let ends = below(word, b' ') | below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1);
+        if ends != 0 {
+            return Some(8 * index + ends.trailing_zeros() as usize / 8);
+        }
+    }
+    Some(8 * words.len() + rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?)
 }
