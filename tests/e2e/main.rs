@@ -5,6 +5,7 @@ mod backups;
 mod bad_input;
 mod batches;
 mod bounds;
+mod busy_limits;
 mod command_line;
 mod connections;
 mod contract;
