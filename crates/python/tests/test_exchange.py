@@ -161,7 +161,7 @@ OTHER = {"endpoint": "search", "labels": {"user": "43", "ip": "2001:db8::2"}}
         ({"algorithm": "concurrency", "rate": 0}, [USER], [False]),
         ({"algorithm": "concurrency", "burst_limit": 1, "on_unavailable": "deny"}, [USER], [False]),
         ({"requests_per_minute": 0}, [USER], [False]),
-        ({"algorithm": "concurrency", "rate": 1}, [USER, USER], [True, True]),
+        ({"algorithm": "concurrency", "rate": 1}, [USER, USER], [True, False]),
     ],
 )
 def test_the_fallback_counts_as_the_limits_say(

@@ -3,74 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from random import Random
-from typing import Any, Callable, TypeVar, cast
+from typing import Any
 
 import pytest
+from scene import ACQUIRE, DOWN, QUOTA, Scene, decided, problem, state
 
-from tollgate import ConnectionFailed, ConnectionLost, DeadlineExceeded, Refused, _local_limits, calls
+from tollgate import ConnectionLost, DeadlineExceeded, Refused, _local_limits, calls
 from tollgate._call import Call, Policy
-from tollgate._exchange import Exchange
 from tollgate._gate import Gate
-from tollgate._json import dumps
 from tollgate._local_limits import LocalLimits, Observation
-from tollgate._settings import settings
-from tollgate._steps import Attempt, Outcome, Pause, Reply
+from tollgate._steps import Attempt, Outcome, Reply
 from tollgate.models import AcquireRequest, LimitAnswer, LimitDocument
-
-T = TypeVar("T")
-NODES = [f"http://127.0.0.1:{port}" for port in (1, 2, 3)]
-QUOTA = LimitDocument(name="quota", rate=10, per="1000s")
-ACQUIRE = calls.acquire("search")
-DOWN = ConnectionFailed("connection refused")
-
-
-def state(remaining: int, retry_after_ms: int | None = 0, **fields: Any) -> LimitAnswer:
-    reset_after_ms = (10 - remaining) * 100_000
-    return replace(
-        LimitAnswer(retry_after_ms == 0, 10, "quota", remaining, reset_after_ms, 0, retry_after_ms), **fields
-    )
-
-
-def decided(limit: LimitAnswer, **fields: object) -> Reply:
-    body = {**vars(limit), "degraded": False, "limits": [limit], **fields}
-    return Reply(200 if limit.allowed else 429, {}, dumps(body))
-
-
-def problem(status: int) -> Reply:
-    return Reply(status, {"retry-after": "1"}, b'{"detail":"no"}')
-
-
-class Scene:
-    """A client whose steps take simulated time."""
-
-    def __init__(self, fallback: Policy | None = "local", timeout: float = 1, failover: float = 5) -> None:
-        self.now = 0.0
-        options = settings(NODES, None, timeout, 3, fallback, (5, 60), False, failover)
-        self._exchange = Exchange(options, lambda: self.now, Random(7))
-
-    def run(self, call: Call[T], node: Outcome | Callable[[Attempt], Outcome]) -> T:
-        steps, outcome = self._exchange.run(call), None
-        while True:
-            try:
-                step = steps.send(outcome)
-            except StopIteration as end:
-                return cast(T, end.value)
-            if isinstance(step, Pause):
-                self.now += step.seconds
-            else:
-                outcome = node(step) if callable(node) else node
-                self.now = step.until if isinstance(outcome, DeadlineExceeded) else self.now
-
-    def learn(self, *limits: LimitDocument) -> Scene:
-        self.run(calls.limits(), Reply(200, {}, dumps({"limits": limits})))
-        return self
-
-    def admitted(self, call: Call[Any] = ACQUIRE, node: Outcome = DOWN) -> int:
-        return sum(bool(self.run(call, node)) for _ in range(20))
-
-    def electing(self, dead: Outcome) -> Callable[[Attempt], Outcome]:
-        return lambda step: dead if step.node == NODES[1] else problem(503) if self.now < 2.5 else decided(state(5))
 
 
 @pytest.mark.parametrize("fallback", ["local", "allow", "deny"])
@@ -124,7 +67,7 @@ def test_an_outage_is_logged_when_it_starts_and_ends(failure: Outcome, caplog: p
         ("token_bucket", state(0, None, limit=0), [0, 0, 0]),
         ("fixed_window", state(3), [3, 0, 10]),
         ("sliding_window", state(0, 500_000), [0, 0, 10]),
-        ("concurrency", state(0, 500_000), [0, 0, 20]),
+        ("concurrency", state(0, 500_000), [0, 0, 10]),
     ],
 )
 def test_the_fallback_resumes_from_the_reported_usage(

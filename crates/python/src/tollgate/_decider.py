@@ -16,9 +16,10 @@ from tollgate._fallback_log import FallbackLog
 from tollgate._local_limits import REFRESH_INTERVAL
 from tollgate._matching import inline_limits
 from tollgate._retries import CircuitBreaker
+from tollgate._settlements import Settlements
 from tollgate._steps import Outcome, Pause, Step
 from tollgate.errors import Refused, Unavailable
-from tollgate.models import LimitList
+from tollgate.models import AcquireAnswer, LimitList
 
 T = TypeVar("T")
 
@@ -52,6 +53,7 @@ class Decider:
         self._next_refresh = -math.inf
         # Reentrant, because a signal handler may run in the thread that holds it.
         self._lock = threading.RLock()
+        self.settlements = Settlements(self._fallback.limits, self._lock, clock)
 
     def take_refresh(self) -> bool:
         """True if the limit definitions are due for a refresh, which the caller then has to make."""
@@ -126,8 +128,13 @@ class Decider:
         # A slice would admit further requests without the inline limit.
         rest = {name: value for name, value in request.items() if name not in ("limit", "limits", "slice")}
         answer = yield from self._ask(cluster, replace(call, body=rest), policy, began)
+        reservation = answer.reservation if isinstance(answer, AcquireAnswer) else None
         with self._lock:
-            local = limits.acquire(request, self._clock(), is_dry_run=not answer, is_inline_only=True)
+            local = limits.acquire(
+                request, self._clock(), is_dry_run=not answer, is_inline_only=True, reservation=reservation
+            )
+        if local.reservation and isinstance(answer, AcquireAnswer):
+            return cast(T, replace(answer, reservation=local.reservation))
         return answer if local else cast(T, local)
 
     def _failed(self, error: Unavailable, action: Action, policy: Policy) -> Optional[Mode]:

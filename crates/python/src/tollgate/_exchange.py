@@ -37,7 +37,7 @@ from tollgate.errors import (
     Unavailable,
     UnexpectedAnswer,
 )
-from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, LimitList
+from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, LimitList, RenewAnswer, SettleAnswer
 
 logger = logging.getLogger("tollgate")
 T = TypeVar("T")
@@ -137,8 +137,14 @@ class Exchange:
             Refused: A node rejected the call.
             Unavailable: No node responded, and there is no fallback.
         """
-        policy = self._policy(call)
-        return self._decider.decide(self, call, policy) if policy else self.ask(call, self._clock())
+        if policy := self._policy(call):
+            return self._decider.decide(self, call, policy)
+        steps = self.ask(call, self._clock())
+        if call.answer is SettleAnswer:
+            return self._decider.settlements.settle(call.body or {}, steps)
+        if call.answer is RenewAnswer:
+            return self._decider.settlements.renew(call.body or {}, steps)
+        return steps
 
     def refresh(self, call: Call[Any]) -> Generator[Step, Outcome, None]:
         """Makes one of the `due_refreshes`. If it fails, the view stays as it is until a later request tries again."""

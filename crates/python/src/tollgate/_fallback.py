@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Callable, Literal, TypeVar, Union, cast
 
 from tollgate._call import Call, Policy, present
+from tollgate._ledger import local_id
 from tollgate._local_limits import LocalLimits, Observation
 from tollgate._local_response import undecided
 from tollgate._matching import Request, cost_in
@@ -41,11 +42,11 @@ class Fallback:
         """Records a decision of the cluster."""
         body = call.body or {}
         if isinstance(answer, AcquireAnswer):
-            self.limits.observe(Observation(body, _states(body, answer), sent, now))
+            self.limits.observe(Observation(body, _states(body, answer), sent, now, answer.reservation))
         elif isinstance(answer, AcquireManyAnswer):
             for request, result in zip(_requests(body), answer.results):
                 if result.limits is not None:
-                    self.limits.observe(Observation(request, _states(request, result), sent, now))
+                    self.limits.observe(Observation(request, _states(request, result), sent, now, result.reservation))
         elif isinstance(answer, AcquireBatchAnswer):
             costs = {unit: cost * answer.granted for unit, cost in body.get("costs", {}).items()}
             total = {**body, "cost": sum(_item_costs(body)[: answer.granted]), "costs": costs}
@@ -53,6 +54,8 @@ class Fallback:
 
     def answer(self, call: Call[T], mode: Mode, now: float) -> T:
         """Decides a call in place of the cluster."""
+        if mode == "local" and call.path == "/v1/reserve":
+            return cast(T, self.limits.acquire(call.body or {}, now, reservation=local_id()))
         deciders: dict[type, Callable[[Request, Mode, float], object]] = {
             AcquireAnswer: self._decide,
             AcquireManyAnswer: self._decide_many,
@@ -77,6 +80,7 @@ class Fallback:
                 degraded=True,
                 limits=answer.limits,
                 remaining=answer.remaining,
+                reservation=answer.reservation,
                 retry_after_ms=answer.retry_after_ms,
             )
             for answer in answers

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from tollgate._matching import period
+from tollgate._matching import period, permit_ttl
 from tollgate.models import LimitAnswer, LimitDocument
 
 
@@ -27,7 +27,9 @@ class Refill(NamedTuple):
             rate = limit.burst_limit
         if not rate:
             return cls(0, 1, period(limit))
-        if limit.algorithm in ("fixed_window", "sliding_window", "concurrency"):
+        if limit.algorithm == "concurrency":
+            return cls(rate, rate, permit_ttl(limit))
+        if limit.algorithm in ("fixed_window", "sliding_window"):
             return cls(rate, rate, period(limit))
         return cls(limit.burst_limit or rate, 1, period(limit) / rate)
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+import math
+from collections import Counter, OrderedDict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple, Optional, TypeVar
 
+from tollgate._ledger import Ledger, Permit, local_id
 from tollgate._local_bucket import Bucket, Refill
 from tollgate._local_response import UNAVAILABLE_RETRY, Ruling, response
 from tollgate._matching import Request, bucket_key, cost_in, inline_key, inline_limits, matches, request_key
@@ -21,6 +24,8 @@ MAX_UNLISTED = 10_000
 REFRESH_INTERVAL = 10.0
 #: Start of the names of inline limits in responses.
 INLINE = "request/"
+#: Default of `max_debt` for a token bucket, in bursts. It also bounds the default for a window.
+MAX_DEBT_BURSTS = 10
 
 
 class Observation(NamedTuple):
@@ -30,6 +35,9 @@ class Observation(NamedTuple):
     states: Sequence[LimitAnswer]
     sent: float
     received: float
+    reservation: Optional[str] = None
+    #: Debt by unit that was charged after the response, while its limits had no known definition.
+    debts: Optional[Mapping[str, int]] = None
 
 
 class _Match(NamedTuple):
@@ -44,12 +52,14 @@ class _Match(NamedTuple):
 class LocalLimits:
     """The last known limits and usage, which each process continues to count by itself.
 
-    A sliding window counts as a fixed one. Permits of `concurrency` are not charged: nothing would release them.
+    A sliding window counts as a fixed one. The bucket of a concurrency limit stores the permits of other clients, and
+    the ledger stores those of this one.
     """
 
     def __init__(self) -> None:
         #: True once the limit definitions have been read.
         self.is_loaded = False
+        self.ledger = Ledger()
         self._limits: dict[str, LimitDocument] = {}
         self._buckets: OrderedDict[int, Bucket] = OrderedDict()
         self._unlisted: OrderedDict[int, Observation] = OrderedDict()
@@ -59,14 +69,32 @@ class LocalLimits:
         self._limits = {limit.name or "": limit for limit in limits}
         self.is_loaded = True
 
+        for reservation, entry in self.ledger.entries.items():
+            for name in tuple(entry.unlisted):
+                if match := self._listed(name, entry.request):
+                    entry.unlisted.remove(name)
+                    self._hold(reservation, match, entry.granted)
+
         unlisted, self._unlisted = self._unlisted, OrderedDict()
         for seen in unlisted.values():
             # A limit that is still missing was deleted, unless it is newer than this list.
             is_recent = now - seen.received < REFRESH_INTERVAL
-            self.observe(seen._replace(states=[each for each in seen.states if is_recent or each.name in self._limits]))
+            self._apply(seen._replace(states=[each for each in seen.states if is_recent or each.name in self._limits]))
+        for seen in unlisted.values():
+            for match in filter(None, (self._listed(state.name, seen.request) for state in seen.states)):
+                self._charge(match, seen.debts or {}, now)
 
     def observe(self, seen: Observation) -> None:
-        """Records the bucket states in a response."""
+        """Records the bucket states and the reservation in a response."""
+        if seen.reservation is not None:
+            entry = self.ledger.open(seen.reservation, seen.request, seen.received)
+            entry.unlisted = {state.name for state in seen.states if state.name not in self._limits}
+            listed = [self._listed(state.name, seen.request) for state in seen.states]
+            for match in filter(None, [*listed, *self._inline(seen.request)]):
+                self._hold(seen.reservation, match, seen.received)
+        self._apply(seen)
+
+    def _apply(self, seen: Observation) -> None:
         request, unlisted = seen.request, []
         # A node lists inline limits of one name by the time in which they refill.
         inline = sorted(self._inline(request), key=lambda match: match.refill.delay(match.refill.capacity))
@@ -79,6 +107,8 @@ class LocalLimits:
                 unlisted.append(state)
 
             bucket = Bucket.reported(state, match.refill, cost_in(request, state.unit) or 0, seen.received)
+            if match.limit.algorithm == "concurrency":
+                bucket = bucket._replace(used=max(bucket.used - self._own_share(match, seen), 0))
             known = self._bucket(match, seen.received)
             # Responses to concurrent requests arrive in any order, so the highest usage wins.
             if match.refill.capacity and (seen.sent >= known.observed_at or bucket.used >= known.used):
@@ -88,6 +118,48 @@ class LocalLimits:
             _store(self._unlisted, request_key(request), seen._replace(states=unlisted), MAX_UNLISTED)
         elif self._unlisted:
             self._unlisted.pop(request_key(request), None)
+
+    def _own_share(self, match: _Match, seen: Observation) -> int:
+        """Units of this client's permits that a response certainly includes."""
+        held = self.ledger.permits(match.key, seen.received)
+        return sum(each.units for name, each in held if name == seen.reservation or each.counted_from <= seen.sent)
+
+    def _hold(self, reservation: str, match: _Match, counted_from: float) -> None:
+        entry, ttl = self.ledger.entries[reservation], match.refill.interval
+        if match.limit.algorithm == "concurrency" and (units := cost_in(entry.request, match.limit.unit)):
+            self.ledger.hold(reservation, match.key, Permit(units, ttl, entry.granted + ttl, counted_from))
+
+    def charge(
+        self, request: Request, debts: Mapping[str, int], now: float, earlier: Optional[Mapping[int, Bucket]] = None
+    ) -> dict[int, Bucket]:
+        """Charges debts by unit to the buckets of a request, and returns these buckets by key.
+
+        `earlier` is the result of a previous call for the same debts. A bucket is then charged again only if its usage
+        has dropped below that result.
+        """
+        if not debts:
+            return {}
+        if earlier is None and (seen := self._unlisted.get(request_key(request))):
+            total = Counter(seen.debts) + Counter(debts)
+            self._unlisted[request_key(request)] = seen._replace(debts=total)
+
+        charged = {}
+        for match, _ in self._matching(request, is_inline_only=False):
+            expected = (earlier or {}).get(match.key, Bucket()).at(match.refill, now)
+            is_due = earlier is None or self._bucket(match, now).used < expected.used
+            charged[match.key] = self._charge(match, debts, now, is_due=is_due)
+        return charged
+
+    def _charge(self, match: _Match, debts: Mapping[str, int], now: float, *, is_due: bool = True) -> Bucket:
+        _, limit, key, refill = match
+        most = MAX_DEBT_BURSTS * refill.capacity if limit.max_debt is None else limit.max_debt
+        debt = min(debts.get(limit.unit or "requests", 0), most)
+        if not debt or limit.algorithm == "concurrency":
+            return Bucket()
+        # A response to a request that was sent up to now must not lower the usage.
+        bucket = self._bucket(match, now).take(refill, debt if is_due else 0, now)
+        _store(self._buckets, key, bucket._replace(observed_at=math.nextafter(now, math.inf)), MAX_BUCKETS)
+        return bucket
 
     def observe_batch(self, request: Request, retry_after_ms: Optional[int], now: float) -> None:
         """Charges the total cost of a granted batch, whose response has no bucket states.
@@ -105,26 +177,46 @@ class LocalLimits:
             _store(self._buckets, match.key, Bucket(match.refill.capacity, now + retry_after_ms / 1000), MAX_BUCKETS)
 
     def acquire(
-        self, request: Request, now: float, *, is_dry_run: bool = False, is_inline_only: bool = False
+        self,
+        request: Request,
+        now: float,
+        *,
+        is_dry_run: bool = False,
+        is_inline_only: bool = False,
+        reservation: Optional[str] = None,
     ) -> AcquireAnswer:
-        """Decides a request. All matching limits are charged, or none."""
+        """Decides a request. All matching limits are charged, or none.
+
+        An admitted request is recorded under `reservation`, or under a new id if there is none and it takes permits.
+        """
         matching = list(self._matching(request, is_inline_only=is_inline_only))
         rulings = [self._rule(match, cost, now) for match, cost in matching]
-        if is_dry_run or any(ruling.wait for ruling in rulings):
+        if is_dry_run or not rulings or any(ruling.wait for ruling in rulings):
             return response(rulings, now)
 
+        if reservation is None and any(cost and match.limit.algorithm == "concurrency" for match, cost in matching):
+            reservation = local_id()
+        if reservation is not None:
+            self.ledger.open(reservation, request, now)
+
         for index, (match, cost) in enumerate(matching):
+            bucket = rulings[index].bucket.take(match.refill, cost, now)
+            rulings[index] = rulings[index]._replace(bucket=bucket)
             if match.limit.algorithm != "concurrency":
-                bucket = rulings[index].bucket.take(match.refill, cost, now)
-                rulings[index] = rulings[index]._replace(bucket=bucket)
                 _store(self._buckets, match.key, bucket, MAX_BUCKETS)
-        return response(rulings, now)
+            elif reservation is not None:
+                self._hold(reservation, match, math.inf)
+        answer = response(rulings, now)
+        return answer if reservation is None else replace(answer, reservation=reservation)
 
     def _rule(self, match: _Match, cost: int, now: float) -> Ruling:
         name, limit, _, refill = match
         if limit.on_unavailable == "deny" and refill.capacity:
             return Ruling(name, refill, Bucket(refill.capacity, now + UNAVAILABLE_RETRY), UNAVAILABLE_RETRY)
         bucket = self._bucket(match, now)
+        if held := [permit for _, permit in self.ledger.permits(match.key, now)]:
+            expires = min(bucket.refills_at if bucket.used else math.inf, *(permit.expires for permit in held))
+            bucket = Bucket(bucket.used + sum(permit.units for permit in held), expires)
         # A peek (cost 0) is decided like a request for one unit.
         return Ruling(name, refill, bucket, bucket.wait(refill, max(cost, 1), now))
 

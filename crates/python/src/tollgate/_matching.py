@@ -67,10 +67,19 @@ def request_key(request: Request) -> int:
 
 def period(limit: LimitDocument) -> float:
     """Seconds that the rate of a limit refers to."""
-    if not isinstance(limit.per, str):
-        return float(limit.per or 60)
-    count = limit.per.rstrip("abcdefghijklmnopqrstuvwxyz")
-    return float(count) * UNITS[limit.per[len(count) :] or "s"]
+    return _seconds(limit.per or 60)
+
+
+def permit_ttl(limit: LimitDocument) -> float:
+    """Lifetime of a permit in seconds."""
+    return _seconds(limit.ttl or 60)
+
+
+def _seconds(duration: Union[str, float]) -> float:
+    if not isinstance(duration, str):
+        return float(duration)
+    count = duration.rstrip("abcdefghijklmnopqrstuvwxyz")
+    return float(count) * UNITS[duration[len(count) :] or "s"]
 
 
 def _prefix(request: Request) -> str:

@@ -8,8 +8,9 @@ from typing import Any, Optional
 
 from tollgate import calls
 from tollgate._call import Call
+from tollgate._ledger import LOCAL
 from tollgate.errors import RateLimitExceeded, TollgateError
-from tollgate.models import AcquireAnswer, SettleAnswer
+from tollgate.models import AcquireAnswer, RenewAnswer, SettleAnswer
 
 logger = logging.getLogger("tollgate")
 
@@ -39,8 +40,15 @@ class Reserved:
         if not self.answer:
             raise RateLimitExceeded(self.answer)
 
+    def _renewal(self) -> Optional[Call[RenewAnswer]]:
+        """The call that renews; None if nothing was reserved, or if a node decided without its group."""
+        reservation = self.answer.reservation
+        if reservation is None or (self.answer.degraded and not reservation.startswith(LOCAL)):
+            return None
+        return calls.renew(reservation)
+
     def _settlement(self) -> Optional[Call[SettleAnswer]]:
-        """The call that settles; None if nothing was reserved, because no limit matched or a fallback decided."""
+        """The call that settles; None if nothing was reserved, because no limit applied."""
         if self.answer.reservation is None:
             return None
         requests = {} if self.actual is None else {"requests": self.actual}

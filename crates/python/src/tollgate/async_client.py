@@ -355,8 +355,8 @@ class AsyncReservation(Reserved):
 
     async def renew(self) -> None:
         """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
-        if self.answer.reservation is not None and not self.answer.degraded:
-            await self._client.send(calls.renew(self.answer.reservation))
+        if renewal := self._renewal():
+            await self._client.send(renewal)
 
     async def __aenter__(self) -> AsyncReservation:
         await self

@@ -229,8 +229,8 @@ class Reservation(Reserved):
 
     def renew(self) -> None:
         """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
-        if self.answer.reservation is not None and not self.answer.degraded:
-            self._client.send(calls.renew(self.answer.reservation))
+        if renewal := self._renewal():
+            self._client.send(renewal)
 
     def __enter__(self) -> Reservation:
         self._check()
