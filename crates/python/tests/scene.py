@@ -12,7 +12,7 @@ from tollgate._call import Call, Policy
 from tollgate._exchange import Exchange
 from tollgate._json import dumps
 from tollgate._settings import settings
-from tollgate._steps import Attempt, Outcome, Pause, Reply
+from tollgate._steps import Outcome, Pause, Reply, Send
 from tollgate.models import LimitAnswer, LimitDocument
 
 T = TypeVar("T")
@@ -47,7 +47,7 @@ class Scene:
         options = settings(NODES, None, timeout, 3, fallback, (5, 60), False, failover)
         self._exchange = Exchange(options, lambda: self.now, Random(7))
 
-    def run(self, call: Call[T], node: Outcome | Callable[[Attempt], Outcome]) -> T:
+    def run(self, call: Call[T], node: Outcome | Callable[[Send], Outcome]) -> T:
         steps, outcome = self._exchange.run(call), None
         while True:
             try:
@@ -64,7 +64,7 @@ class Scene:
         self.run(calls.limits(), Reply(200, {}, dumps({"limits": limits})))
         return self
 
-    def settle(self, reservation: str | None, actual: int, node: Outcome | Callable[[Attempt], Outcome] = DOWN) -> None:
+    def settle(self, reservation: str | None, actual: int, node: Outcome | Callable[[Send], Outcome] = DOWN) -> None:
         assert reservation
         with contextlib.suppress(Unavailable):
             self.run(calls.settle(reservation, actual=actual), node)
@@ -72,5 +72,5 @@ class Scene:
     def admitted(self, call: Call[Any] = ACQUIRE, node: Outcome = DOWN) -> int:
         return sum(bool(self.run(call, node)) for _ in range(20))
 
-    def electing(self, dead: Outcome) -> Callable[[Attempt], Outcome]:
+    def electing(self, dead: Outcome) -> Callable[[Send], Outcome]:
         return lambda step: dead if step.node == NODES[1] else problem(503) if self.now < 2.5 else decided(state(5))

@@ -12,7 +12,7 @@ from tollgate import ConnectionLost, DeadlineExceeded, Refused, _local_limits, c
 from tollgate._call import Call, Policy
 from tollgate._gate import Gate
 from tollgate._local_limits import LocalLimits, Observation
-from tollgate._steps import Attempt, Outcome, Reply
+from tollgate._steps import Outcome, Reply, Send
 from tollgate.models import AcquireRequest, LimitAnswer, LimitDocument
 
 
@@ -153,7 +153,7 @@ def test_a_rejected_call_of_a_middleware_is_decided_by_the_known_limits(status: 
 def test_all_limits_hold_when_the_cluster_has_no_capacity_for_an_inline_limit(
     fallback: Policy, configured: LimitAnswer, expected: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def node(step: Attempt) -> Outcome:
+    def node(step: Send) -> Outcome:
         return problem(409) if b'"limit"' in (step.content or b"") else decided(configured)
 
     scene, call = Scene(fallback), Gate(limits={"*": 2}, fallback=fallback).call("GET", "search", {})

@@ -10,7 +10,7 @@ from scene import ACQUIRE, DOWN, QUOTA, SETTLED, Scene, decided, problem, state
 
 from tollgate import Client, Refused, calls
 from tollgate._gate import Gate
-from tollgate._steps import Attempt, Outcome, Reply
+from tollgate._steps import Outcome, Reply, Send
 from tollgate.models import LimitDocument
 
 RESERVE = calls.reserve("search")
@@ -44,7 +44,7 @@ def test_debt_is_charged_in_its_unit_up_to_max_debt() -> None:
 
 
 def test_a_response_that_overtakes_a_settlement_does_not_cancel_its_debt() -> None:
-    def node(_: Attempt) -> Outcome:
+    def node(_: Send) -> Outcome:
         scene.now += 0.1
         scene.run(ACQUIRE, decided(state(8)))
         return SETTLED
@@ -100,7 +100,7 @@ def test_a_block_holds_its_permit_during_an_outage() -> None:
 
 
 def test_an_inline_permit_that_the_cluster_rejects_is_held_and_released_locally() -> None:
-    def node(step: Attempt) -> Outcome:
+    def node(step: Send) -> Outcome:
         return problem(409) if b'"limit"' in (step.content or b"") else decided(state(9))
 
     scene, call = Scene(), Gate(limits={"*": {"algorithm": "concurrency", "burst_limit": 1}}).call("GET", "search", {})

@@ -56,6 +56,11 @@ def reachable(http: Optional[str], seeds: Sequence[str]) -> Optional[str]:
     return None if _is_unspecified(host) or (_is_loopback(host) and not is_local) else url
 
 
+def is_name(host: str) -> bool:
+    """True if a host is a name, which may have several addresses."""
+    return _ip(host) is None
+
+
 def _is_loopback(host: str) -> bool:
     address = _ip(host)
     return host == "localhost" or (address is not None and address.is_loopback)

@@ -12,17 +12,15 @@ from typing import TypeVar, cast
 
 import httpx
 
+from tollgate._connection import Connection
 from tollgate._deadline_transport import DeadlineTransport
-from tollgate._exchange import failure, is_event_stream
-from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
+from tollgate._exchange import connection_failed, failure, is_event_stream
+from tollgate._http_request import Origin
+from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
+from tollgate._steps import Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE
 
 T = TypeVar("T")
-
-#: Maximum number of idle connections.
-KEPT_CONNECTIONS = 100
-#: Seconds after which an idle connection is closed: earlier than a node closes it.
-KEPT_FOR = 5.0
 
 
 def _close(transport: DeadlineTransport, pid: int) -> None:
@@ -38,10 +36,13 @@ class BlockingDriver:
         self._tls = tls
         self._transport = DeadlineTransport(tls, KEPT_CONNECTIONS, KEPT_FOR)
         weakref.finalize(self, _close, self._transport, os.getpid())
+        self._idle: IdleConnections[Connection] = IdleConnections()
+        weakref.finalize(self, self._idle.close)
 
     def close(self) -> None:
         """Closes the connections."""
         self._transport.close()
+        self._idle.close()
 
     def finish(self, steps: Generator[Step, Outcome, T]) -> T:
         """Carries out one step after the other."""
@@ -51,10 +52,28 @@ class BlockingDriver:
                 step = steps.send(outcome)
             except StopIteration as end:
                 return cast(T, end.value)
-            if isinstance(step, Pause):
+            if isinstance(step, DirectAttempt):
+                outcome = self._direct(step)
+            elif isinstance(step, Pause):
                 time.sleep(step.seconds)
             else:
                 outcome = self._attempt(step)
+
+    def _direct(self, attempt: DirectAttempt) -> Outcome:
+        connection = self._idle.take(attempt.node)
+        if connection is None:
+            try:
+                connection = Connection(
+                    Origin(attempt.node, attempt.headers), self._tls, attempt.connect_until(time.monotonic())
+                )
+            except OSError as error:
+                return connection_failed(attempt.node, error)
+        try:
+            return connection.request(attempt.path, attempt.content, attempt.until)
+        except OSError as error:
+            return failure(attempt.node, error)
+        finally:
+            self._idle.put(attempt.node, connection)
 
     def _attempt(self, attempt: Attempt) -> Outcome:
         deadlines = {"connect": attempt.connect_until, "write": attempt.until, "read": attempt.until}

@@ -24,9 +24,10 @@ from tollgate._cluster_view import ClusterView
 from tollgate._decider import Decider
 from tollgate._failover import RETRY_DELAY, BadGateway
 from tollgate._fallback import is_decision
+from tollgate._http_request import DIRECT_ROUTES
 from tollgate._json import dumps, loads
 from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
-from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
+from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Send, Step
 from tollgate.errors import (
     ConnectionFailed,
     ConnectionLost,
@@ -42,8 +43,6 @@ from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, Lim
 logger = logging.getLogger("tollgate")
 T = TypeVar("T")
 
-#: Connect timeout in seconds, after which another node is tried: a machine that is down does not refuse connections.
-CONNECT_DEADLINE = 1.0
 #: Bytes per second at which a body is sent at least: the deadline of a call is later by the time that this takes.
 UPLOAD_RATE = 1 << 20
 #: Headers of a decision that a service can pass on to its client.
@@ -70,13 +69,18 @@ class Settings:
     headers: Mapping[str, str] = field(repr=False)
 
 
-def failure(node: str, error: httpx.HTTPError) -> TollgateError:
+def failure(node: str, error: Exception) -> TollgateError:
     """Outcome of an attempt that raised this error."""
     if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
-        return ConnectionFailed(f"cannot connect to {node}: {_cause(error)}")
-    if isinstance(error, httpx.TimeoutException):
+        return connection_failed(node, error)
+    if isinstance(error, (httpx.TimeoutException, TimeoutError)):
         return deadline_exceeded(node)
     return ConnectionLost(f"lost the connection to {node}: {_cause(error)}")
+
+
+def connection_failed(node: str, error: Exception) -> TollgateError:
+    """Outcome of an attempt that sent nothing."""
+    return ConnectionFailed(f"cannot connect to {node}: {_cause(error)}")
 
 
 def _cause(error: BaseException) -> str:
@@ -212,7 +216,9 @@ class Exchange:
                 attempt += 1
             tried += 1
 
-    def _attempt(self, call: Call[Any], content: Optional[bytes], node: str, until: float) -> Attempt:
+    def _attempt(self, call: Call[Any], content: Optional[bytes], node: str, until: float) -> Send:
+        if DIRECT_ROUTES.get(call.path) == call.method and not call.query and call.idempotency_key is None:
+            return DirectAttempt(node, call.path, self._settings.headers, content or b"", until)
         headers = dict(self._settings.headers)
         if content is not None:
             headers["content-type"] = "application/json" if call.lines is None else "application/jsonl"

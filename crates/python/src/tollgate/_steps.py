@@ -10,6 +10,9 @@ import httpx
 
 from tollgate.errors import TollgateError
 
+#: Connect timeout in seconds, after which another node is tried: a machine that is down does not refuse connections.
+CONNECT_DEADLINE = 1.0
+
 
 @dataclass(frozen=True)
 class Attempt:
@@ -28,6 +31,22 @@ class Attempt:
     is_stream: bool = False
 
 
+@dataclass
+class DirectAttempt:
+    """Step: an attempt of one of the `DIRECT_ROUTES`, which bypasses httpx. It is not frozen, because that is slow."""
+
+    node: str
+    path: str
+    headers: Mapping[str, str] = field(repr=False)
+    content: bytes
+    #: Deadline of the complete reply, by the exchange's clock.
+    until: float
+
+    def connect_until(self, now: float) -> float:
+        """Deadline of a new connection."""
+        return min(self.until, now + CONNECT_DEADLINE)
+
+
 @dataclass(frozen=True)
 class Pause:
     """Step: sleep."""
@@ -35,7 +54,7 @@ class Pause:
     seconds: float
 
 
-@dataclass(frozen=True)
+@dataclass
 class Reply:
     """An HTTP response, complete unless it is a stream."""
 
@@ -46,5 +65,6 @@ class Reply:
     stream: Optional[httpx.Response] = None
 
 
-Step = Union[Attempt, Pause]
+Send = Union[Attempt, DirectAttempt]
+Step = Union[Send, Pause]
 Outcome = Union[Reply, TollgateError, None]

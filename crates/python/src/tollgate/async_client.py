@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 import ssl
 import time
 import weakref
@@ -14,12 +15,14 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar, 
 import httpx
 
 from tollgate import calls
+from tollgate._async_connection import AsyncConnection
 from tollgate._base_client import BaseClient, settle_slices
-from tollgate._blocking import KEPT_CONNECTIONS, KEPT_FOR
 from tollgate._call import Call
-from tollgate._exchange import deadline_exceeded, failure, is_event_stream
+from tollgate._exchange import connection_failed, deadline_exceeded, failure, is_event_stream
+from tollgate._http_request import Origin
+from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
 from tollgate._reservation import Reserved, warn_unsettled
-from tollgate._steps import Attempt, Outcome, Pause, Reply, Step
+from tollgate._steps import Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
 from tollgate.models import AcquireAnswer, BatchProgress
@@ -43,22 +46,29 @@ class _Pool(NamedTuple):
     """Connections of one event loop."""
 
     transport: httpx.AsyncHTTPTransport
+    idle: IdleConnections[AsyncConnection]
     connections: Connections
     #: Closes them when the client is garbage collected.
     finalizer: weakref.finalize[..., AsyncClient]
 
 
-async def _connect(tls: ssl.SSLContext) -> Connections:
+async def _connect(tls: ssl.SSLContext, idle: IdleConnections[AsyncConnection]) -> Connections:
     """Connections that are closed with their event loop.
 
     `asyncio.run` ends by closing the generators that are still open, and there is no other sign of its end.
     """
     limits = httpx.Limits(max_keepalive_connections=KEPT_CONNECTIONS, keepalive_expiry=KEPT_FOR)
     transport = httpx.AsyncHTTPTransport(verify=tls, trust_env=False, limits=limits)
+    pid = os.getpid()
     try:
         yield transport
     finally:
-        await transport.aclose()
+        # A forked child shares the selector of this loop, and would unregister the sockets of its parent.
+        if pid == os.getpid():
+            idle.close()
+            await transport.aclose()
+            # The sockets close in the next iteration of the loop.
+            await asyncio.sleep(0)
 
 
 def _close_later(loop: asyncio.AbstractEventLoop, connections: Connections) -> None:
@@ -179,13 +189,31 @@ class AsyncClient(BaseClient):
                 step = steps.send(outcome)
             except StopIteration as end:
                 return cast(T, end.value)
-            if isinstance(step, Pause):
+            if isinstance(step, DirectAttempt):
+                outcome = await self._direct(step)
+            elif isinstance(step, Pause):
                 await asyncio.sleep(step.seconds)
             else:
                 outcome = await self._attempt(step)
 
+    async def _direct(self, attempt: DirectAttempt) -> Outcome:
+        idle = (await self._pool()).idle
+        connection = idle.take(attempt.node)
+        if connection is None:
+            origin = Origin(attempt.node, attempt.headers)
+            try:
+                connection = await AsyncConnection.open(origin, self._tls, attempt.connect_until(time.monotonic()))
+            except OSError as error:
+                return connection_failed(attempt.node, error)
+        try:
+            reply = await connection.request(attempt.path, attempt.content, attempt.until)
+        finally:
+            # After a cancellation the response is still due, so the connection is not reusable and is closed.
+            idle.put(attempt.node, connection)
+        return reply if isinstance(reply, Reply) else failure(attempt.node, reply)
+
     async def _attempt(self, attempt: Attempt) -> Outcome:
-        transport = await self._transport()
+        transport = (await self._pool()).transport
         timeouts = {"connect": max(attempt.connect_until - time.monotonic(), 0)}
         if attempt.is_stream:
             timeouts["read"] = SILENCE
@@ -222,18 +250,19 @@ class AsyncClient(BaseClient):
             if last is None:
                 raise ConnectionLost(f"the events of batch {batch} ended before the first one")
 
-    async def _transport(self) -> httpx.AsyncHTTPTransport:
+    async def _pool(self) -> _Pool:
         """The connections of the running event loop: no other can use them."""
         loop = asyncio.get_running_loop()
         pool = self._pools.get(loop)
         if pool is None:
             self._forget_closed_loops()
-            connections = _connect(self._tls)
+            idle: IdleConnections[AsyncConnection] = IdleConnections()
+            connections = _connect(self._tls, idle)
             transport = await connections.__anext__()
             finalizer = weakref.finalize(self, _close_later, loop, connections)
             finalizer.atexit = False
-            pool = self._pools[loop] = _Pool(transport, connections, finalizer)
-        return pool.transport
+            pool = self._pools[loop] = _Pool(transport, idle, connections, finalizer)
+        return pool
 
     def _forget_closed_loops(self) -> None:
         for loop in list(self._pools):

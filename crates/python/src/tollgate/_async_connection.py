@@ -1,0 +1,132 @@
+"""A persistent HTTP/1.1 connection of the asyncio client."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import ssl
+from time import monotonic
+from typing import Any, Callable, Optional, Union, cast
+
+from tollgate._address import is_name
+from tollgate._http_request import Origin
+from tollgate._http_response import READ_SIZE, ProtocolError, ResponseParser, usual_reply
+from tollgate._readiness import poller
+from tollgate._steps import Reply
+
+#: Seconds after which the next address of a host is tried in parallel (RFC 8305).
+HAPPY_EYEBALLS_DELAY = 0.25
+
+
+class AsyncConnection(asyncio.BufferedProtocol):
+    """Carries one request at a time, on the event loop that opened it."""
+
+    poll: Callable[[float], object]
+    _transport: asyncio.Transport
+
+    def __init__(self, origin: Origin) -> None:
+        self.is_reusable = False
+        self._origin = origin
+        self._loop = asyncio.get_running_loop()
+        self._buffer = memoryview(bytearray(READ_SIZE))
+        self._parser: Optional[ResponseParser] = None
+        self._waiter: Optional[asyncio.Future[Union[Reply, Exception]]] = None
+        self._timer: Optional[asyncio.TimerHandle] = None
+        self._until = self._timer_at = math.inf
+
+    @classmethod
+    async def open(cls, origin: Origin, tls: ssl.SSLContext, until: float) -> AsyncConnection:
+        """Connects before a deadline, or raises `OSError`."""
+        loop, connection = asyncio.get_running_loop(), cls(origin)
+        options: dict[str, Any] = {}
+        if origin.is_tls:
+            tls.set_alpn_protocols(["http/1.1"])
+            options["ssl"] = tls
+        # uvloop does not have this option.
+        if is_name(origin.host) and isinstance(loop, asyncio.BaseEventLoop):
+            options["happy_eyeballs_delay"] = HAPPY_EYEBALLS_DELAY
+
+        connecting = loop.create_connection(lambda: connection, origin.host, origin.port, **options)
+        try:
+            await asyncio.wait_for(connecting, until - monotonic())
+        except asyncio.TimeoutError:
+            raise TimeoutError("timed out") from None
+        return connection
+
+    def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Reply, Exception]]:
+        """Sends a request. The result is its response, `TimeoutError` at the deadline, or the connection's error."""
+        waiter = self._waiter = self._loop.create_future()
+        if not self.is_reusable:
+            self._fail(ProtocolError("the server disconnected"))
+            return waiter
+        self.is_reusable, self._parser, self._until = False, None, until
+        # One timer serves consecutive requests: it moves to the current deadline when it fires.
+        if until < self._timer_at:
+            self._set_timer()
+        self._transport.write(self._origin.encode(path, content))
+        return waiter
+
+    def close(self) -> None:
+        """Closes the connection in the next iteration of its event loop."""
+        self.is_reusable = False
+        if self._timer is not None:
+            self._timer.cancel()
+        if not self._transport.is_closing() and not self._loop.is_closed():
+            self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self.poll = poller(transport.get_extra_info("socket").fileno())
+        self.is_reusable = True
+
+    def get_buffer(self, _size: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, size: int) -> None:
+        self._receive(self._buffer[:size].tobytes())
+
+    def eof_received(self) -> None:
+        self._receive(b"")
+
+    def connection_lost(self, error: Optional[Exception]) -> None:
+        if error is None:
+            self._receive(b"")
+        else:
+            self._fail(error)
+
+    def _receive(self, data: bytes) -> None:
+        if self._waiter is None or self._waiter.done():
+            self.close()
+            return
+        if self._parser is None and (reply := usual_reply(data)):
+            self.is_reusable = True
+            self._waiter.set_result(reply)
+            return
+
+        self._parser = self._parser or ResponseParser()
+        try:
+            if reply := self._parser.feed(data):
+                self.is_reusable = self._parser.is_reusable and not self._transport.get_write_buffer_size()
+                self._waiter.set_result(reply)
+        except ProtocolError as error:
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(error)
+        self.close()
+
+    def _set_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_at = self._until
+        self._timer = self._loop.call_later(self._until - monotonic(), self._check_deadline)
+
+    def _check_deadline(self) -> None:
+        self._timer, self._timer_at = None, math.inf
+        if self._waiter is None or self._waiter.done():
+            return
+        if monotonic() < self._until:
+            self._set_timer()
+        else:
+            self._fail(TimeoutError())

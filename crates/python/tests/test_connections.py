@@ -1,0 +1,158 @@
+"""Reuse and disposal of the persistent connections, in both clients."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import socket
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Callable
+
+import pytest
+from bad_servers import serving
+from processes import PATIENCE, wait_until
+
+from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded
+from tollgate._http_request import Origin
+
+Acquire = Callable[..., Any]
+
+
+class Echo:
+    """A server that returns the cost as `remaining`. The endpoint of a request selects a fault."""
+
+    url: str
+
+    def __init__(self) -> None:
+        self.heads: list[bytes] = []
+        self.opened: list[socket.socket] = []
+        self.stalled = threading.Event()
+
+    def open_connections(self) -> int:
+        return sum(each.fileno() >= 0 for each in self.opened)
+
+    def __call__(self, connection: socket.socket, _: threading.Event) -> None:
+        self.opened.append(connection)
+        with connection.makefile("rb") as stream:
+            while head := b"".join(iter(lambda: stream.readline().removeprefix(b"\r\n"), b"")):
+                self.heads.append(head)
+                request = json.loads(stream.read(int(head.split()[-1])))
+                fields = b'{"allowed":true,"degraded":false,"limits":[],"reset_after_ms":0,"remaining":%d}'
+                body, fault = fields % request.get("cost", 1), request["endpoint"]
+                data = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+                faults = {"drop": b"", "stall": data[:70], "twice": data * 2, "eof": b"HTTP/1.0 200 OK\r\n\r\n" + body}
+                connection.sendall(faults.get(fault, data))
+                if fault == "stall":
+                    self.stalled.set()
+                if fault in ("drop", "eof"):
+                    return
+
+
+@pytest.fixture
+def echo() -> Iterator[Echo]:
+    server = Echo()
+    with serving(server) as server.url:
+        yield server
+
+
+@pytest.fixture(params=["blocking", "async"])
+def acquire(request: pytest.FixtureRequest, echo: Echo) -> Iterator[Acquire]:
+    """The `acquire` of one client. Its deadline is short only with `wait_ms=0`."""
+    url = f"{echo.url}/a b"
+    patient: dict[str, Any] = {"wait_ms": 60_000}
+    options: dict[str, Any] = {"token": "t", "discover": False, "timeout": 0.1}
+    if request.param == "blocking":
+        with Client(url, **options) as blocking:
+            yield lambda name, **fields: blocking.acquire(name, **(patient | fields))
+        return
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        client = AsyncClient(url, **options)
+        yield lambda name, **fields: loop.run_until_complete(client.acquire(name, **(patient | fields)))
+        loop.run_until_complete(client.aclose())
+
+
+def test_requests_share_a_connection_and_their_arguments_stay_out_of_the_head(acquire: Acquire, echo: Echo) -> None:
+    assert [acquire("a\r\nx: y", cost=cost).remaining for cost in (1, 2)] == [1, 2]
+    assert len(echo.opened) == 1
+    assert echo.heads[0].decode().splitlines()[:-1] == [
+        "POST /a%20b/v1/acquire HTTP/1.1",
+        f"host: {echo.url.removeprefix('http://')}",
+        "authorization: Bearer t",
+        "content-type: application/json",
+    ]
+
+
+def test_a_header_with_a_line_break_is_rejected() -> None:
+    with pytest.raises(ValueError, match="headers"):
+        Origin("http://127.0.0.1", {"authorization": "a\r\nx: y"})
+
+
+def test_a_request_larger_than_the_socket_buffer_is_sent_in_full(acquire: Acquire) -> None:
+    assert acquire("a" * 8_000_000)
+
+
+@pytest.mark.parametrize("has_poll", [True, False])
+def test_an_idle_connection_that_the_server_closed_is_replaced(
+    acquire: Acquire, echo: Echo, has_poll: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not has_poll:
+        monkeypatch.delattr("select.poll")
+    acquire("a")
+    echo.opened[0].shutdown(socket.SHUT_RDWR)
+    wait_until("the connection is closed", lambda: not echo.open_connections())
+    assert acquire("a")
+    assert len(echo.heads) == 2
+
+
+@pytest.mark.parametrize("fault", ["twice", "eof"])
+def test_a_connection_is_not_reused_after_surplus_data_or_its_end(acquire: Acquire, fault: str) -> None:
+    assert [acquire(fault, cost=cost).remaining for cost in (1, 2)] == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("fault", "wait_ms", "error"), [("drop", 60_000, ConnectionLost), ("stall", 0, DeadlineExceeded)]
+)
+def test_a_request_that_fails_on_a_reused_connection_is_not_resent(
+    acquire: Acquire, echo: Echo, fault: str, wait_ms: int, error: type[Exception]
+) -> None:
+    acquire("a")
+    with pytest.raises(error):
+        acquire(fault, wait_ms=wait_ms)
+    assert acquire("a", cost=7).remaining == 7
+    wait_until("the first connection is closed", lambda: echo.open_connections() == 1)
+    assert len(echo.heads) == 3
+
+
+def test_a_cancelled_request_closes_its_connection(echo: Echo) -> None:
+    async def main() -> None:
+        async with AsyncClient(echo.url, discover=False, timeout=PATIENCE) as client:
+            task = asyncio.create_task(client.acquire("stall"))
+            await asyncio.to_thread(echo.stalled.wait)
+            task.cancel()
+            assert (await client.acquire("a", cost=7)).remaining == 7
+            wait_until("the first connection is closed", lambda: echo.open_connections() == 1)
+
+    asyncio.run(main())
+
+
+def test_each_thread_receives_its_own_response(echo: Echo) -> None:
+    with Client(echo.url, discover=False, timeout=PATIENCE) as client, ThreadPoolExecutor(8) as threads:
+        assert all(threads.map(lambda cost: client.acquire("a", cost=cost).remaining == cost, range(400)))
+    assert len(echo.opened) <= 8
+
+
+def test_the_pool_is_bounded_and_ends_with_its_event_loop(echo: Echo, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tollgate._idle_connections.KEPT_CONNECTIONS", 2)
+    client = AsyncClient(echo.url, discover=False, timeout=PATIENCE)
+
+    async def main() -> None:
+        answers = await asyncio.gather(*(client.acquire("a", cost=cost) for cost in range(8)))
+        assert [answer.remaining for answer in answers] == list(range(8))
+        await asyncio.to_thread(wait_until, "two connections stay", lambda: echo.open_connections() == 2)
+
+    for _ in range(2):
+        asyncio.run(main())
+        wait_until("all connections are closed", lambda: not echo.open_connections())
