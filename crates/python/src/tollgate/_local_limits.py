@@ -61,12 +61,14 @@ class LocalLimits:
         self.is_loaded = False
         self.ledger = Ledger()
         self._limits: dict[str, LimitDocument] = {}
+        self._refills: dict[str, Refill] = {}
         self._buckets: OrderedDict[int, Bucket] = OrderedDict()
         self._unlisted: OrderedDict[int, Observation] = OrderedDict()
 
     def learn(self, limits: Sequence[LimitDocument], now: float = 0.0) -> None:
         """Replaces the limit definitions, and applies the responses that arrived before them."""
         self._limits = {limit.name or "": limit for limit in limits}
+        self._refills = {name: Refill.of(limit) for name, limit in self._limits.items()}
         self.is_loaded = True
 
         for reservation, entry in self.ledger.entries.items():
@@ -96,9 +98,11 @@ class LocalLimits:
 
     def _apply(self, seen: Observation) -> None:
         request, unlisted = seen.request, []
-        # A node lists inline limits of one name by the time in which they refill.
-        inline = sorted(self._inline(request), key=lambda match: match.refill.delay(match.refill.capacity))
-        for state in (state for state in seen.states if not state.shadow):
+        inline = list(self._inline(request)) if "limit" in request or "limits" in request else []
+        if len(inline) > 1:
+            # A node lists inline limits of one name by the time in which they refill.
+            inline.sort(key=lambda match: match.refill.delay(match.refill.capacity))
+        for state in [state for state in seen.states if not state.shadow]:
             match = (
                 _pop_described(inline, state) if state.name.startswith(INLINE) else self._listed(state.name, request)
             )
@@ -109,9 +113,10 @@ class LocalLimits:
             bucket = Bucket.reported(state, match.refill, cost_in(request, state.unit) or 0, seen.received)
             if match.limit.algorithm == "concurrency":
                 bucket = bucket._replace(used=max(bucket.used - self._own_share(match, seen), 0))
-            known = self._bucket(match, seen.received)
+            known = self._buckets.get(match.key)
             # Responses to concurrent requests arrive in any order, so the highest usage wins.
-            if match.refill.capacity and (seen.sent >= known.observed_at or bucket.used >= known.used):
+            is_newer = known is None or seen.sent >= known.observed_at
+            if match.refill.capacity and (is_newer or bucket.used >= self._bucket(match, seen.received).used):
                 _store(self._buckets, match.key, bucket, MAX_BUCKETS)
 
         if unlisted:
@@ -243,7 +248,7 @@ class LocalLimits:
 
     def _listed(self, name: str, request: Request) -> Optional[_Match]:
         limit = self._limits.get(name)
-        return None if limit is None else _Match(name, limit, bucket_key(limit, request), Refill.of(limit))
+        return None if limit is None else _Match(name, limit, bucket_key(limit, request), self._refills[name])
 
     @staticmethod
     def _inline(request: Request) -> Iterator[_Match]:

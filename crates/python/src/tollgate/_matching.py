@@ -15,6 +15,11 @@ Request = Mapping[str, Any]
 
 #: Seconds per period unit. A month counts as its longest, so that it never refills early.
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo": 31 * 86_400}
+#: Maximum number of cached identities of inline limits. Beyond it, the cache is emptied.
+MAX_IDENTITIES = 256
+
+#: Identities by `id` of the limit. Each entry references its limit, so that no other object can get that `id`.
+_identities: dict[int, tuple[LimitDocument, list[str], bytes]] = {}
 
 
 def matches(limit: LimitDocument, request: Request) -> bool:
@@ -44,7 +49,17 @@ def bucket_key(limit: LimitDocument, request: Request) -> int:
 
 def inline_key(limit: LimitDocument, request: Request) -> int:
     """Key of the bucket of an inline limit. Every field except rate and burst is part of it."""
+    labels = [(label, _grouped(request, label)) for label in sorted(limit.by or request.get("labels") or ())]
+    return hash((_identity(limit), _prefix(request), request["endpoint"], *labels))
+
+
+def _identity(limit: LimitDocument) -> bytes:
     by = sorted(limit.by or ())
+    known = _identities.get(id(limit))
+    # The limit is frozen, but its list is not.
+    if known is not None and known[1] == by:
+        return known[2]
+
     identity = {
         **vars(limit),
         **dict.fromkeys(("rate", "requests_per_minute", "burst_limit")),
@@ -55,9 +70,11 @@ def inline_key(limit: LimitDocument, request: Request) -> int:
         "per": period(limit),
         "unit": limit.unit or "requests",
     }
-    labels = ((label, _grouped(request, label)) for label in by or sorted(request.get("labels") or ()))
     fields = dumps([None if value is False else value for value in identity.values()])
-    return hash((fields, _prefix(request), request["endpoint"], *labels))
+    if len(_identities) >= MAX_IDENTITIES:
+        _identities.clear()
+    _identities[id(limit)] = limit, by, fields
+    return fields
 
 
 def request_key(request: Request) -> int:
