@@ -13,10 +13,11 @@ from typing import Any, Callable
 
 import pytest
 from bad_servers import serving
-from processes import PATIENCE, wait_until
+from processes import PATIENCE, Node, wait_until
 
 from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded
 from tollgate._http_request import Origin
+from tollgate.models import LimitDocument
 
 Acquire = Callable[..., Any]
 
@@ -124,6 +125,17 @@ def test_a_request_that_fails_on_a_reused_connection_is_not_resent(
     assert acquire("a", cost=7).remaining == 7
     wait_until("the first connection is closed", lambda: echo.open_connections() == 1)
     assert len(echo.heads) == 3
+
+
+def test_the_decisions_of_a_node_need_no_general_parser(
+    node: Node, endpoint: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limit = LimitDocument(rate=2, per="1d")
+    with Client(node.url, discover=False, timeout=PATIENCE) as client:
+        monkeypatch.setattr("tollgate._acquire.read_model", None)
+        monkeypatch.setattr("tollgate._acquire.loads", None)
+        monkeypatch.setattr("tollgate._connection.ResponseParser", None)
+        assert [client.acquire(endpoint, limit=limit).allowed for _ in range(3)] == [True, True, False]
 
 
 def test_a_cancelled_request_closes_its_connection(echo: Echo) -> None:

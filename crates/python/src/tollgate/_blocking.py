@@ -60,7 +60,8 @@ class BlockingDriver:
                 outcome = self._attempt(step)
 
     def _direct(self, attempt: DirectAttempt) -> Outcome:
-        connection = self._idle.take(attempt.node)
+        route = attempt.node, attempt.path
+        connection = self._idle.take(route)
         if connection is None:
             try:
                 connection = Connection(
@@ -73,7 +74,7 @@ class BlockingDriver:
         except OSError as error:
             return failure(attempt.node, error)
         finally:
-            self._idle.put(attempt.node, connection)
+            self._idle.put(route, connection)
 
     def _attempt(self, attempt: Attempt) -> Outcome:
         deadlines = {"connect": attempt.connect_until, "write": attempt.until, "read": attempt.until}

@@ -55,6 +55,8 @@ class Call(Generic[T]):
     def allowance_ms(self) -> int:
         """Time in milliseconds that is added to the timeout: for queueing, and for requests of the node itself."""
         body = self.body or {}
+        if self.decides and not self.takes_ms and "wait_ms" not in body:
+            return 0
         waits = [self.takes_ms, body.get("wait_ms"), body.get("max_wait_ms")]
         waits += [getattr(request, "wait_ms", None) for request in body.get("requests", ())]
         return min(max((wait for wait in waits if isinstance(wait, int)), default=0), MAX_WAIT_MS)

@@ -65,6 +65,8 @@ class ClusterView:
         #: Time since which each unreachable node is down; bounded by the addresses in recent maps.
         self._down: dict[str, float] = {}
         self._turn = 0
+        #: False while only one address is known, so that the shard of a request does not matter.
+        self.has_choice = len(self._seeds) > 1
 
     def has_several_nodes(self) -> bool:
         """True if the map has more than one live node."""
@@ -83,10 +85,12 @@ class ClusterView:
         leader = None if key is None else self._leader(key, now)
         self._turn += 1
         nodes = self._map.nodes
+        if not self.has_choice:
+            return [*(nodes or self._map.spare)]
         start = self._turn % max(len(nodes), 1)
         others = [node for node in (*nodes[start:], *nodes[:start], *self._map.spare) if node != leader]
         planned = others if leader is None else [leader, *others]
-        return sorted(planned, key=lambda node: self._is_avoided(node, now))
+        return sorted(planned, key=lambda node: self._is_avoided(node, now)) if self._avoided else planned
 
     def _leader(self, key: Hashable, now: float) -> Optional[str]:
         shard = self._recent.get(key, self._older.get(key))
@@ -104,11 +108,15 @@ class ClusterView:
 
         It is never due before the first request: a program with a single request needs no map.
         """
-        pause = SUSPECT_AGE if self._is_suspect else MAX_AGE
-        is_due = self._turn > 0 and (self._asked is None or now - self._asked >= pause)
+        is_due = self.is_due(now)
         if is_due:
             self._asked = now
         return is_due
+
+    def is_due(self, now: float) -> bool:
+        """True if `take_refresh` would be. It changes nothing, so it needs no lock."""
+        pause = SUSPECT_AGE if self._is_suspect else MAX_AGE
+        return self._turn > 0 and (self._asked is None or now - self._asked >= pause)
 
     def learn_map(self, cluster: ClusterAnswer, now: float) -> None:
         """Updates the map, unless the node is isolated: its map would direct all requests to itself."""
@@ -116,6 +124,7 @@ class ClusterView:
         self._is_suspect = not cluster.ready
         if cluster.ready:
             self._map = ShardMap.of(cluster, self._seeds)
+            self.has_choice = len({*self._map.nodes, *self._map.spare, *self._map.leaders.values()}) > 1
         self._avoided = {node: until for node, until in self._avoided.items() if now < until}
         known = (*self._map.nodes, *self._map.spare)
         self._down = {node: since for node, since in self._down.items() if node in known or now - since < ELECTION}

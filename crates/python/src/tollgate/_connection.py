@@ -20,6 +20,9 @@ MAX_POLL_MS = 3_600_000
 class Connection:
     """Carries one request at a time. The socket is non-blocking, so a deadline needs no system call to set."""
 
+    is_reusable: bool
+    poll: Callable[[float], object]
+
     def __init__(self, origin: Origin, tls: ssl.SSLContext, until: float) -> None:
         """Connects before a deadline, or raises `OSError`."""
         self._origin = origin
@@ -34,7 +37,7 @@ class Connection:
         except BaseException:
             self._socket.close()
             raise
-        self.poll: Callable[[float], object] = poller(self._socket.fileno())
+        self.poll = poller(self._socket.fileno())
         self.is_reusable = True
 
     def close(self) -> None:
@@ -57,6 +60,8 @@ class Connection:
 
         parser = ResponseParser()
         while (reply := parser.feed(data)) is None:
+            if monotonic() >= until:
+                raise TimeoutError
             data = self._receive(until)
         self.is_reusable = is_sent and parser.is_reusable
         return reply

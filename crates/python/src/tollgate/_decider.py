@@ -57,6 +57,8 @@ class Decider:
 
     def take_refresh(self) -> bool:
         """True if the limit definitions are due for a refresh, which the caller then has to make."""
+        if self._clock() < self._next_refresh:
+            return False
         with self._lock:
             is_due = self._clock() >= self._next_refresh
             if is_due:
@@ -72,8 +74,9 @@ class Decider:
 
     def reached(self) -> None:
         """Closes the circuit breaker, because a node has served a call."""
-        with self._lock:
-            self._breaker.observe(True, self._clock())
+        if self._breaker.failures:
+            with self._lock:
+                self._breaker.observe(True, self._clock())
 
     def decide(self, cluster: Cluster, call: Call[T], policy: Policy) -> Generator[Step, Outcome, T]:
         """Makes a call, retries it during an election, and applies the policy during an outage.

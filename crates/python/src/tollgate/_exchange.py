@@ -19,13 +19,14 @@ import httpcore
 import httpx
 
 from tollgate import calls
+from tollgate._acquire import read_decision
 from tollgate._call import Call, Policy
 from tollgate._cluster_view import ClusterView
 from tollgate._decider import Decider
 from tollgate._failover import RETRY_DELAY, BadGateway
 from tollgate._fallback import is_decision
 from tollgate._http_request import DIRECT_ROUTES
-from tollgate._json import dumps, loads
+from tollgate._json import dumps, dumps_body, loads
 from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Send, Step
 from tollgate.errors import (
@@ -45,8 +46,6 @@ T = TypeVar("T")
 
 #: Bytes per second at which a body is sent at least: the deadline of a call is later by the time that this takes.
 UPLOAD_RATE = 1 << 20
-#: Headers of a decision that a service can pass on to its client.
-DECISION_HEADERS = ("ratelimit", "ratelimit-policy", "retry-after")
 
 
 @dataclass(frozen=True)
@@ -125,12 +124,12 @@ class Exchange:
 
     def due_refreshes(self, call: Call[Any]) -> list[Call[Any]]:
         """Calls that refresh the view of the cluster, to be made in the background of this call."""
-        with self._lock:
-            is_due = self._view.take_refresh(self._clock())
         refreshes: list[Call[Any]] = []
-        if is_due and self._settings.discovers:
-            refreshes.append(calls.cluster())
-        if self._policy(call) == "local" and self._decider.take_refresh():
+        if self._settings.discovers and self._view.is_due(self._clock()):
+            with self._lock:
+                if self._view.take_refresh(self._clock()):
+                    refreshes.append(calls.cluster())
+        if (self._settings.fallback or call.fallback) == "local" and is_decision(call) and self._decider.take_refresh():
             refreshes.append(calls.limits())
         return refreshes
 
@@ -141,7 +140,7 @@ class Exchange:
             Refused: A node rejected the call.
             Unavailable: No node responded, and there is no fallback.
         """
-        if policy := self._policy(call):
+        if (policy := self._settings.fallback or call.fallback) and is_decision(call):
             return self._decider.decide(self, call, policy)
         steps = self.ask(call, self._clock())
         if call.answer is SettleAnswer:
@@ -171,36 +170,40 @@ class Exchange:
         """True if another node can take over from one that fails."""
         return self._view.has_several_nodes()
 
-    def _policy(self, call: Call[Any]) -> Optional[Policy]:
-        return (self._settings.fallback or call.fallback) if is_decision(call) else None
-
-    def _learn(self, call: Call[Any], answer: object) -> None:
+    def _learn(self, node: str, key: Optional[Hashable], answer: object) -> None:
+        """Updates the view and the fallback after a successful attempt."""
         self._decider.reached()
-        if isinstance(answer, LimitList):
+        if type(answer) is LimitList:
             self._decider.refreshed(answer)
         with self._lock:
-            if isinstance(answer, ClusterAnswer) and self._settings.discovers:
+            self._view.observe(node, None, self._clock())
+            if type(answer) is ClusterAnswer and self._settings.discovers:
                 self._view.learn_map(answer, self._clock())
-            elif isinstance(answer, AcquireAnswer) and answer.limits:
-                self._view.learn_shard(_key(call), answer.limits[0].shard)
+            elif key is not None and type(answer) is AcquireAnswer and answer.limits:
+                self._view.learn_shard(key, answer.limits[0].shard)
 
     def ask(self, call: Call[T], began: float) -> Generator[Step, Outcome, T]:
         """Makes a call without the fallback. `began` is the time at which it was first sent."""
-        content = call.lines if call.body is None else dumps(call.body)
+        content = call.lines if call.body is None else dumps_body(call.body)
         allowance = call.allowance_ms / 1000 + len(content or b"") / UPLOAD_RATE
-        until = min(self._clock() + self._settings.timeout, began + self._settings.failover_timeout) + allowance
+        now = self._clock()
+        until = min(now + self._settings.timeout, began + self._settings.failover_timeout) + allowance
+        key = _key(call) if call.decides else None
         with self._lock:
             self._budget.earn()
-            nodes = self._view.plan(_key(call) if call.decides else None, self._clock())
+            nodes = self._view.plan(key, now)
 
         attempt = tried = 1
         unserved: Optional[NotServed] = None
         while True:
             node = nodes[(tried - 1) % len(nodes)]
-            answer = self._read(call, node, (yield self._attempt(call, content, node, until)))
+            outcome = yield self._attempt(call, content, node, until)
+            answer = _understood(call, node, outcome) if isinstance(outcome, Reply) else cast(TollgateError, outcome)
             if not isinstance(answer, TollgateError):
-                self._learn(call, answer)
+                self._learn(node, key, answer)
                 return answer
+            with self._lock:
+                self._view.observe(node, answer, self._clock())
             unserved = answer if isinstance(answer, NotServed) else unserved
 
             # Nothing was sent, so the next node can be tried at once, without using up an attempt.
@@ -229,13 +232,6 @@ class Exchange:
         connect_until = min(until, self._clock() + CONNECT_DEADLINE)
         url, is_stream = f"{node}{call.path}{query}", call.answer is httpx.Response
         return Attempt(node, call.method, url, headers, content, connect_until, until, is_stream)
-
-    def _read(self, call: Call[T], node: str, outcome: Outcome) -> Union[T, TollgateError]:
-        """Parses the outcome of an attempt, and updates the view by it."""
-        answer = _understood(call, node, outcome) if isinstance(outcome, Reply) else cast(TollgateError, outcome)
-        with self._lock:
-            self._view.observe(node, answer if isinstance(answer, TollgateError) else None, self._clock())
-        return answer
 
     def _pause(self, call: Call[Any], error: TollgateError, attempt: int, has_other: bool) -> Optional[float]:
         """Pause before a retry in seconds; None if the call is not to be retried."""
@@ -269,22 +265,24 @@ def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateErro
     if call.answer is httpx.Response:
         return _unexpected(node, reply, ValueError("there are no events"))
     try:
-        without_model: dict[type, Callable[[], Any]] = {
-            type(None): lambda: None,
-            bool: lambda: reply.status < 300,
-            str: reply.body.decode,
-        }
-        if call.answer in without_model:
-            return cast(T, without_model[call.answer]())
-        # See `AcquireAnswer.headers`.
-        kept = {name: reply.headers[name] for name in DECISION_HEADERS if name in reply.headers}
-        answer = loads(call.answer, reply.body, **({"headers": kept} if call.decides else {}))
+        if call.decides:
+            return read_decision(reply)  # type: ignore[return-value] # `T` is `AcquireAnswer`
+        answer = _content(call.answer, reply)
     except ValueError as error:
         # A 429 may also come from a load balancer with limits of its own.
         return _refusal(node, reply) if is_denial else _unexpected(node, reply, error)
     if isinstance(answer, AcquireManyAnswer) and all((result.status or 0) >= 500 for result in answer.results):
         return NotServed(503, f"{node} decided none of the requests")
     return answer
+
+
+def _content(kind: type[T], reply: Reply) -> T:
+    without_model: dict[type, Callable[[], Any]] = {
+        type(None): lambda: None,
+        bool: lambda: reply.status < 300,
+        str: reply.body.decode,
+    }
+    return cast(T, without_model[kind]()) if kind in without_model else loads(kind, reply.body)
 
 
 def _refusal(node: str, reply: Reply) -> TollgateError:

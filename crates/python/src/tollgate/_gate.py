@@ -9,11 +9,11 @@ import logging
 import math
 import re
 from collections.abc import Awaitable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, Callable, Generic, Optional, TypeVar, Union
 
-from tollgate import calls
+from tollgate._acquire import acquire_call
 from tollgate._call import Call, Policy
 from tollgate._failover import ELECTION
 from tollgate._labels import label_text
@@ -88,9 +88,9 @@ class Gate:
     def call(self, method: str, endpoint: str, labels: Mapping[str, object]) -> Call[AcquireAnswer]:
         """Builds the call that asks for a decision."""
         names = (f"{method} {endpoint}", endpoint, method, "*")
-        limit = next((self._limits[name] for name in names if name in self._limits), None)
+        limit = next((self._limits[name] for name in names if name in self._limits), None) if self._limits else None
         texts = {"method": method, **{name: _value(value) for name, value in labels.items()}}
-        return replace(calls.acquire(endpoint, labels=texts, limit=limit, prefix=self._prefix), fallback=self._fallback)
+        return acquire_call(endpoint, texts, {"limit": limit, "prefix": self._prefix}, self._fallback)
 
     def client_options(self, timeout: float) -> dict[str, Any]:
         """Arguments for the client that a middleware creates."""

@@ -16,9 +16,11 @@ MAX_HEAD = 100 * 1024
 #: Maximum size of a response. The largest is the list of limits, at a few hundred bytes each.
 MAX_RESPONSE = 32 << 20
 
+# A node sends Content-Length in one of two places.
 _NODE_HEAD = re.compile(
-    r"HTTP/1\.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: ([0-9]{1,5})\r\n"
-    r"ratelimit-policy: ([ -~]+)\r\nratelimit: ([ -~]+)\r\n(?:date: [ -~]+\r\n)?\r\n"
+    r"HTTP/1\.1 (200 OK|429 Too Many Requests)\r\ncontent-type: [ -~]+\r\n(?:content-length: ([0-9]{1,5})\r\n|)"
+    r"ratelimit-policy: ([ -~]+)\r\nratelimit: ([ -~]+)\r\n(?:retry-after: ([0-9]+)\r\n|)(?:date: [ -~]+\r\n|)"
+    r"(?(2)|content-length: ([0-9]{1,5})\r\n)\r\n"
 )
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-9][0-9][0-9])(?: .*)?\r?")
 # The middleware forwards header values, so they must not contain control characters.
@@ -35,13 +37,18 @@ class ProtocolError(OSError):
 
 
 def usual_reply(data: bytes) -> Optional[Reply]:
-    """Parses one complete admission in a node's own layout. Returns None for anything that needs `ResponseParser`."""
+    """Parses one complete decision in a node's own layout. Returns None for anything that needs `ResponseParser`."""
     head = _NODE_HEAD.match(data.decode("latin-1"))
     if head is None:
         return None
-    length, policy, quota = head.groups()
+    status, length, policy, quota, retry_after, late_length = head.groups()
     body = data[head.end() :]
-    return Reply(200, {"ratelimit": quota, "ratelimit-policy": policy}, body) if len(body) == int(length) else None
+    if len(body) != int(length or late_length):
+        return None
+    headers = {"ratelimit": quota, "ratelimit-policy": policy}
+    if retry_after:
+        headers["retry-after"] = retry_after
+    return Reply(200 if status == "200 OK" else 429, headers, body)
 
 
 class ResponseParser:

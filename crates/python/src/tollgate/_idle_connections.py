@@ -7,10 +7,13 @@ from collections import deque
 from time import monotonic
 from typing import Callable, Generic, Optional, Protocol, TypeVar
 
-#: Maximum number of idle connections to one node.
+#: Maximum number of idle connections per route.
 KEPT_CONNECTIONS = 100
 #: Seconds after which an idle connection is closed: earlier than a node closes it.
 KEPT_FOR = 5.0
+
+#: A node and a path. Paths do not share connections, because another call can take one off the node's fast path.
+Route = tuple[str, str]
 
 
 class Pooled(Protocol):
@@ -29,19 +32,19 @@ C = TypeVar("C", bound=Pooled)
 
 
 class IdleConnections(Generic[C]):
-    """Idle connections by node. Threads and signal handlers need no lock, because operations on a deque are atomic."""
+    """Idle connections by route. Threads and signal handlers need no lock: operations on a deque are atomic."""
 
     def __init__(self) -> None:
-        self._idle: dict[str, deque[tuple[float, C]]] = {}
+        self._idle: dict[Route, deque[tuple[float, C]]] = {}
         self._next_sweep = 0.0
         self._is_closed = False
 
-    def take(self, node: str) -> Optional[C]:
+    def take(self, route: Route) -> Optional[C]:
         """Removes and returns the most recently used connection that is still open."""
         self._is_closed = False
         while True:
             try:
-                expires, connection = self._idle[node].pop()
+                expires, connection = self._idle[route].pop()
             except LookupError:
                 return None
             # A readable connection was closed by the server, or has unsolicited data. This check must precede the
@@ -50,11 +53,11 @@ class IdleConnections(Generic[C]):
                 return connection
             connection.close()
 
-    def put(self, node: str, connection: C) -> None:
+    def put(self, route: Route, connection: C) -> None:
         """Stores a connection after a request, or closes it."""
-        now, idle = monotonic(), self._idle.get(node)
+        now, idle = monotonic(), self._idle.get(route)
         if idle is None:
-            idle = self._idle.setdefault(node, deque())
+            idle = self._idle.setdefault(route, deque())
         if connection.is_reusable and len(idle) < KEPT_CONNECTIONS and not self._is_closed:
             idle.append((now + KEPT_FOR, connection))
         else:
@@ -69,9 +72,9 @@ class IdleConnections(Generic[C]):
         self._sweep(float("inf"))
 
     def _sweep(self, now: float) -> None:
-        for node, idle in self._idle.copy().items():
+        for route, idle in self._idle.copy().items():
             with contextlib.suppress(IndexError):
                 while idle[0][0] <= now:
                     idle.popleft()[1].close()
                     if not idle:
-                        self._idle.pop(node, None)
+                        self._idle.pop(route, None)

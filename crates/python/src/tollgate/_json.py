@@ -7,6 +7,7 @@ import functools
 import json
 import typing
 from collections.abc import Mapping, Sequence
+from json.encoder import encode_basestring_ascii as _quote
 from typing import Any, Callable, Optional, TypeVar, Union
 
 from tollgate import models
@@ -22,18 +23,34 @@ def dumps(value: Any) -> bytes:
         TypeError: It holds something that JSON has no form for.
         ValueError: It holds a number that is none (NaN) or has no end.
     """
-    return json.dumps(value, default=_plain, allow_nan=False, separators=(",", ":")).encode()
+    return _encode(value).encode()
+
+
+def dumps_body(body: Mapping[str, Any]) -> bytes:
+    """The result of `dumps`. Setting up its encoder takes longer than writing an endpoint and labels directly."""
+    if len(body) != 2 or "labels" not in body:
+        return dumps(body)
+    try:
+        labels = ""
+        for name, value in body["labels"].items():
+            labels += f",{_quote(name)}:{_quote(value)}"
+        return f'{{"endpoint":{_quote(body["endpoint"])},"labels":{{{labels[1:]}}}}}'.encode()
+    except (TypeError, KeyError, AttributeError):
+        return dumps(body)
 
 
 def _plain(value: Any) -> Any:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        fields = ((_json_name(field), getattr(value, field.name)) for field in dataclasses.fields(value))
-        return {name: inner for name, inner in fields if inner is not None}
+        kind: type = type(value)
+        return {name: inner for attribute, name in _names(kind) if (inner := getattr(value, attribute)) is not None}
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, Sequence):
         return list(value)
     raise TypeError(f"{type(value).__name__} is not JSON serializable")
+
+
+_encode = json.JSONEncoder(default=_plain, allow_nan=False, separators=(",", ":")).encode
 
 
 def loads(kind: type[T], text: bytes, **extra: Any) -> T:
@@ -45,13 +62,14 @@ def loads(kind: type[T], text: bytes, **extra: Any) -> T:
     try:
         value = json.loads(text)
         if dataclasses.is_dataclass(kind):
-            return typing.cast(T, _read_model(kind, value, **extra))
+            return typing.cast(T, read_model(kind, value, **extra))
         return typing.cast(T, value)
     except (TypeError, KeyError, AttributeError) as error:
         raise ValueError(f"it is no {kind.__name__}: {error!r}") from error
 
 
-def _read_model(kind: type, value: Mapping[str, Any], **extra: Any) -> Any:
+def read_model(kind: type, value: Mapping[str, Any], **extra: Any) -> Any:
+    """Builds a model from a parsed JSON object."""
     known = {attribute: read(value[name]) for attribute, name, read in _plan(kind) if name in value}
     return kind(**known, **extra)
 
@@ -61,6 +79,11 @@ def _plan(kind: type) -> list[tuple[str, str, Reader]]:
     """Fields of a model: attribute, name in JSON, and function that converts the value."""
     hints = typing.get_type_hints(kind, vars(models))
     return [(field.name, _json_name(field), _reader(hints[field.name])) for field in dataclasses.fields(kind)]
+
+
+@functools.lru_cache(maxsize=256)
+def _names(kind: type) -> list[tuple[str, str]]:
+    return [(field.name, _json_name(field)) for field in dataclasses.fields(kind)]
 
 
 def _json_name(field: dataclasses.Field[Any]) -> str:
@@ -82,7 +105,7 @@ def _reader(hint: Any) -> Reader:
     if outer is dict:
         read = _reader(typing.get_args(hint)[1])
         return lambda values: {name: read(value) for name, value in values.items()}
-    return functools.partial(_read_model, model)
+    return functools.partial(read_model, model)
 
 
 def _as_it_is(value: Any) -> Any:

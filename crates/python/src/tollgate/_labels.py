@@ -19,15 +19,22 @@ def label_text(value: object) -> object:
 def with_text_labels(body: Any) -> Any:
     """Converts the label values in a request body, so that `42` and `"42"` are one key in every cache."""
     if isinstance(body, AcquireRequest):
-        return replace(body, labels=_texts(body.labels)) if body.labels else body
+        return replace(body, labels=text_labels(body.labels)) if body.labels else body
     if not isinstance(body, Mapping):
         return body
     if "labels" in body:
-        return {**body, "labels": _texts(body["labels"])}
+        return {**body, "labels": text_labels(body["labels"])}
     if isinstance(body.get("requests"), Sequence):
         return {**body, "requests": [with_text_labels(request) for request in body["requests"]]}
     return body
 
 
-def _texts(labels: Any) -> Any:
-    return {name: label_text(value) for name, value in labels.items()} if isinstance(labels, Mapping) else labels
+def text_labels(labels: Any) -> Any:
+    """A copy of the labels with text values."""
+    if not isinstance(labels, (dict, Mapping)):
+        return labels
+    texts = {**labels}
+    for name, value in texts.items():
+        if type(value) is not str:
+            texts[name] = label_text(value)
+    return texts

@@ -45,7 +45,8 @@ class RetryBudget:
 
     def earn(self) -> None:
         """Counts a new call."""
-        self._credit = min(self._credit + CREDIT_PER_CALL, MAX_CREDIT)
+        if self._credit < MAX_CREDIT:
+            self._credit = min(self._credit + CREDIT_PER_CALL, MAX_CREDIT)
 
     def pause(self, attempt: int, backoff: Backoff) -> Optional[float]:
         """Pause before the retry that follows this attempt, in seconds; None if the call is not to be retried.
@@ -68,13 +69,14 @@ class CircuitBreaker:
     def __init__(self, threshold: int, interval: float) -> None:
         self._threshold = threshold
         self._interval = interval
-        self._failures = 0
+        #: Consecutive calls without a response.
+        self.failures = 0
         self._next_probe = 0.0
 
     @property
     def is_open(self) -> bool:
         """True while calls are rejected."""
-        return self._failures >= self._threshold
+        return self.failures >= self._threshold
 
     def admits(self, now: float) -> bool:
         """True if the call may be sent."""
@@ -87,6 +89,6 @@ class CircuitBreaker:
 
     def observe(self, answered: bool, now: float) -> None:
         """Records the outcome of a call."""
-        self._failures = 0 if answered else self._failures + 1
+        self.failures = 0 if answered else self.failures + 1
         if not answered:
             self._next_probe = now + self._interval

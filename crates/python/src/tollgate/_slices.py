@@ -153,6 +153,8 @@ class Slices:
         self._is_on = is_on
         self._buckets: dict[Hashable, Bucket] = {}
         self._evicts_from = 0.0
+        #: False until the first slice arrives. Callers can skip `take` until then.
+        self.was_granted = False
         self._open: set[Slice] = set()
         #: Held for as long as the thread runs.
         self._settling = threading.Lock()
@@ -189,24 +191,27 @@ class Slices:
         request = call.body or {}
         # A peek takes nothing, and a caller that asks for a slice uses it itself.
         if not self._is_on or call.path != "/v1/acquire" or call.may_retry or request.get("slice"):
-            return (yield from self._exchange.run(call))
-        passed = self.take(**request)
+            return self._exchange.run(call)
+        passed = self.take(**request) if self.was_granted else None
         if passed is not None:
-            return cast(T, passed)
+            return _done(cast(T, passed))
 
         sent = self._clock()
         bucket = self._bucket(request, sent)
         requests = bucket.miss(sent) if bucket else 0
         if not bucket or not requests or len(self._open) >= MAX_OPEN or _is_exiting():
-            return (yield from self._exchange.run(call))
+            return self._exchange.run(call)
+        return self._ask_for_slice(call, bucket, requests, sent)
 
+    def _ask_for_slice(self, call: Call[T], bucket: Bucket, requests: int, sent: float) -> Generator[Step, Outcome, T]:
         # The caller may change its mappings while the request waits.
-        request = {name: dict(value) if name == "costs" else value for name, value in request.items()}
+        request = {name: dict(value) if name == "costs" else value for name, value in (call.body or {}).items()}
         asking = cast(Call[AcquireAnswer], replace(call, body={**request, "slice": requests}))
         answer = yield from self._exchange.run(asking)
         grant, answer = answer.slice, replace(answer, slice=None)
         if grant is not None:
             granted = Slice(request, answer, grant, sent)
+            self.was_granted = True
             bucket.granted(granted, self._clock())
             self._watch(granted)
         return cast(T, answer)
@@ -263,6 +268,11 @@ class Slices:
             # A slice that came just before the release has started no thread.
             if not self._open or not self._settling.acquire(blocking=False):
                 return
+
+
+def _done(answer: T) -> Generator[Step, Outcome, T]:
+    yield from ()
+    return answer
 
 
 def _key(

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar, 
 import httpx
 
 from tollgate import calls
+from tollgate._acquire import acquire_call
 from tollgate._async_connection import AsyncConnection
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
@@ -112,11 +113,14 @@ def _acquiring(
 
     @functools.wraps(call)
     async def method(client: AsyncClient, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
-        client._own_exchange()
-        # Unpacking keywords is slow, even if there are none.
-        take = client._slices.take
-        passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
-        return await client.send(calls.acquire(endpoint, labels=labels, **others)) if passed is None else passed
+        if client._slices.was_granted:
+            client._own_exchange()
+            # Unpacking keywords is slow, even if there are none.
+            take = client._slices.take
+            passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
+            if passed is not None:
+                return passed
+        return await client.send(acquire_call(endpoint, labels, others))
 
     return method  # type: ignore[return-value] # the same parameters, two of them by name
 
@@ -198,7 +202,8 @@ class AsyncClient(BaseClient):
 
     async def _direct(self, attempt: DirectAttempt) -> Outcome:
         idle = (await self._pool()).idle
-        connection = idle.take(attempt.node)
+        route = attempt.node, attempt.path
+        connection = idle.take(route)
         if connection is None:
             origin = Origin(attempt.node, attempt.headers)
             try:
@@ -209,7 +214,7 @@ class AsyncClient(BaseClient):
             reply = await connection.request(attempt.path, attempt.content, attempt.until)
         finally:
             # After a cancellation the response is still due, so the connection is not reusable and is closed.
-            idle.put(attempt.node, connection)
+            idle.put(route, connection)
         return reply if isinstance(reply, Reply) else failure(attempt.node, reply)
 
     async def _attempt(self, attempt: Attempt) -> Outcome:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 import httpx
 
 from tollgate import calls
+from tollgate._acquire import acquire_call
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
 from tollgate._reservation import Reserved, warn_unsettled
@@ -40,11 +41,14 @@ def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
 
     @functools.wraps(call)
     def method(client: Client, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
-        client._own_exchange()
-        # Unpacking keywords is slow, even if there are none.
-        take = client._slices.take
-        passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
-        return client.send(calls.acquire(endpoint, labels=labels, **others)) if passed is None else passed
+        if client._slices.was_granted:
+            client._own_exchange()
+            # Unpacking keywords is slow, even if there are none.
+            take = client._slices.take
+            passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
+            if passed is not None:
+                return passed
+        return client.send(acquire_call(endpoint, labels, others))
 
     return method  # type: ignore[return-value] # the same parameters, two of them by name
 

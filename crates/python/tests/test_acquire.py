@@ -1,0 +1,51 @@
+"""The specialised code of `acquire` has the results of the generic code."""
+
+from __future__ import annotations
+
+import json
+from types import MappingProxyType
+from typing import Any
+
+import pytest
+
+from tollgate import calls
+from tollgate._acquire import acquire_call, read_decision
+from tollgate._json import dumps, dumps_body, loads
+from tollgate._steps import Reply
+from tollgate.models import AcquireAnswer, LimitDocument
+
+USAGE = {"remaining": 1, "retry_after_ms": 0, "reset_after_ms": 5}
+LIMIT = {"name": "a", "allowed": True, "limit": 2, **USAGE, "shard": 3}
+ANSWER = {"allowed": True, **USAGE, "degraded": False, "limits": [LIMIT]}
+
+
+@pytest.mark.parametrize("labels", [None, {}, {'"': "é\r\n\\", "b": 4}, MappingProxyType({"a": True}), {1: 0.5}, "a"])
+@pytest.mark.parametrize("options", [{}, {"cost": 0, "prefix": None, "limit": LimitDocument(rate=1)}])
+def test_the_request_is_the_generic_one(labels: Any, options: dict[str, Any]) -> None:
+    call = acquire_call('a"', labels, options)
+    assert call == calls.acquire('a"', labels=labels, **options)
+    assert dumps_body(call.body or {}) == dumps(call.body)
+
+
+def test_an_unknown_argument_is_a_type_error() -> None:
+    with pytest.raises(TypeError, match="price"):
+        acquire_call("a", None, {"price": 1})
+
+
+@pytest.mark.parametrize("status", [200, 429])
+@pytest.mark.parametrize(
+    "change", [{}, {"title": "t"}, {"reservation": "r"}, {"limits": [{**LIMIT, "unit": "u", "new": 1}]}]
+)
+@pytest.mark.parametrize("layout", ["{}", " {}", "{}\n"])
+def test_the_response_is_the_generic_one(status: int, change: dict[str, object], layout: str) -> None:
+    body = layout.format(json.dumps(ANSWER | change)).encode()
+    answer = read_decision(Reply(status, {"ratelimit": "r", "date": "d"}, body))
+    assert vars(answer) == vars(loads(AcquireAnswer, body, headers={"ratelimit": "r"}))
+
+
+@pytest.mark.parametrize(
+    "value", [None, {}, list(ANSWER), {**ANSWER, "limits": [list(LIMIT)]}, {**ANSWER, "limits": 1}]
+)
+def test_other_json_is_not_a_decision(value: object) -> None:
+    with pytest.raises(ValueError, match="AcquireAnswer"):
+        read_decision(Reply(200, {}, dumps(value)))
