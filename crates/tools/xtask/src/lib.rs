@@ -7,6 +7,7 @@
 pub mod command;
 pub mod components;
 pub mod fuzz;
+pub mod history;
 pub mod lint;
 pub mod measuring_test;
 pub mod openapi;

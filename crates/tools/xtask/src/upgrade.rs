@@ -1,13 +1,13 @@
 //! `cargo xtask upgrade`: tests against the binary of the release with which compatibility begins.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::command::{WORKSPACE, cargo, run};
-use crate::prepare::{target, workspace};
+use crate::history::{export, git};
+use crate::prepare::target;
 
 /// The oldest version that can run beside this one. Its commit is found by content, so that a rewritten history still has it.
 const BASELINE: &str = "0.2.0";
@@ -53,19 +53,4 @@ fn baseline_commit() -> Result<String> {
         .last()
         .map(str::to_owned)
         .with_context(|| format!("no commit sets version {BASELINE} in Cargo.toml"))
-}
-
-/// Writes the files of a commit into a folder.
-fn export(commit: &str, folder: &Path) -> Result<()> {
-    std::fs::create_dir_all(folder)?;
-    let archive = tempfile::NamedTempFile::new_in(folder)?;
-    git(&["archive", "--format=tar", "--output", &archive.path().to_string_lossy(), commit])?;
-    run(Command::new("tar").arg("-xf").arg(archive.path()).current_dir(folder))
-}
-
-fn git(arguments: &[&str]) -> Result<String> {
-    let output =
-        Command::new("git").args(arguments).current_dir(workspace()).output().context("git cannot be started")?;
-    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
