@@ -56,6 +56,9 @@ enum Mode {
     FullFrames,
 }
 
+/// The script that drives the Python clients, relative to the workspace.
+pub(crate) const PYTHON_SCRIPT: &str = "crates/tools/bench/src/client.py";
+
 /// Users that pipelined requests are for.
 const USERS: usize = 10_000;
 
@@ -64,10 +67,10 @@ const STRIDE: usize = 100;
 
 /// Figures that a measured client prints.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-struct Figures {
-    decisions: usize,
-    seconds: f64,
-    cpu_seconds: f64,
+pub(crate) struct Figures {
+    pub(crate) decisions: usize,
+    pub(crate) seconds: f64,
+    pub(crate) cpu_seconds: f64,
     /// CPU time of the server meanwhile, which the benchmark adds.
     #[serde(skip)]
     server_cpu_micros: u64,
@@ -117,7 +120,7 @@ pub(crate) fn client(args: &ClientArgs) -> Result<()> {
         |measured| if matches!(measured, Measured::OnRedis(_)) { redis.cpu_micros() } else { node.cpu_micros() };
     let (node, redis) = (format!("http://{}", node.address()), redis.url());
     let measure = |measured: Measured| {
-        let script = workspace().join("crates/tools/bench/src/client.py");
+        let script = workspace().join(PYTHON_SCRIPT);
         let (name, url) = match measured {
             Measured::Rust(mode) => {
                 let mut command = Command::new(std::env::current_exe()?);
@@ -167,7 +170,8 @@ fn print_table(figures: Vec<Figures>) {
     println!("{}", tollgate_table::render(columns, rows, Style::Markdown));
 }
 
-fn figures(command: &mut Command) -> Result<Figures> {
+/// Runs a client and parses its report.
+pub(crate) fn figures(command: &mut Command) -> Result<Figures> {
     let output = command.stderr(Stdio::inherit()).output()?;
     ensure!(output.status.success(), "{command:?} failed");
     serde_json::from_slice(&output.stdout).with_context(|| format!("{command:?} prints no figures"))

@@ -205,7 +205,8 @@ impl Cluster {
     }
 }
 
-fn start_node(binary: &Path, id: usize, size: usize, nodes: &str, settings: &str) -> Result<Starting> {
+/// Starts node `id` of `size`. A single node ignores `nodes`, the list of members.
+pub(crate) fn start_node(binary: &Path, id: usize, size: usize, nodes: &str, settings: &str) -> Result<Starting> {
     let data = tempfile::tempdir_in(target())?;
     let config = data.path().join("tollgate.yaml");
     std::fs::write(&config, settings)?;

@@ -1,23 +1,23 @@
 //! `cargo xtask bench llm`: what a call to an AI provider costs through a node, beside the same call without one, through an nginx that only passes it
 //! on, and through LiteLLM's proxy.
 
-use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 
 use crate::http::ask;
 use crate::load::{Load, Measured, Target};
-use crate::process::{Server, node_server};
+use crate::nginx::nginx;
+use crate::process::{Server, free_address, node_server};
 use crate::report::{median, print_table};
 use xtask::command::build_release;
-use xtask::prepare::{self, litellm, target};
+use xtask::prepare::{litellm, target};
 
 /// Options of `cargo xtask bench llm`.
 #[derive(Args)]
@@ -36,24 +36,13 @@ pub(crate) struct LlmArgs {
     without_litellm: bool,
 }
 
-/// Looks at whether LiteLLM's proxy has started, which may take two minutes, and the pause between them.
-const LOOKS: u32 = 240;
-const PAUSE: Duration = Duration::from_millis(500);
-
 /// Measures the ways in turns. The CPU is that of whoever stands between client and provider, or else of the provider.
 pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
     build_release()?;
-    let mut command = Command::new(target().join("release/tollgate"));
-    command.args(["example-provider", "--address", "127.0.0.1:0"]);
-    let provider = Server::start(command, None)?;
-    let base_url = format!("http://{}/v1", provider.address());
-
-    // Limits that are counted and never reached, so that all calls are made.
+    let provider = example_provider(&target().join("release/tollgate"))?;
     let node = node_server(&[])?;
-    let limits = json!({"rpm": 1_000_000_000, "tpm": 10_000_000_000_u64});
-    let document = json!({"id": "example", "kind": "openai_compatible", "base_url": base_url, "limits": limits});
-    ask(node.address(), "POST", "/v1/providers", &document.to_string())?;
-    let peer = if args.without_litellm { None } else { Some(litellm_proxy(&base_url)?) };
+    register_provider(&node, &provider)?;
+    let peer = if args.without_litellm { None } else { Some(litellm_proxy(&base_url(&provider))?) };
 
     let nginx = nginx(provider.address())?;
     let load =
@@ -90,6 +79,25 @@ pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
     Ok(())
 }
 
+/// Starts the mock provider that `binary` includes.
+pub(crate) fn example_provider(binary: &Path) -> Result<Server> {
+    let mut command = Command::new(binary);
+    command.args(["example-provider", "--address", "127.0.0.1:0"]);
+    Server::start(command, None)
+}
+
+/// Registers the provider with limits that are enforced but never reached.
+pub(crate) fn register_provider(node: &Server, provider: &Server) -> Result<()> {
+    let limits = json!({"rpm": 1_000_000_000, "tpm": 10_000_000_000_u64});
+    let document =
+        json!({"id": "example", "kind": "openai_compatible", "base_url": base_url(provider), "limits": limits});
+    ask(node.address(), "POST", "/v1/providers", &document.to_string()).map(drop)
+}
+
+fn base_url(provider: &Server) -> String {
+    format!("http://{}/v1", provider.address())
+}
+
 /// The node's place among the ways.
 const TOLLGATE: usize = 2;
 
@@ -102,35 +110,6 @@ fn questions() -> Arc<dyn Fn() -> String + Send + Sync> {
     })
 }
 
-/// An nginx of one process that keeps its connections to the provider.
-fn nginx(provider: SocketAddr) -> Result<Server> {
-    prepare::nginx()?;
-    let folder = tempfile::tempdir_in(target())?;
-    let address: SocketAddr = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    let config = format!(
-        "daemon off; master_process off; error_log stderr; pid nginx.pid; events {{ worker_connections 1024; }}
-         http {{ access_log off; keepalive_requests 100000000; client_body_temp_path body; proxy_temp_path proxy;
-           fastcgi_temp_path a; uwsgi_temp_path b; scgi_temp_path c;
-           upstream provider {{ server {provider}; keepalive 128; keepalive_requests 100000000; }}
-           server {{ listen {address}; location / {{
-             proxy_pass http://provider; proxy_http_version 1.1; proxy_set_header Connection \"\"; }} }} }}"
-    );
-    let file = folder.path().join("nginx.conf");
-    std::fs::write(&file, config)?;
-    let mut command = announced(address, "nginx".as_ref());
-    command.arg("-p").arg(folder.path()).arg("-c").arg(&file);
-    let server = Server::start(command, Some(folder))?;
-    wait_for(address, "/v1/models")?;
-    Ok(server)
-}
-
-/// A program that does not say where it listens, so that it is said for it.
-fn announced(address: SocketAddr, program: &Path) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-c", "echo http://$0; exec \"$@\" > /dev/null 2>&1", &address.to_string()]).arg(program);
-    command
-}
-
 /// LiteLLM's proxy, as its documentation has it: one process, without a database.
 fn litellm_proxy(base_url: &str) -> Result<Server> {
     let program = litellm()?;
@@ -139,26 +118,14 @@ fn litellm_proxy(base_url: &str) -> Result<Server> {
     let parameters = json!({"model": "openai/example", "api_base": base_url, "api_key": "unused"});
     let document = json!({"model_list": [{"model_name": "example", "litellm_params": parameters}]});
     std::fs::write(&config, document.to_string())?;
-    let address: SocketAddr = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let address = free_address()?;
 
     let port = address.port().to_string();
-    let mut command = announced(address, &program);
+    let mut command = Command::new(program);
     command.args(["--host", "127.0.0.1", "--port", &port, "--config"]).arg(&config);
 
     // On loopback it needs no key of its own, as the node does not.
     command.env("LITELLM_DANGEROUSLY_PERMIT_WEAK_OR_UNSET_MASTER_KEY", "true");
-    let server = Server::start(command, Some(folder))?;
-    wait_for(address, "/health/liveliness")?;
-    Ok(server)
-}
-
-#[expect(clippy::disallowed_methods, reason = "a task has nothing else to do meanwhile")]
-fn wait_for(address: SocketAddr, path: &str) -> Result<()> {
-    for _look in 0..LOOKS {
-        if ask(address, "GET", path, "").is_ok() {
-            return Ok(());
-        }
-        std::thread::sleep(PAUSE);
-    }
-    bail!("nobody answers at {address}")
+    command.stderr(Stdio::null());
+    Server::start_at(address, command, Some(folder))
 }

@@ -7,11 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use axum::routing::post;
-use axum::{Json, Router};
 use hdrhistogram::Histogram;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tollgate_test_support::Message;
@@ -38,12 +36,12 @@ pub(crate) struct Way {
 }
 
 /// A connection to a server.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl Way {
-    async fn connect(&self, address: SocketAddr) -> Result<Box<dyn Stream>> {
+    pub(crate) async fn connect(&self, address: SocketAddr) -> Result<Box<dyn Stream>> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
 
@@ -248,23 +246,3 @@ fn is_decided(answer: &Message<'_>) -> Result<bool> {
 
 /// The status of a request in a batch that was not decided.
 const REFUSED: &[u8] = br#""status":503"#;
-
-/// The handler that decides nothing.
-pub(crate) async fn serve_bare_axum() -> Result<()> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("http://{}", listener.local_addr()?);
-    let answer = || async |Json(request): Json<serde_json::Value>| Json(bare_answer(&request));
-    let router = Router::new().route("/v1/acquire", post(answer()));
-    let listener = axum::serve::ListenerExt::tap_io(listener, |stream| drop(stream.set_nodelay(true)));
-    axum::serve(listener, router).await?;
-    Ok(())
-}
-
-fn bare_answer(request: &serde_json::Value) -> serde_json::Value {
-    serde_json::json!({
-        "allowed": request.get("endpoint").is_some(), "remaining": 199, "retry_after_ms": 0, "reset_after_ms": 60,
-        "degraded": false,
-        "limits": [{"name": "enterprise", "allowed": true, "limit": 200, "remaining": 199, "retry_after_ms": 0,
-                    "reset_after_ms": 60}],
-    })
-}

@@ -5,36 +5,46 @@ mod batching;
 mod client;
 mod cluster;
 mod http;
+mod install;
 mod jobs;
 mod limits;
 mod llm;
 mod load;
 mod memory;
+mod nginx;
+mod peers;
 mod plot;
 mod process;
 mod redis;
 mod report;
-mod single_node;
 mod sizing;
 mod soak;
 mod tls;
 mod upstream;
 
 use anyhow::Result;
-use clap::Parser;
-// As in a node, so that the bare handler pays the same for memory.
+use clap::{Parser, Subcommand};
+// A fast allocator leaves more of the shared cores to the servers.
 use tollgate_allocator as _;
 use xtask::measuring_test::print_table_of;
 
 /// The test that measures decisions while all receivers of alerts hang.
 const HANGING: &str = "hanging::latencies_are_these_while_all_receivers_hang";
 
-/// Benchmarks of Tollgate.
+/// Benchmarks of Tollgate. Without a subcommand, runs `peers`.
 #[derive(Parser)]
-#[command(bin_name = "cargo xtask bench")]
+#[command(bin_name = "cargo xtask bench", args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    bench: Option<Bench>,
+    #[command(flatten)]
+    peers: peers::PeersArgs,
+}
+
+#[derive(Subcommand)]
 enum Bench {
-    /// Requests a second, latency and server CPU of a node, beside a bare axum handler in the same run.
-    Http(single_node::HttpArgs),
+    /// CPU per decision beside Redis, throttlecrab, `limits` and nginx. A complete run updates docs/reference/benchmarks.md.
+    Peers(peers::PeersArgs),
     /// CPU, latency and throughput by TLS, with and without certificates of clients, beside plain HTTP in the same run.
     Tls(tls::TlsArgs),
     /// The same of three nodes, beside one alone in the same run: at the leader, elsewhere, warm, cold and hot.
@@ -60,17 +70,15 @@ enum Bench {
     Sizing(sizing::SizingArgs),
     /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
     Alerts,
-    /// The bare axum handler that `http` compares with. Prints its address.
-    #[command(hide = true)]
-    BareAxum,
     /// The Rust client that `client` measures.
     #[command(hide = true)]
     RustClient(client::RustClientArgs),
 }
 
 fn main() -> Result<()> {
-    match Bench::parse() {
-        Bench::Http(args) => single_node::http(&args),
+    let cli = Cli::parse();
+    match cli.bench.unwrap_or(Bench::Peers(cli.peers)) {
+        Bench::Peers(args) => peers::peers(&args),
         Bench::Tls(args) => tls::tls(&args),
         Bench::Cluster(args) => cluster::cluster(&args),
         Bench::Redis(args) => redis::redis(&args),
@@ -83,7 +91,6 @@ fn main() -> Result<()> {
         Bench::Sizing(args) => sizing::sizing(&args),
         Bench::Limits => limits::limits(),
         Bench::Alerts => print_table_of("alerts", HANGING),
-        Bench::BareAxum => single_node::bare_axum(),
         Bench::RustClient(args) => client::rust_client(&args),
     }
 }

@@ -1,14 +1,19 @@
 //! A server in a process of its own.
 
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
+use tokio::time::Instant;
 use xtask::prepare::target;
+
+/// Deadline for a server to accept connections. LiteLLM's proxy can take this long.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server that stops when it is dropped.
 pub(crate) struct Server {
@@ -21,6 +26,21 @@ impl Server {
     /// Starts a server and reads from its first line where it listens.
     pub(crate) fn start(command: Command, data: Option<TempDir>) -> Result<Self> {
         Starting::spawn(command, data)?.started()
+    }
+
+    /// Starts a server that is configured to listen on `address`, and waits until it accepts connections.
+    #[expect(clippy::disallowed_methods, reason = "there is no runtime to block")]
+    pub(crate) fn start_at(address: SocketAddr, mut command: Command, data: Option<TempDir>) -> Result<Self> {
+        let child = command.stdout(Stdio::null()).spawn().with_context(|| format!("failed to start {command:?}"))?;
+        let (mut server, started) = (Self { child, address, data }, Instant::now());
+        while TcpStream::connect(address).is_err() {
+            if let Some(status) = server.child.try_wait()? {
+                bail!("{command:?} ended with {status}");
+            }
+            ensure!(started.elapsed() < START_TIMEOUT, "{command:?} does not listen on {address}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(server)
     }
 
     /// Where it listens.
@@ -60,6 +80,11 @@ impl Server {
             stat(&self.child)?.get(21).and_then(|field| field.parse::<u64>().ok()).context("no resident size")?;
         Ok(pages * rustix::param::page_size() as u64)
     }
+}
+
+/// A loopback address whose port is currently free.
+pub(crate) fn free_address() -> Result<SocketAddr> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
 /// CPU time that a process has used, in microseconds.

@@ -32,7 +32,7 @@ pub(crate) struct TlsArgs {
 }
 
 /// The year until which the certificates are good.
-const GOOD_UNTIL: i32 = 2100;
+pub(crate) const GOOD_UNTIL: i32 = 2100;
 
 /// Measures the ways in turns: over connections that stay open, and with one for each request.
 pub(crate) fn tls(args: &TlsArgs) -> Result<()> {
@@ -75,7 +75,7 @@ fn measure(files: &[(&str, &Path)], way: &Way, load: &Load) -> Result<Measured> 
 }
 
 /// A client that trusts an authority, and may have a certificate of its own.
-fn connector(authority: &Path, own: Option<&CertificateFiles>) -> Result<TlsConnector> {
+pub(crate) fn connector(authority: &Path, own: Option<&CertificateFiles>) -> Result<TlsConnector> {
     let mut authorities = RootCertStore::empty();
     authorities.add(CertificateDer::from_pem_file(authority)?)?;
     let builder = ClientConfig::builder().with_root_certificates(authorities);

@@ -42,7 +42,7 @@ enum Task {
     Fuzz(fuzz::FuzzArgs),
     /// List the components of the binary (SBOM, CycloneDX).
     Sbom,
-    /// Run a benchmark; `bench --help` lists them.
+    /// Compare Tollgate with its peers; `bench --help` lists the other benchmarks.
     #[command(disable_help_flag = true)]
     Bench {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -66,7 +66,7 @@ fn main() -> Result<()> {
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Sbom => components::list(),
         Task::Bench { arguments } => {
-            // Fully optimized: the program holds the load generator, the Rust client and the handler that a node is compared with.
+            // Fully optimized: the program holds the load generators and the Rust client.
             run(cargo(["run", "--locked", "--profile", "dist", "-p", "tollgate-bench", "--"]).args(arguments))
         }
     }

@@ -160,11 +160,6 @@ pub(crate) fn browser() -> Result<()> {
     if is_there("chromium") { Ok(()) } else { install_packages(&["chromium"]) }
 }
 
-/// The proxy that shows what it costs to pass calls on and do nothing else.
-pub fn nginx() -> Result<()> {
-    if is_there("nginx") { Ok(()) } else { install_packages(&["nginx-light"]) }
-}
-
 /// Installs the system packages that are missing.
 pub(crate) fn machine() -> Result<()> {
     let missing: Vec<_> =

@@ -1,0 +1,167 @@
+//! Reduces the samples of each row to a line of the table.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tollgate_table::{Column, Style};
+
+use super::rows::Row;
+use crate::install::BASELINE;
+
+/// One measurement of one contender.
+#[derive(Clone, Copy)]
+pub(super) struct Sample {
+    /// Includes the denials.
+    pub(super) decisions: u64,
+    pub(super) denials: u64,
+    pub(super) cpu: Duration,
+    pub(super) elapsed: Duration,
+}
+
+impl Sample {
+    fn cpu_micros_per_decision(&self) -> f64 {
+        self.cpu.as_secs_f64() * 1e6 / self.decisions as f64
+    }
+
+    fn denied_percent(&self) -> f64 {
+        100.0 * self.denials as f64 / self.decisions as f64
+    }
+}
+
+impl fmt::Display for Sample {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (cpu, denied) = (self.cpu_micros_per_decision(), self.denied_percent());
+        let rate = self.decisions as f64 / self.elapsed.as_secs_f64();
+        write!(formatter, "{cpu:.2} µs, {rate:.0} decisions/s, {denied:.1} % denied")
+    }
+}
+
+/// The result of a row.
+pub(super) struct Comparison {
+    pub(super) row: &'static Row,
+    tollgate: Summary,
+    peer: Summary,
+    baseline: Option<Summary>,
+}
+
+impl Comparison {
+    /// `baseline` is empty if it was skipped.
+    ///
+    /// # Errors
+    /// A sample does not measure the row's workload.
+    pub(super) fn new(row: &'static Row, tollgate: &[Sample], peer: &[Sample], baseline: &[Sample]) -> Result<Self> {
+        let summary = |name: &str, samples: &[Sample]| {
+            for sample in samples {
+                let Sample { decisions, denials, cpu, .. } = *sample;
+                ensure!(decisions > denials && !cpu.is_zero(), "{name} allowed nothing or used no measurable CPU");
+                let is_expected = (denials > 0) == row.workload.expects_denials();
+                ensure!(is_expected, "{name} unexpectedly denied {denials} of {decisions} requests");
+            }
+            Ok(Summary::of(samples))
+        };
+        Ok(Self {
+            row,
+            tollgate: summary("Tollgate", tollgate)?.context("no samples of Tollgate")?,
+            peer: summary("the peer", peer)?.context("no samples of the peer")?,
+            baseline: summary("the baseline", baseline)?,
+        })
+    }
+
+    /// Tollgate's median CPU divided by the peer's.
+    pub(super) fn ratio(&self) -> f64 {
+        self.tollgate.median / self.peer.median
+    }
+
+    fn cells(&self) -> [String; 8] {
+        let Self { row, tollgate, peer, baseline } = self;
+        let contenders = [tollgate, peer].into_iter().chain(baseline);
+        let denied: Vec<String> = contenders.map(|summary| format!("{:.0}", summary.denied_percent)).collect();
+        [
+            format!("{} (`{}`)", row.title, row.name),
+            row.peer.title().to_owned(),
+            tollgate.to_string(),
+            peer.to_string(),
+            baseline.as_ref().map(Summary::to_string).unwrap_or_default(),
+            format!("{:.2}", self.ratio()),
+            format!("≤ {:.2}, {}", row.target, if self.ratio() <= row.target { "met" } else { "missed" }),
+            denied.join(" / "),
+        ]
+    }
+}
+
+/// The results in Markdown.
+pub(super) fn table(comparisons: &[Comparison]) -> String {
+    let baseline = format!("`{BASELINE}` µs");
+    let columns = [
+        Column::Name("Workload"),
+        Column::Name("Peer"),
+        Column::Number("Tollgate µs"),
+        Column::Number("Peer µs"),
+        Column::Number(&baseline),
+        Column::Number("Ratio"),
+        Column::Name("Target"),
+        Column::Number("Denied %"),
+    ];
+    tollgate_table::render(columns, comparisons.iter().map(Comparison::cells), Style::Markdown)
+}
+
+/// A contender's CPU per decision over all rounds, in microseconds.
+struct Summary {
+    min: f64,
+    median: f64,
+    max: f64,
+    denied_percent: f64,
+}
+
+impl Summary {
+    fn of(samples: &[Sample]) -> Option<Self> {
+        let mut micros: Vec<f64> = samples.iter().map(Sample::cpu_micros_per_decision).collect();
+        micros.sort_by(f64::total_cmp);
+        let (min, max, count) = (*micros.first()?, *micros.last()?, micros.len());
+        let median = f64::midpoint(micros[(count - 1) / 2], micros[count / 2]);
+        let denied_percent = samples.iter().map(Sample::denied_percent).sum::<f64>() / count as f64;
+        Some(Self { min, median, max, denied_percent })
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { min, median, max, .. } = *self;
+        let decimals = usize::from(median < 100.0) + usize::from(median < 10.0);
+        write!(formatter, "{median:.decimals$} ({min:.decimals$}–{max:.decimals$})")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rows::ROWS;
+    use super::*;
+
+    fn compare(name: &str, tollgate: &[u64], peer: &[u64], denials: u64) -> Result<String> {
+        let sample = |micros: &u64| Sample {
+            decisions: 1_000,
+            denials,
+            cpu: Duration::from_millis(*micros),
+            elapsed: Duration::ZERO,
+        };
+        let [tollgate, peer] = [tollgate, peer].map(|micros| micros.iter().map(sample).collect::<Vec<_>>());
+        let row = ROWS.iter().find(|row| row.name == name).unwrap();
+        Ok(Comparison::new(row, &tollgate, &peer, &[])?.cells()[2..].join("|"))
+    }
+
+    #[test]
+    fn the_ratio_of_the_medians_is_held_against_the_target() {
+        let met = "6.00 (5.00–9.00)|12.0 (11.0–30.0)||0.50|≤ 0.75, met|0 / 0";
+        assert_eq!(compare("one", &[9, 5, 6], &[12, 30, 11], 0).unwrap(), met);
+        let missed = "150 (100–200)|50.0 (50.0–50.0)||3.00|≤ 1.00, missed|43 / 43";
+        assert_eq!(compare("zipf", &[200, 100], &[50, 50], 430).unwrap(), missed);
+    }
+
+    #[test]
+    fn implausible_samples_give_no_figure() {
+        for (name, micros, denials) in [("one", 5, 1), ("zipf", 5, 0), ("zipf", 5, 1_000), ("one", 0, 0)] {
+            assert!(compare(name, &[micros], &[5], denials).is_err(), "{name}, {micros}, {denials}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Takes one sample of one contender in a row.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use xtask::prepare::{python_limiters, workspace};
+
+use super::comparison::Sample;
+use super::rows::{Peer, Row};
+use super::workload::{Call, Workload};
+use super::{generator, servers};
+use crate::client::{PYTHON_SCRIPT, figures};
+use crate::install;
+use crate::llm::{example_provider, register_provider};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Contender {
+    Tollgate,
+    Peer,
+    Baseline,
+}
+
+/// The programs and settings of a run.
+pub(super) struct Setup {
+    pub(super) binary: PathBuf,
+    /// `None` if the baseline is skipped.
+    pub(super) baseline: Option<PathBuf>,
+    /// An interpreter that has `limits`; `None` unless a selected row needs it.
+    pub(super) python: Option<PathBuf>,
+    /// The folder from which Python imports `tollgate`.
+    pub(super) python_sources: PathBuf,
+    pub(super) seconds: u64,
+}
+
+impl Setup {
+    /// Installs a peer if it is missing.
+    pub(super) fn install(&mut self, peer: Peer) -> Result<()> {
+        match peer {
+            Peer::Throttlecrab => install::throttlecrab().map(drop),
+            Peer::Lua | Peer::Increx | Peer::DurableIncrex => install::redis().map(drop),
+            Peer::Nginx => install::nginx().map(drop),
+            Peer::PythonLimits => {
+                self.python = Some(python_limiters()?);
+                install::redis().map(drop)
+            }
+            Peer::Tollgate { .. } => Ok(()),
+        }
+    }
+
+    pub(super) fn measure(&self, row: &Row, contender: Contender) -> Result<Sample> {
+        let (workload, baseline) = (&row.workload, || self.baseline.as_ref().context("the baseline is skipped"));
+        match (contender, workload.call) {
+            (Contender::Peer, _) => self.peer(row.peer, workload),
+            (Contender::Tollgate, Call::Python) => self.python_client(&self.binary, &self.python_sources, workload),
+            (Contender::Baseline, Call::Python) => {
+                self.python_client(baseline()?, &install::baseline_sources()?.join("crates/python/src"), workload)
+            }
+            (Contender::Tollgate, _) => self.tollgate(&self.binary, workload),
+            (Contender::Baseline, _) => self.tollgate(baseline()?, workload),
+        }
+    }
+
+    fn tollgate(&self, binary: &Path, workload: &Workload) -> Result<Sample> {
+        // All contenders call the same build of the provider.
+        let provider = (workload.call == Call::Completion).then(|| example_provider(&self.binary)).transpose()?;
+        let deployment = servers::tollgate(binary, workload)?;
+        if let Some(provider) = &provider {
+            register_provider(&deployment.servers[0], provider)?;
+        }
+        generator::measure(&deployment, workload, self.seconds)
+    }
+
+    fn peer(&self, peer: Peer, workload: &Workload) -> Result<Sample> {
+        let measure = |deployment| generator::measure(&deployment, workload, self.seconds);
+        match peer {
+            Peer::Throttlecrab => measure(servers::throttlecrab(workload)?),
+            Peer::Lua => measure(servers::lua(workload)?),
+            Peer::Increx => measure(servers::increx(workload)?),
+            Peer::DurableIncrex => measure(servers::durable_increx(workload)?),
+            Peer::Tollgate { workload, .. } => self.tollgate(&self.binary, workload),
+            Peer::Nginx => {
+                let provider = example_provider(&self.binary)?;
+                measure(servers::nginx(&provider)?)
+            }
+            Peer::PythonLimits => {
+                let redis = servers::redis(&[])?;
+                self.python_script("limits", &format!("redis://{}", redis.address()), &self.python_sources)
+            }
+        }
+    }
+
+    fn python_client(&self, binary: &Path, sources: &Path, workload: &Workload) -> Result<Sample> {
+        let deployment = servers::tollgate(binary, workload)?;
+        generator::wait_until_ready(&deployment)?;
+        self.python_script("tollgate-without-slices", &format!("http://{}", deployment.servers[0].address()), sources)
+    }
+
+    /// The CPU is the client's. The script fails on a denial.
+    fn python_script(&self, limiter: &str, url: &str, sources: &Path) -> Result<Sample> {
+        let mut command = Command::new(self.python.as_ref().context("Python is not installed")?);
+        command.arg(workspace().join(PYTHON_SCRIPT)).args([limiter, url, &self.seconds.to_string()]);
+        let figures = figures(command.env("PYTHONPATH", sources))?;
+        let [cpu, elapsed] = [figures.cpu_seconds, figures.seconds].map(Duration::from_secs_f64);
+        Ok(Sample { decisions: figures.decisions as u64, denials: 0, cpu, elapsed })
+    }
+}

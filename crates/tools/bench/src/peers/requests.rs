@@ -1,0 +1,134 @@
+//! Encodes a workload's request in the protocol of each contender.
+
+use serde_json::{Value, json};
+use tollgate_api::{AcquireRequest, frames};
+
+use super::responses::Format;
+use super::template::{ORG, Template, USER};
+use super::workload::{Call, ENDPOINT, Limit, Workload};
+use crate::load::{ACQUIRE, ACQUIRE_MANY};
+
+/// A request, and the format of its response.
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) template: Template,
+    pub(super) response: Format,
+}
+
+pub(super) fn tollgate(workload: &Workload) -> Request {
+    let limits = workload.limits.len();
+    let mut request = AcquireRequest::new(ENDPOINT);
+    for label in workload.limits.iter().filter_map(|limit| limit.by) {
+        request.labels.set(label, &placeholder(label));
+    }
+    if let Some(tier) = workload.tier {
+        request.labels.set("tier", tier);
+    }
+
+    let mut body = json!({"endpoint": ENDPOINT, "labels": request.labels});
+    match workload.call {
+        Call::Acquire | Call::Python => post_json(ACQUIRE, &body, Format::Json { limits }),
+        Call::Inline => {
+            body["limit"] = workload.limits[0].parameters();
+            post_json(ACQUIRE, &body, Format::Json { limits })
+        }
+        Call::Many => {
+            post_json(ACQUIRE_MANY, &json!({"requests": vec![body; workload.batch()]}), Format::Json { limits })
+        }
+        Call::Frames => {
+            let mut frame = vec![frames::VERSION];
+            (0..workload.batch()).for_each(|_| frames::write_request(&mut frame, &request));
+            post("/v1/pipeline", frames::MEDIA_TYPE, &frame, Format::Frame { limits })
+        }
+        Call::Completion => completion("/openai/v1/chat/completions"),
+    }
+}
+
+/// A chat completion of 200 tokens. The number in the prompt prevents caching and coalescing.
+pub(super) fn completion(path: &str) -> Request {
+    let message = json!({"role": "user", "content": format!("/tokens 200\nQuestion {USER}")});
+    post_json(path, &json!({"model": "example", "max_tokens": 200, "messages": [message]}), Format::Completion)
+}
+
+pub(super) fn throttlecrab(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let body = json!({
+        "key": key(limit), "max_burst": limit.capacity(), "count_per_period": limit.rate, "period": limit.period_seconds,
+    });
+    post_json("/throttle", &body, Format::Throttlecrab)
+}
+
+pub(super) fn increx(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let command = format!("INCREX {} BYINT 1 UBOUND {} EX {} ENX", key(limit), limit.rate, limit.period_seconds);
+    pipeline(&command, workload.batch())
+}
+
+/// Calls `gcra.lua`, which Redis has loaded as `digest`.
+pub(super) fn lua(workload: &Workload, digest: &str) -> Request {
+    let parameters = workload.limits.iter().map(|limit| {
+        // Rounding up caps a key at a million decisions a second, more than Redis runs scripts.
+        let interval_micros = (limit.period_seconds * 1_000_000).div_ceil(limit.rate);
+        format!("{interval_micros} {}", interval_micros * limit.capacity())
+    });
+    let arguments: Vec<String> = workload.limits.iter().map(key).chain(parameters).collect();
+    pipeline(&format!("EVALSHA {digest} {} {}", workload.limits.len(), arguments.join(" ")), workload.batch())
+}
+
+fn only_limit(workload: &Workload) -> &Limit {
+    assert_eq!(workload.limits.len(), 1, "this peer enforces one limit for each request");
+    &workload.limits[0]
+}
+
+fn key(limit: &Limit) -> String {
+    limit.by.map_or_else(|| limit.name.to_owned(), placeholder)
+}
+
+fn placeholder(label: &str) -> String {
+    format!("{label}{}", if label == "org" { ORG } else { USER })
+}
+
+fn post_json(path: &str, body: &Value, response: Format) -> Request {
+    post(path, "application/json", body.to_string().as_bytes(), response)
+}
+
+fn post(path: &str, media_type: &str, body: &[u8], response: Format) -> Request {
+    let length = body.len();
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media_type}\r\ncontent-length: {length}\r\n\r\n"
+    );
+    Request { template: Template::new([head.as_bytes(), body].concat()), response }
+}
+
+/// `count` copies of a command in RESP.
+fn pipeline(command: &str, count: usize) -> Request {
+    let words: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    let encoded = format!("*{}\r\n{}", words.len(), words.concat());
+    Request { template: Template::new(encoded.repeat(count).into_bytes()), response: Format::Redis }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rows::{ONE, ROWS, THREE};
+    use super::*;
+
+    fn words(mut request: Request) -> String {
+        let text = String::from_utf8_lossy(request.template.fill(|| 1_234));
+        text.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn peers_get_the_same_keys_and_limits() {
+        assert!(words(tollgate(&THREE)).ends_with(r#"{"org":"org34","user":"user00001234"}}"#));
+        assert_eq!(words(increx(&ONE)), "INCREX user00001234 BYINT 1 UBOUND 60000 EX 60 ENX");
+        assert_eq!(words(lua(&THREE, "x")), "EVALSHA x 3 global org34 user00001234 1 10000000 10 1000000 1000 1000000");
+    }
+
+    #[test]
+    fn every_request_holds_one_batch() {
+        for row in &ROWS {
+            assert_eq!(tollgate(&row.workload).template.decisions(), row.workload.batch(), "{}", row.name);
+        }
+        assert_eq!(increx(&Workload { call: Call::Many, ..ONE }).template.decisions(), 100);
+    }
+}

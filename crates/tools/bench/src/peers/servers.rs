@@ -1,0 +1,92 @@
+//! Starts the servers of one measurement, on loopback and with empty state.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use tempfile::TempDir;
+use tollgate_test_support::Authority;
+use xtask::prepare::target;
+
+use super::requests::{self, Request};
+use super::workload::{Topology, Workload};
+use crate::cluster::{Cluster, start_node};
+use crate::install;
+use crate::load::Way;
+use crate::process::{Server, free_address};
+use crate::tls::{GOOD_UNTIL, connector};
+
+/// The servers whose CPU is measured, and how to call them. They stop when this is dropped.
+pub(super) struct Deployment {
+    pub(super) servers: Vec<Server>,
+    pub(super) way: Way,
+    pub(super) request: Request,
+    _certificates: Option<TempDir>,
+}
+
+impl Deployment {
+    fn plain(servers: Vec<Server>, request: Request) -> Self {
+        Self { servers, way: Way::default(), request, _certificates: None }
+    }
+}
+
+pub(super) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment> {
+    let size = match workload.topology {
+        Topology::OneNode => 1,
+        Topology::ThreeNodes => 3,
+        Topology::OneNodeWithTls => return tollgate_with_tls(binary, workload),
+    };
+    let cluster = Cluster::start_binary(binary, size, &workload.config().to_string())?;
+    Ok(Deployment::plain(cluster.servers, requests::tollgate(workload)))
+}
+
+fn tollgate_with_tls(binary: &Path, workload: &Workload) -> Result<Deployment> {
+    let folder = tempfile::tempdir_in(target())?;
+    let authority = Authority::new("ca", folder.path());
+    let files = authority.certify(&["127.0.0.1"], GOOD_UNTIL);
+    let mut config = workload.config();
+    config["tls"] = json!({"cert_file": files.cert, "key_file": files.key});
+
+    let servers = vec![start_node(binary, 1, 1, "", &config.to_string())?.started()?];
+    let way = Way { tls: Some(connector(&authority.certificate(), None)?), is_brief: false };
+    Ok(Deployment { servers, way, request: requests::tollgate(workload), _certificates: Some(folder) })
+}
+
+pub(super) fn throttlecrab(workload: &Workload) -> Result<Deployment> {
+    let (mut command, address) = (Command::new(install::throttlecrab()?), free_address()?);
+    command.args(["--http", "--http-host", "127.0.0.1", "--http-port", &address.port().to_string()]);
+    command.args(["--log-level", "error"]);
+    Ok(Deployment::plain(vec![Server::start_at(address, command, None)?], requests::throttlecrab(workload)))
+}
+
+pub(super) fn nginx(provider: &Server) -> Result<Deployment> {
+    Ok(Deployment::plain(vec![crate::nginx::nginx(provider.address())?], requests::completion("/v1/chat/completions")))
+}
+
+pub(super) fn increx(workload: &Workload) -> Result<Deployment> {
+    Ok(Deployment::plain(vec![redis(&[])?], requests::increx(workload)))
+}
+
+pub(super) fn durable_increx(workload: &Workload) -> Result<Deployment> {
+    let server = redis(&["--appendonly", "yes", "--appendfsync", "always"])?;
+    Ok(Deployment::plain(vec![server], requests::increx(workload)))
+}
+
+pub(super) fn lua(workload: &Workload) -> Result<Deployment> {
+    let server = redis(&[])?;
+    let mut load = Command::new(install::redis()?.with_file_name("redis-cli"));
+    load.args(["-e", "-h", "127.0.0.1", "-p", &server.address().port().to_string()]);
+    let output = load.args(["SCRIPT", "LOAD", include_str!("gcra.lua")]).output()?;
+    ensure!(output.status.success(), "failed to load the script: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(Deployment::plain(vec![server], requests::lua(workload, String::from_utf8(output.stdout)?.trim())))
+}
+
+/// Starts Redis without snapshots. Its data is on the same file system as a node's.
+pub(super) fn redis(options: &[&str]) -> Result<Server> {
+    let mut command = Command::new(install::redis()?);
+    let (data, address) = (tempfile::tempdir_in(target())?, free_address()?);
+    command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", "", "--dir"]);
+    command.arg(data.path()).args(options);
+    Server::start_at(address, command, Some(data))
+}

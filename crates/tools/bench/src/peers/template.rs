@@ -1,0 +1,61 @@
+//! A request that is encoded once, so that the generator only overwrites digits.
+
+use memchr::memmem::find_iter;
+
+/// Placeholder for the user's number.
+pub(super) const USER: &str = "########";
+/// Placeholder for one of 100 organizations: the last two digits of the user's number.
+pub(super) const ORG: &str = "@@";
+
+/// The bytes of a request, with the offsets of its placeholders. The nth organization belongs to the nth user.
+#[derive(Clone)]
+pub(super) struct Template {
+    bytes: Vec<u8>,
+    users: Vec<usize>,
+    orgs: Vec<usize>,
+}
+
+impl Template {
+    pub(super) fn new(bytes: Vec<u8>) -> Self {
+        let (users, orgs) = (find_iter(&bytes, USER).collect(), find_iter(&bytes, ORG).collect());
+        Self { bytes, users, orgs }
+    }
+
+    /// Decisions that one request asks for.
+    pub(super) fn decisions(&self) -> usize {
+        self.users.len()
+    }
+
+    /// The request for the next users.
+    pub(super) fn fill(&mut self, mut next_user: impl FnMut() -> u64) -> &[u8] {
+        for (index, offset) in self.users.iter().enumerate() {
+            let user = next_user();
+            write_digits(&mut self.bytes[*offset..][..USER.len()], user);
+            if let Some(offset) = self.orgs.get(index) {
+                write_digits(&mut self.bytes[*offset..][..ORG.len()], user);
+            }
+        }
+        &self.bytes
+    }
+}
+
+fn write_digits(field: &mut [u8], mut number: u64) {
+    for digit in field.iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_decision_gets_a_user_and_its_organization() {
+        let mut template = Template::new(format!("{ORG}/{USER};").repeat(2).into_bytes());
+        let mut users = [1_234, 199_999, 7, 0].into_iter();
+        assert_eq!(template.decisions(), 2);
+        assert_eq!(template.fill(|| users.next().unwrap()), b"34/00001234;99/00199999;");
+        assert_eq!(template.fill(|| users.next().unwrap()), b"07/00000007;00/00000000;");
+    }
+}

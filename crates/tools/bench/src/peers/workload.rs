@@ -1,0 +1,121 @@
+//! The limits and traffic of a row. Tollgate's configuration and every contender's requests derive from it.
+
+use serde_json::{Value, json};
+
+use super::keys::Users;
+
+/// The endpoint of all requests. `client.py` uses it too.
+pub(super) const ENDPOINT: &str = "bench";
+
+#[derive(Clone, Copy)]
+pub(super) struct Workload {
+    /// The limits that every request matches.
+    pub(super) limits: &'static [Limit],
+    /// Number of further configured limits that no request matches.
+    pub(super) unmatched_limits: usize,
+    /// The label `tier` of the requests. If set, the limits match on it instead of the endpoint.
+    pub(super) tier: Option<&'static str>,
+    pub(super) users: Users,
+    pub(super) call: Call,
+    pub(super) topology: Topology,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Limit {
+    pub(super) name: &'static str,
+    /// The label that selects the bucket; `None` for a single bucket.
+    pub(super) by: Option<&'static str>,
+    pub(super) algorithm: Algorithm,
+    pub(super) rate: u64,
+    pub(super) period_seconds: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Algorithm {
+    TokenBucket { burst: u64 },
+    SlidingWindow,
+    FixedWindow,
+}
+
+/// How decisions are requested from Tollgate.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Call {
+    /// `POST /v1/acquire`.
+    Acquire,
+    /// The same, with the limit in the request instead of the configuration.
+    Inline,
+    /// `POST /v1/acquire_many`.
+    Many,
+    /// `POST /v1/pipeline`.
+    Frames,
+    /// The Python client's `acquire`, without slices.
+    Python,
+    /// A chat completion through the LLM proxy.
+    Completion,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Topology {
+    OneNode,
+    OneNodeWithTls,
+    ThreeNodes,
+}
+
+impl Workload {
+    /// Decisions in one round trip.
+    pub(super) fn batch(&self) -> usize {
+        if matches!(self.call, Call::Many | Call::Frames) { 100 } else { 1 }
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        if self.batch() == 1 { 64 } else { 16 }
+    }
+
+    /// Only the skewed workload is meant to exhaust buckets.
+    pub(super) fn expects_denials(&self) -> bool {
+        matches!(self.users, Users::Zipf(_))
+    }
+
+    /// The configuration of a node.
+    pub(super) fn config(&self) -> Value {
+        let matched = self.limits.iter().filter(|_| self.call != Call::Inline).map(|limit| {
+            let mut document = limit.parameters();
+            document["name"] = json!(limit.name);
+            document["by"] = json!(limit.by.as_slice());
+            document["match"] = self.tier.map_or_else(|| json!({"endpoint": ENDPOINT}), |tier| json!({"tier": tier}));
+            document
+        });
+        let limits: Vec<Value> = matched.chain((0..self.unmatched_limits).map(unmatched_limit)).collect();
+
+        // The peers have no deadline. With the default, one slow disk sync would shed requests and fail the row.
+        json!({"rate_limits": {}, "limits": limits, "cluster": {"deadline": "5s"}, "log": {"filter": "error"}})
+    }
+}
+
+impl Limit {
+    /// Units that a full bucket holds.
+    pub(super) fn capacity(&self) -> u64 {
+        if let Algorithm::TokenBucket { burst } = self.algorithm { burst } else { self.rate }
+    }
+
+    /// The fields that a configured and an inline limit share.
+    pub(super) fn parameters(&self) -> Value {
+        let (rate, per) = (self.rate, format!("{}s", self.period_seconds));
+        match self.algorithm {
+            Algorithm::TokenBucket { burst } => json!({"rate": rate, "per": per, "burst_limit": burst}),
+            Algorithm::SlidingWindow => json!({"rate": rate, "per": per, "algorithm": "sliding_window"}),
+            Algorithm::FixedWindow => json!({"rate": rate, "per": per, "algorithm": "fixed_window"}),
+        }
+    }
+}
+
+/// Eight in ten match an exact endpoint, one a pattern, and one only a label.
+fn unmatched_limit(number: usize) -> Value {
+    let name = format!("other{number}");
+    let condition = match number % 10 {
+        0 => json!({"endpoint": format!("{name}/*")}),
+        1 => json!({"tier": name}),
+        _ => json!({"endpoint": name}),
+    };
+    json!({"name": name, "match": condition, "by": ["user"], "rate": 100, "per": "1s"})
+}
