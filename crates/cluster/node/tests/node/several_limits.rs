@@ -1,6 +1,10 @@
 //! Requests that meet several limits: all are charged, or none.
 
-use tollgate_limiter::{Algorithm, Limit};
+use std::time::Duration;
+
+use futures::FutureExt;
+use tollgate_limiter::{Algorithm, Costs, Limit};
+use tollgate_node::{Decisions, Request};
 
 use crate::harness::{Fixture, SECOND, limit, quota, token_bucket};
 
@@ -89,4 +93,37 @@ async fn a_reservation_over_several_limits_is_settled_in_all() {
     let verdict = fixture.acquire("a", 0).await;
     let expected = [("global".to_owned(), 91), ("jobs".to_owned(), 50), ("user".to_owned(), 1)];
     assert_eq!(remaining(&verdict), expected, "one unit more is charged, and the permits are back");
+}
+
+#[tokio::test]
+async fn a_warm_decision_neither_waits_nor_allocates() {
+    for (burst, is_allowed) in [(100_000, true), (1, false)] {
+        let limits = vec![
+            limit("user", token_bucket(burst, SECOND, burst)),
+            shared("global", token_bucket(100_000, SECOND, 100_000)),
+        ];
+        let fixture = Fixture::start(limits).await;
+        for _ in 0..100 {
+            fixture.acquire("a", 1).await;
+        }
+
+        let (limits, labels) = (fixture.node.limits(), [("user".into(), "a".into())]);
+        let requests = [Request {
+            prefix: "app",
+            endpoint: "test",
+            labels: &labels,
+            costs: Costs::of_requests(1),
+            inline: &[],
+            tenant: None,
+            patience: Duration::ZERO,
+            reserve: None,
+        }];
+        let allocations = allocation_counter::measure(|| {
+            let mut decisions = Decisions::new(&limits, &requests);
+            fixture.node.router().decide_directly(&mut decisions).now_or_never().expect("it does not wait");
+            let verdict = decisions.iter().find_map(|(_, verdict)| verdict).expect("it is not deferred");
+            assert_eq!((verdict.allowed, verdict.limits.len()), (is_allowed, 2));
+        });
+        assert_eq!(allocations.count_total, 0);
+    }
 }
