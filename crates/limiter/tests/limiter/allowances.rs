@@ -251,3 +251,19 @@ fn a_bucket_that_has_left_a_busy_inline_limit_does_not_return_to_it_in_a_crash()
         assert!(matches!(shard.decide(inline(1, rate, 1)).0, Decision::Denied(_)), "{rate}");
     }
 }
+
+/// The fixture holds three limits with `max_loss: 7`, each with a state that has an open allowance and an inline horizon.
+/// It is never rewritten.
+#[test]
+fn stored_allowances_count_at_the_next_takeover() {
+    let stored: Vec<(Limit, State)> = decoded(include_bytes!("../fixtures/extensions-2.bin"));
+    assert_eq!(stored.len(), 3);
+    for ((limit, state), expected) in stored.into_iter().zip(limits(1_000, YEAR)) {
+        assert_eq!(limit, Limit { max_loss: Some(7), ..expected });
+        let mut shard = Shard::of(limit.algorithm, state.stamp().expect("it has entries").at);
+        shard.state = state;
+        shard.crash();
+        assert!(matches!(shard.decide(inline(10, 20, 0)).0, Decision::Admitted(status, _) if status.remaining == 60));
+        assert_eq!(remaining(&mut shard), [993, 993], "{limit:?}");
+    }
+}
