@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tollgate_test_support::cluster::{Cluster, HEALED, Place, READY, list, patient_places, places};
+use tollgate_test_support::node::Home;
 use tollgate_test_support::wait::until;
 
 use crate::load::put_limits;
@@ -43,6 +44,21 @@ async fn two_of_three_form_a_cluster_and_the_third_takes_part_later() {
     assert_eq!(told, json!(2));
     let led = until("the third leads some shards", HEALED, async || cluster.leads(1).await > 0).await;
     eprintln!("it leads some after {led:?}");
+}
+
+#[tokio::test]
+async fn a_missing_founder_delays_max_loss_but_not_its_limit() {
+    let home = Home::with_config("limits: [{name: only, rate: 1, per: 1d, max_loss: 0}]");
+    let configured = |place: Place| place.with("TOLLGATE_CONFIG", &home.config().to_string_lossy());
+    let mut cluster = Cluster::at(&patient_places(3).into_iter().map(configured).collect::<Vec<_>>());
+    cluster.start(1);
+    cluster.start(2);
+    cluster.ready().await;
+    until("the limit denies", HEALED, async || cluster.acquire(1, "only", "a").await.status == 429).await;
+    assert_eq!(cluster.get(1, "/v1/limits/only").await.body["max_loss"], json!(null));
+
+    cluster.start(3);
+    until("max_loss is applied", HEALED, async || cluster.get(1, "/v1/limits/only").await.body["max_loss"] == 0).await;
 }
 
 fn words(options: &str, value: &str) -> Vec<String> {

@@ -4,6 +4,7 @@ mod alerts;
 mod buckets;
 mod definitions;
 mod ending;
+mod first_file;
 mod guard;
 mod joining;
 mod membership;
@@ -58,7 +59,7 @@ use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::MetaActor;
 use crate::meta::msg::MetaMsg;
-use crate::node::changes::{ChangeClient, LEADER_DEADLINE};
+use crate::node::changes::ChangeClient;
 use crate::node::components::Components;
 use crate::node::dispatcher::RpcDispatcher;
 use crate::node::heartbeat::Heartbeat;
@@ -71,9 +72,6 @@ use crate::node::status::{ClusterStatus, Fingerprint, ShardStatus};
 use crate::node::supervisor::{SupervisorActor, SupervisorArgs};
 use crate::node::{bootstrap, hosting};
 use crate::{Link, NodeOptions, NotReady, StartError};
-
-/// The pause before the limits of the configuration are applied again, where the first attempt fails. It doubles, up to [`LEADER_DEADLINE`].
-const APPLY_AGAIN: Duration = Duration::from_millis(100);
 
 /// The pause between two looks at whether something has come about.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -150,20 +148,7 @@ impl Node {
             until("every shard", || node.reporter.serves().is_ok()).await?;
             node.apply_file(options.limits).await?;
         } else {
-            let (weak, limits) = (Arc::downgrade(&node), options.limits);
-            tokio::spawn(async move {
-                let mut pause = APPLY_AGAIN;
-
-                // Whoever applied another file meanwhile has the last word.
-                while let Some(node) = weak.upgrade().filter(|node| !node.file_applied.load(Ordering::Relaxed))
-                    && let Err(error) = node.apply_file(limits.clone()).await
-                {
-                    tracing::warn!(%error, "the limits of the configuration are not applied yet");
-                    drop(node);
-                    sleep(pause).await;
-                    pause = LEADER_DEADLINE.min(pause * 2);
-                }
-            });
+            tokio::spawn(first_file::apply(Arc::downgrade(&node), options.limits));
         }
 
         Ok(node)

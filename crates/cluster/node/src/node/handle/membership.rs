@@ -1,11 +1,10 @@
 //! Changes of the limits and the nodes, as they are asked for at a node.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_metadata::audit::{AuditEntry, Author};
-use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::join_tokens::JoinTokenUse;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::state::{Applied, Change};
@@ -22,22 +21,6 @@ impl Node {
     pub async fn put_limit(&self, limit: Limit) -> Result<bool, ChangeError> {
         self.check_readable(std::slice::from_ref(&limit)).await?;
         Ok(self.changes.change(Change::PutLimit(limit)).await? == Applied::Created)
-    }
-
-    /// Rejects limits that a member could not decode. Nodes that have just started get a moment to check in.
-    async fn check_readable(&self, limits: &[Limit]) -> Result<(), ChangeError> {
-        let is_extended = |limit: &Limit| limit.max_loss.is_some();
-        let is_in_use = || self.meta.state().read(|state| state.limits().iter().any(|(_, limit)| is_extended(limit)));
-        for _attempt in 0..20 {
-            if !limits.iter().any(is_extended)
-                || is_in_use()
-                || self.census.are_current(self.meta.members().into_iter())
-            {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Err(ChangeError::Unavailable(ChangeFailure::OlderPeer))
     }
 
     /// Removes a limit, with its buckets.

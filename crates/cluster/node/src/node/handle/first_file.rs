@@ -1,0 +1,71 @@
+//! Applies the configuration file of a node that starts in a cluster, and keeps `max_loss` from members that cannot read it.
+
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tollgate_limiter::Limit;
+use tollgate_metadata::change::{ChangeError, ChangeFailure};
+use tollgate_metadata::limit_files::LimitFile;
+
+use super::Node;
+use crate::node::changes::LEADER_DEADLINE;
+
+/// The pause before the limits of the configuration are applied again, where the first attempt fails. It doubles, up to [`LEADER_DEADLINE`].
+const APPLY_AGAIN: Duration = Duration::from_millis(100);
+
+/// Interval and number of the checks whether all members read `max_loss`.
+const POLL: Duration = Duration::from_millis(100);
+const POLLS: u32 = 20;
+
+/// Retries until the file is applied. A missing or older member delays only `max_loss`, never the limits themselves.
+pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
+    let (mut pause, mut is_partial) = (APPLY_AGAIN, false);
+
+    // A file that was applied meanwhile has the last word.
+    while let Some(node) = weak.upgrade().filter(|node| !node.file_applied.load(Ordering::Relaxed)) {
+        // A cluster without limits admits everything, so it does not wait for check-ins.
+        is_partial = !node.is_readable(&file.limits)
+            && (node.limits().is_empty() || node.check_readable(&file.limits).await.is_err());
+        let mut readable = file.clone();
+        if is_partial {
+            readable.limits.iter_mut().for_each(|limit| limit.max_loss = None);
+        }
+        let Err(error) = node.apply_file(readable).await else { break };
+        tracing::warn!(%error, "the limits of the configuration are not applied yet");
+        drop(node);
+        sleep(pause).await;
+        pause = LEADER_DEADLINE.min(pause * 2);
+    }
+
+    if is_partial {
+        tracing::info!("`max_loss` of the configuration is applied once every node is up and reads it");
+        while let Some(node) = weak.upgrade()
+            && !(node.is_readable(&file.limits) && node.apply_file(file.clone()).await.is_ok())
+        {
+            drop(node);
+            sleep(POLL).await;
+        }
+    }
+}
+
+impl Node {
+    /// Rejects limits that a member could not decode. Nodes that have just started get a moment to check in.
+    pub(super) async fn check_readable(&self, limits: &[Limit]) -> Result<(), ChangeError> {
+        for _ in 0..POLLS {
+            if self.is_readable(limits) {
+                return Ok(());
+            }
+            sleep(POLL).await;
+        }
+        Err(ChangeError::Unavailable(ChangeFailure::OlderPeer))
+    }
+
+    fn is_readable(&self, limits: &[Limit]) -> bool {
+        let is_extended = |limit: &Limit| limit.max_loss.is_some();
+        !limits.iter().any(is_extended)
+            || self.meta.state().read(|state| state.limits().iter().any(|(_, limit)| is_extended(limit)))
+            || self.census.are_current(self.meta.members().into_iter())
+    }
+}
