@@ -5,7 +5,7 @@
 //! usage that is not committed yet, so the entry that closes an allowance leaves nothing behind.
 //!
 //! Inline limits get none: a new leader must know under which figures a bucket has spent. Under load they get a horizon
-//! for their known buckets, or longer grants if they refill too slowly for one.
+//! for their known buckets, if they refill fast enough for one.
 
 use std::collections::BTreeMap;
 
@@ -84,15 +84,10 @@ impl Allowances {
 
         // Grants and allowance together cost a bucket at most a tenth.
         let most = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_units));
-        let mut headroom = Headroom { least: 0, most };
-        if self.is_permitted && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none()) {
-            if algorithm.pace().is_some_and(|pace| pace.interval_ns() <= horizon_lead_ns) {
-                headroom.least = TOP_UP_UNITS.min(most);
-            } else if limit.is_inline() {
-                headroom.least = MAX_REQUESTS.min(capacity / 100);
-            }
-        }
-        headroom
+        let is_topped_up = self.is_permitted
+            && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none())
+            && algorithm.pace().is_some_and(|pace| pace.interval_ns() <= horizon_lead_ns);
+        Headroom { least: if is_topped_up { TOP_UP_UNITS.min(most) } else { 0 }, most }
     }
 
     pub(super) fn govern(&mut self, limits: &Limits, is_permitted: bool, horizon_lead_ns: i64) {

@@ -278,8 +278,7 @@ pub(super) fn with_headroom(
         return ceiling;
     }
 
-    // An empty bucket is granted the unit that refills next, if a horizon would cover as much.
-    let next_unit_ns = if uses_horizon(pace, options) { pace.interval_ns() } else { 0 };
-    let topped_up = ahead(headroom.least).min(latest_ceiling(pace, options, now).plus(next_unit_ns));
+    // An empty bucket is granted the unit that refills next.
+    let topped_up = ahead(headroom.least).min(latest_ceiling(pace, options, now).plus(pace.interval_ns()));
     ceiling.max(topped_up)
 }

@@ -179,7 +179,7 @@ pub(super) fn slices_for(
     now: ShardTime,
 ) -> Vec<SliceGrant> {
     let (present, granted) = (rule.slice(now), bucket.slices());
-    let chunk = units_a_grant(rule, used, commit_ns).min(bucket.headroom.most).max(bucket.headroom.least).max(1);
+    let chunk = units_a_grant(rule, used, commit_ns).min(bucket.headroom.most).max(1);
     let free = rule.quota().units().saturating_sub(used.units());
     let more_in = |slice: Slice, units: u64| {
         let units = used.units_in(slice.start).saturating_add(units.min(free));
