@@ -78,8 +78,8 @@ def test_a_renewed_permit_counts_for_another_ttl() -> None:
     scene.run(RESERVE, reserved(9))
     scene.now = 90
     scene.run(calls.renew("r"), Reply(200, {}, b'{"reservation":"r","ttl_ms":100000}'))
-    for now, expected in ((150, 9), (191, 1)):
-        scene.now = now
+    for seconds, expected in ((150, 9), (191, 1)):
+        scene.now = seconds
         assert scene.admitted() == expected
 
 

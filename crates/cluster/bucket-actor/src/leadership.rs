@@ -70,7 +70,7 @@ pub(crate) struct Leadership {
     is_refusing: bool,
     /// Callers that wait until the shard counts by the newest limits.
     awaiting_reshape: Vec<oneshot::Sender<()>>,
-    /// Set once the leadership is to be handed over.
+    /// Set once a handover is requested.
     handover: Option<Handover>,
 }
 

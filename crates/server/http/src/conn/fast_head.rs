@@ -33,9 +33,9 @@ pub(super) struct Head {
     pub(super) call: Format,
     /// The body is at these places, and may not all have come.
     pub(super) body: Range<usize>,
-    /// So is the text by which the client wants to be let in.
+    /// The place of the credential.
     pub(super) credential: Option<Range<usize>>,
-    /// And the addresses that proxies have named.
+    /// The place of the forwarded addresses.
     pub(super) forwarded: Option<Range<usize>>,
 }
 
