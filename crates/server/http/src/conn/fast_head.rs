@@ -16,6 +16,14 @@ use crate::proxies::FORWARDED_FOR;
 const MAX_HEADERS: usize = 32;
 const MAX_HEAD_BYTES: usize = 8 << 10;
 
+/// The route of a call.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Call {
+    Requests(Format),
+    AcquireBatch,
+    Report,
+}
+
 /// The kind of the bytes that a connection has received.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Received {
@@ -30,7 +38,7 @@ pub(super) enum Received {
 /// Head of a call.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) struct Head {
-    pub(super) call: Format,
+    pub(super) call: Call,
     /// The body is at these places, and may not all have come.
     pub(super) body: Range<usize>,
     /// The place of the credential.
@@ -58,9 +66,11 @@ impl Received {
         };
 
         let call = match (request.method, request.path, request.version) {
-            (Some("POST"), Some("/v1/acquire"), Some(1)) => Format::Single,
-            (Some("POST"), Some("/v1/acquire_many"), Some(1)) => Format::List,
-            (Some("POST"), Some("/v1/pipeline"), Some(1)) => Format::Frame,
+            (Some("POST"), Some("/v1/acquire"), Some(1)) => Call::Requests(Format::Single),
+            (Some("POST"), Some("/v1/acquire_many"), Some(1)) => Call::Requests(Format::List),
+            (Some("POST"), Some("/v1/pipeline"), Some(1)) => Call::Requests(Format::Frame),
+            (Some("POST"), Some("/v1/acquire_batch"), Some(1)) => Call::AcquireBatch,
+            (Some("POST"), Some("/v1/report"), Some(1)) => Call::Report,
             _ => return Self::Other,
         };
 
@@ -125,9 +135,17 @@ mod tests {
     #[test]
     fn calls_with_a_body_of_known_length_are_answered_here() {
         for (head, call, body_bytes) in [
-            ("POST /v1/acquire HTTP/1.1|host: localhost:80|content-length: 2", Format::Single, 2),
-            ("POST /v1/acquire_many HTTP/1.1|host: localhost|Content-Length: 1048576", Format::List, 1_048_576),
-            ("POST /v1/acquire HTTP/1.1|host: localhost|Connection: Keep-Alive|CONTENT-LENGTH: 0", Format::Single, 0),
+            ("POST /v1/acquire HTTP/1.1|host: localhost:80|content-length: 2", Call::Requests(Format::Single), 2),
+            (
+                "POST /v1/acquire_many HTTP/1.1|host: localhost|Content-Length: 1048576",
+                Call::Requests(Format::List),
+                1_048_576,
+            ),
+            (
+                "POST /v1/acquire HTTP/1.1|host: localhost|Connection: Keep-Alive|CONTENT-LENGTH: 0",
+                Call::Requests(Format::Single),
+                0,
+            ),
         ] {
             let head_bytes = head.replace('|', "\r\n").len() + 4;
             let expected = Head { call, body: head_bytes..head_bytes + body_bytes, credential: None, forwarded: None };

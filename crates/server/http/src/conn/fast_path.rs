@@ -7,21 +7,27 @@
 use std::io;
 use std::ops::Range;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bytes::{Buf, BytesMut};
+use axum::extract::{Extension, State};
+use bytes::{Buf, Bytes, BytesMut};
+use futures::FutureExt;
 use futures::future::poll_immediate;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_auth::Scope;
-use tollgate_gateway::{Caller, Gateway, HeldBytes};
+use tollgate_gateway::{Caller, Gateway, Grant, HeldBytes};
+use tollgate_node::acting_for;
 
 use crate::access::refusal;
+use crate::body::Raw;
 use crate::conn::attended::{attend, given_up};
-use crate::conn::fast_head::{Head, Received, Rules};
+use crate::conn::fast_head::{Call, Head, Received, Rules};
 use crate::conn::shared_stream::SharedStream;
 use crate::limits::acquire::answer;
+use crate::limits::batches;
 use crate::limits::deciding::Exchange;
 use crate::pages::Pages;
 use crate::proxies::TrustedProxies;
@@ -56,7 +62,7 @@ pub(crate) type Unserved<'a> = (BytesMut, HeldBytes<'a>);
 
 /// The surroundings of a connection.
 pub(crate) struct FastPath<'a> {
-    pub(crate) gateway: &'a Gateway,
+    pub(crate) gateway: &'a Arc<Gateway>,
     pub(crate) pages: &'a Pages,
     pub(crate) proxies: &'a TrustedProxies,
     pub(crate) socket: SharedStream,
@@ -169,8 +175,8 @@ impl<'a> FastPath<'a> {
         renderer.response = match self.gateway.authorize(caller, Scope::Acquire) {
             Err(error) => refusal(&error),
             Ok(grant) => {
-                let exchange = Exchange { gateway: self.gateway, grant: &grant, format: head.call, renderer };
-                let mut deciding = pin!(answer(exchange, &received[head.body.clone()]));
+                let mut deciding =
+                    pin!(self.dispatch(head.call, &grant, caller, &received[head.body.clone()], renderer));
                 if poll_immediate(&mut deciding).await.is_some() {
                     return Ok(());
                 }
@@ -186,6 +192,20 @@ impl<'a> FastPath<'a> {
             }
         };
         Ok(())
+    }
+
+    async fn dispatch(&self, call: Call, grant: &Grant, caller: Caller<'_>, body: &[u8], renderer: &mut Renderer) {
+        if let Call::Requests(format) = call {
+            return answer(Exchange { gateway: self.gateway, grant, format, renderer }, body).await;
+        }
+        let (state, extension, body) =
+            (State(Arc::clone(self.gateway)), Extension(grant.clone()), Raw(Bytes::copy_from_slice(body)));
+        let handler = if call == Call::Report {
+            batches::report(state, extension, body).boxed()
+        } else {
+            batches::acquire(state, extension, body).boxed()
+        };
+        renderer.response = acting_for(grant.author(caller), handler).await;
     }
 }
 

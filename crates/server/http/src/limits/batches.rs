@@ -15,7 +15,7 @@ use tollgate_telemetry::analytics::documents;
 use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
 
 use crate::access::refusal;
-use crate::body::{Json, Raw};
+use crate::body::Raw;
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
 
 /// Adds `degraded` to [`AcquireBatchAnswer`], which cannot gain a field without breaking code that constructs it.
@@ -130,8 +130,12 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
 pub(crate) async fn report(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
-    Json(request): Json<ReportRequest>,
+    Raw(body): Raw,
 ) -> FullResponse {
+    let request: ReportRequest = match parse_json(&body) {
+        Ok(request) => request,
+        Err(error) => return Problem::from(error).into(),
+    };
     match gateway.report(&grant, &request).await {
         Ok(size) => {
             let answer = ReportAnswer { batch_size: u64::from(size) };
