@@ -19,7 +19,7 @@ pub(super) fn tollgate(workload: &Workload) -> Request {
     let limits = workload.limits.len();
     let mut request = AcquireRequest::new(ENDPOINT);
     for label in workload.limits.iter().filter_map(|limit| limit.by) {
-        request.labels.set(label, &placeholder(label));
+        request.labels.set(label, &value_template(label));
     }
     if let Some(tier) = workload.tier {
         request.labels.set("tier", tier);
@@ -81,10 +81,10 @@ fn only_limit(workload: &Workload) -> &Limit {
 }
 
 fn key(limit: &Limit) -> String {
-    limit.by.map_or_else(|| limit.name.to_owned(), placeholder)
+    limit.by.map_or_else(|| limit.name.to_owned(), value_template)
 }
 
-fn placeholder(label: &str) -> String {
+fn value_template(label: &str) -> String {
     format!("{label}{}", if label == "org" { ORG } else { USER })
 }
 

@@ -2,12 +2,12 @@
 
 use memchr::memmem::find_iter;
 
-/// Placeholder for the user's number.
+/// Marks the digits of the user's number.
 pub(super) const USER: &str = "########";
-/// Placeholder for one of 100 organizations: the last two digits of the user's number.
+/// Marks the digits of one of 100 organizations: the last two digits of the user's number.
 pub(super) const ORG: &str = "@@";
 
-/// The bytes of a request, with the offsets of its placeholders. The nth organization belongs to the nth user.
+/// The bytes of a request, with the offsets of its marks. The nth organization belongs to the nth user.
 #[derive(Clone)]
 pub(super) struct Template {
     bytes: Vec<u8>,
