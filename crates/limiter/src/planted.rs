@@ -123,6 +123,8 @@ tollgate_planted_bugs::planted! {
     ShadowSkipsHolds = "shadow-skips-holds",
     /// A request that is decided where it was read passes the queue of its bucket.
     DirectOvertakes = "direct-overtakes",
+    /// A lasting hold is refunded when its time is over, although its request may have been admitted.
+    LastingHoldRefunded = "lasting-hold-refunded",
     /// A new leader does not count an open allowance as spent.
     AllowanceForgotten = "allowance-forgotten",
     /// A bucket's allowance is renewed when its usage is proposed, before the commit.

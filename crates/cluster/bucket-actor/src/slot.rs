@@ -64,7 +64,9 @@ impl ShardSlot {
             locked.finish();
             Some(())
         });
-        if self.is_open() && (request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_))) {
+        if self.is_open()
+            && (request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_) | ShardRequest::Keep(_)))
+        {
             // After a panic the shard restarts. A response that it gave before still holds.
             drop(catch_unwind(respond));
         }

@@ -33,7 +33,7 @@ pub use tollgate_peers::peers::queue_fill::QueueFill;
 pub use tollgate_peers::peers::wire::PeerPart;
 pub use tollgate_raft::codec::{EXTENSIONS as ENCODING_EXTENSIONS, VERSION as ENCODING_VERSION, decode, encode};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
-pub use tollgate_router::direct::Decisions;
+pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::renewer::RenewError;
 pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::settler::{SettleReservationError, Settled};

@@ -26,7 +26,7 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
 use crate::peers::client::{PeerError, Peers};
-use crate::peers::wire::{CheckIn, Fill, Generation, REVISION, Request};
+use crate::peers::wire::{ALLOWANCES_REVISION, CheckIn, Fill, Generation, LASTING_HOLDS_REVISION, REVISION, Request};
 use generations::Generations;
 use wall_clocks::WallClocks;
 
@@ -58,6 +58,7 @@ pub struct Census {
     agreement: ArcSwap<Agreement>,
     may_reserve: AtomicBool,
     has_older_peer: AtomicBool,
+    has_lasting_holds: AtomicBool,
     outdated_by: watch::Sender<Option<NodeId>>,
 }
 
@@ -73,13 +74,21 @@ struct Known {
     awaited: BTreeSet<NodeId>,
     /// The last answer of each peer, with the time of its request; `None` from an older release.
     answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
-    /// Peers of version 0.2.0. An upgraded peer reports its revision when it starts.
-    older: BTreeSet<NodeId>,
-    /// Peers that last reported at least this [`REVISION`].
-    current: BTreeSet<NodeId>,
+    /// The last [`REVISION`] of each peer; 0 for version 0.2.0. An upgraded peer reports it when it starts.
+    revisions: BTreeMap<NodeId, u32>,
     wall_clocks: WallClocks,
     owed_shards: Vec<ShardId>,
     fill: Fill,
+}
+
+impl Known {
+    fn has_revision(&self, peer: NodeId, least: u32) -> bool {
+        self.revisions.get(&peer).is_some_and(|revision| *revision >= least)
+    }
+
+    fn has_older_peer(&self) -> bool {
+        self.revisions.values().any(|revision| *revision == 0)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -112,6 +121,7 @@ impl Census {
             agreement: ArcSwap::default(),
             may_reserve: AtomicBool::new(true),
             has_older_peer: AtomicBool::new(false),
+            has_lasting_holds: AtomicBool::new(false),
             outdated_by,
         }))
     }
@@ -143,10 +153,16 @@ impl Census {
         self.has_older_peer.load(Ordering::Relaxed)
     }
 
-    /// Returns whether each of these nodes has just reported at least this [`REVISION`]. One that is down may return as an older release.
-    pub fn are_current(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
+    /// Returns whether all members are known to grant lasting holds.
+    pub fn has_lasting_holds(&self) -> bool {
+        self.has_lasting_holds.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether each of these nodes has just reported that it knows `max_loss`. One that is down may return as an older release.
+    pub fn know_max_loss(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let (reports, known) = (self.reports(), self.known.lock());
-        nodes.all(|node| node == self.me || reports.contains_key(&node) && known.current.contains(&node))
+        nodes
+            .all(|node| node == self.me || reports.contains_key(&node) && known.has_revision(node, ALLOWANCES_REVISION))
     }
 
     /// The peers that this node has checked in with.
@@ -167,17 +183,9 @@ impl Census {
     /// Records the [`REVISION`] of a peer.
     pub fn note_revision(&self, peer: NodeId, revision: u32) {
         let mut known = self.known.lock();
-        if revision < REVISION {
-            known.current.remove(&peer);
-        } else {
-            known.current.insert(peer);
-        }
-        if revision == 0 {
-            known.older.insert(peer);
-        } else {
-            known.older.remove(&peer);
-        }
-        self.has_older_peer.store(!known.older.is_empty(), Ordering::Relaxed);
+        known.revisions.insert(peer, revision);
+        self.has_older_peer.store(known.has_older_peer(), Ordering::Relaxed);
+        self.has_lasting_holds.fetch_and(revision >= LASTING_HOLDS_REVISION, Ordering::Relaxed);
     }
 
     /// The fill of this node.
@@ -266,7 +274,7 @@ impl Census {
 
     /// Sends a check-in in the latest form that the peer reads.
     async fn exchange(&self, peer: NodeId, peers: &Peers) -> Result<CheckIn, PeerError> {
-        if !self.known.lock().older.contains(&peer) {
+        if self.known.lock().revisions.get(&peer) != Some(&0) {
             match peers.call(peer, &Request::CheckInAt(self.check_in_for(peer), REVISION), FRESH).await {
                 Ok((answer, revision)) => {
                     self.note_revision(peer, revision);
@@ -317,10 +325,13 @@ impl Census {
         // A node that is down may come back as an older release.
         let has_extensions = nodes.contains(&self.me) && leads_ns.len() == nodes.len();
         let mut known = self.known.lock();
-        known.older.retain(|node| nodes.contains(node));
-        known.current.retain(|node| nodes.contains(node));
-        let has_allowances = nodes.contains(&self.me) && known.current.len() + 1 == nodes.len();
-        self.has_older_peer.store(!known.older.is_empty(), Ordering::Relaxed);
+        known.revisions.retain(|node, _| nodes.contains(node));
+        let all_have = |revision| {
+            nodes.contains(&self.me) && nodes.iter().all(|node| *node == self.me || known.has_revision(*node, revision))
+        };
+        let has_allowances = all_have(ALLOWANCES_REVISION);
+        self.has_lasting_holds.store(all_have(LASTING_HOLDS_REVISION), Ordering::Relaxed);
+        self.has_older_peer.store(known.has_older_peer(), Ordering::Relaxed);
         let wall_lead_ns = known.wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
         self.agreement.store(Arc::new(Agreement { has_extensions, has_allowances, wall_lead_ns }));
     }

@@ -26,7 +26,7 @@ use crate::verdict::{AcquireError, Verdict};
 type Client = oneshot::Sender<Result<Verdict, AcquireError>>;
 
 /// The verdict on a request of several limits, which its client may not live to hear: then what it took goes back.
-struct AwaitedVerdict<'a> {
+pub(crate) struct AwaitedVerdict<'a> {
     all_or_none: &'a Arc<AllOrNone>,
     verdict: oneshot::Receiver<Result<Verdict, AcquireError>>,
 }
@@ -70,7 +70,7 @@ impl AllOrNone {
     ) -> Result<Verdict, AcquireError> {
         debug_assert!(matched.len() > 1, "one limit alone needs no holds");
         let (client, verdict) = oneshot::channel();
-        let mut deciding = Arc::clone(self).serve(matched, options, until, client);
+        let mut deciding = Arc::clone(self).serve(matched, Vec::new(), options, until, client);
 
         // Begun here, so that requests reach their buckets in the order in which they came; then in a task of its own, so that a client that
         // departs leaves no limit charged without the others.
@@ -81,21 +81,30 @@ impl AllOrNone {
         AwaitedVerdict { all_or_none: self, verdict }.await
     }
 
-    /// Decides a request in a task of its own.
+    /// Completes an immediate request whose limits have all been asked once.
+    pub(crate) fn resume(self: &Arc<Self>, asked: Vec<LimitResult>, options: AcquireOptions) -> AwaitedVerdict<'_> {
+        let ((client, verdict), matched) =
+            (oneshot::channel(), asked.iter().map(|result| result.matched.clone()).collect());
+        tokio::spawn(Arc::clone(self).serve(matched, asked, options, Instant::now(), client));
+        AwaitedVerdict { all_or_none: self, verdict }
+    }
+
+    /// The task that decides a request, of which `asked` has the results so far.
     fn serve(
         self: Arc<Self>,
         matched: Vec<Matched>,
+        asked: Vec<LimitResult>,
         options: AcquireOptions,
         until: Instant,
         mut client: Client,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let taken = self.acquire_patiently(matched, options, until, &mut client).await;
+            let taken = self.acquire_patiently(matched, asked, options, until, &mut client).await;
             let is_admitted = taken.as_ref().is_ok_and(|taken| !taken.iter().any(LimitResult::denies));
             let verdict = match taken {
                 // The client is gone: units that nobody uses are given back.
                 Ok(taken) if is_admitted && client.is_closed() => return self.refund(&taken).await,
-                taken => taken.map(|taken| self.verdict(taken, options)),
+                taken => taken.map(|taken| self.verdict(&taken, options)),
             };
 
             if let Err(Ok(unheard)) = client.send(verdict) {
@@ -110,7 +119,7 @@ impl AllOrNone {
         Box::pin(self.refunds.refund_parts(verdict.parts.iter().map(refund))).await;
     }
 
-    fn verdict(&self, taken: Vec<LimitResult>, options: AcquireOptions) -> Verdict {
+    fn verdict(&self, taken: &[LimitResult], options: AcquireOptions) -> Verdict {
         verdict(taken, options.reserve, |key| self.shards.shard(key))
     }
 
@@ -119,13 +128,13 @@ impl AllOrNone {
     async fn acquire_patiently(
         &self,
         matched: Vec<Matched>,
+        mut held: Vec<LimitResult>,
         options: AcquireOptions,
         until: Instant,
         client: &mut Client,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let mut held: Option<LimitResult> = None;
         loop {
-            let taken = match self.acquire_all_or_none(&matched, options, held.take()).await {
+            let taken = match self.acquire_all_or_none(&matched, options, std::mem::take(&mut held)).await {
                 // What others hold may end while it is patient.
                 Err(AcquireError::Contended) if Instant::now() < until && !client.is_closed() => continue,
                 taken => taken?,
@@ -162,8 +171,8 @@ impl AllOrNone {
                 return Ok(with_turn(taken, turn));
             }
 
-            debug_assert!(held.is_none(), "a request waits at one limit at a time");
-            held = Some(turn);
+            debug_assert!(held.is_empty(), "a request waits at one limit at a time");
+            held.push(turn);
         }
     }
 
@@ -172,7 +181,7 @@ impl AllOrNone {
         AcquireOptions { patience, hold_wait: self.buckets.hold_wait(patience), is_held: true, ..options }
     }
 
-    /// Takes from all limits or from none; `held` is one that has been taken from already.
+    /// Takes from all limits or from none; `held` has the results of those that were asked already.
     ///
     /// While one of them has no leader, or cannot decide because of what others hold, nothing is kept of the rest: theirs may be about to
     /// hand over, and wait for what may come back, and others may wait for what is held here. All are asked again, until the deadline.
@@ -180,7 +189,7 @@ impl AllOrNone {
         &self,
         matched: &[Matched],
         options: AcquireOptions,
-        mut held: Option<LimitResult>,
+        mut held: Vec<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
         let mut until = None;
         let mut pause = LOOK_AGAIN;
@@ -188,7 +197,7 @@ impl AllOrNone {
         let mut taken = loop {
             let taken = match until.filter(|_| is_contended) {
                 Some(until) => Box::pin(self.acquire_in_order(matched, options, until)).await?,
-                None => self.acquire_each(matched, options, held.take()).await?,
+                None => self.acquire_each(matched, options, std::mem::take(&mut held)).await?,
             };
 
             let is_unreached = taken.iter().any(LimitResult::is_unreached);
@@ -258,7 +267,7 @@ impl AllOrNone {
         }
     }
 
-    /// Asks all limits once, but for the one that is `held`.
+    /// Asks all limits once, except those in `held`.
     ///
     /// Limits that this node leads are asked first, which costs no network, and hold their units until all have decided. What other nodes lead is
     /// asked all at once. If there is only one of those and nothing has denied, its answer decides, and it need not hold.
@@ -268,10 +277,9 @@ impl AllOrNone {
         &self,
         matched: &[Matched],
         options: AcquireOptions,
-        held: Option<LimitResult>,
+        held: Vec<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
-        let held_id = held.as_ref().map(|held| held.matched.bucket);
-        let others = matched.iter().filter(|matched| Some(matched.bucket) != held_id);
+        let others = matched.iter().filter(|matched| held.iter().all(|held| held.matched.bucket != matched.bucket));
         let (here, there): (Vec<_>, Vec<_>) = others.partition(|matched| self.shards.is_led_here(matched.bucket.key));
         let acquire_holding = |matched: &&Matched| self.acquire_holding((*matched).clone(), options);
 
@@ -314,14 +322,14 @@ impl AllOrNone {
             answers.push(self.acquire_holding(matched, AcquireOptions { hold_wait, ..options }).await);
         }
 
-        self.collected(answers, None).await
+        self.collected(answers, Vec::new()).await
     }
 
     /// Answers of all limits, in the order of their names. If one could not be asked, what was taken of the others goes back.
     async fn collected(
         &self,
         answers: impl IntoIterator<Item = Result<LimitResult, AcquireError>>,
-        held: Option<LimitResult>,
+        held: Vec<LimitResult>,
     ) -> Result<Vec<LimitResult>, AcquireError> {
         let (taken, failed): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
         let mut taken: Vec<_> = taken.into_iter().filter_map(Result::ok).chain(held).collect();
@@ -346,7 +354,9 @@ impl AllOrNone {
         };
         let is_confirmed = join_all(taken.iter_mut().map(confirm)).await.into_iter().all(|confirmed| confirmed);
         if is_confirmed {
-            taken.iter_mut().for_each(|taken| self.confirm_here(taken));
+            for taken in taken {
+                taken.hold.take().inspect(|hold| self.shards.keep(taken.matched.bucket.key, *hold));
+            }
         }
         is_confirmed
     }
@@ -358,12 +368,6 @@ impl AllOrNone {
         }
         let request = ShardRequest::Confirm(hold.id);
         self.shards.ask_there(hold.holder, shard, Duration::ZERO, None, request).await == Ok(Some(true))
-    }
-
-    /// Tells the bucket actor of this node that what it holds is spent. If it leads the shard no more, what it held counts as spent anyhow.
-    fn confirm_here(&self, taken: &mut LimitResult) {
-        let Some(hold) = taken.hold.take() else { return };
-        self.shards.tell(self.shards.me, self.shards.shard(taken.matched.bucket.key), ShardRequest::Confirm(hold.id));
     }
 
     async fn refund(&self, taken: &[LimitResult]) {

@@ -1,168 +1,254 @@
-//! Batches of independent requests: one message to each shard, one wake-up when all shards have answered.
+//! Decides a run of immediate requests without a future or task for each.
+//!
+//! All their buckets are asked at once, so each node gets one message. Usually the responses are final. A request that meets
+//! a leader change, contention or a hold that needs a confirmation continues on its own.
 
-use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::sync::oneshot;
-use tollgate_limiter::{Limits, Matched, ShardId};
+use tokio::time::Instant;
+use tollgate_peers::census::Census;
 use tollgate_peers::environment::Event;
-use tollgate_peers::shard::batch_reply::{BatchReplies, BatchSlot};
-use tollgate_shard::{Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_peers::shard::batch_reply::BatchReplies;
+use tollgate_shard::{Answer, Outcome, ShardResponse};
 
-use crate::bucket_client::{AcquireOptions, AskedAt, BucketClient};
+use crate::all_or_none::{AllOrNone, AwaitedVerdict};
+use crate::bucket_client::{AcquireOptions, AskedAt};
+use crate::direct::Deferred;
 use crate::limit_result::{LimitResult, Refund, verdict};
-use crate::refunds::Refunds;
-use crate::request::Request;
-use crate::shard_client::{ShardClient, ShardLocation};
+use crate::request::{Resolved, ttl_ns};
+use crate::shard_client::ShardLocation;
 use crate::verdict::{AcquireError, Verdict};
 
-/// A request that one bucket decides, and nothing else.
-pub struct Single {
-    options: AcquireOptions,
-    matched: Matched,
-    shard: ShardId,
-    /// It was denied from this node's cache, and its shard was not asked.
-    is_recalled: bool,
-}
+type Decided = Result<Verdict, AcquireError>;
 
-/// The verdict on a request by the result of its one limit, whose bucket is in this shard.
-fn verdict_of(result: LimitResult, shard: ShardId) -> Verdict {
-    verdict([result], None, |_| shard)
-}
-
-/// Responses to a run of requests. Dropped before all have come, because the client has departed, it gives back what they took.
-struct AwaitedRun<'a> {
-    refunds: &'a Refunds,
+/// A run in flight. If it is dropped, because its client has left, it refunds what the first attempts have taken.
+pub(crate) struct Batch<'a> {
+    services: &'a Arc<AllOrNone>,
+    requests: &'a [Deferred<'a>],
+    may_last: bool,
+    asked_at: AskedAt,
+    until: Instant,
     replies: Arc<BatchReplies>,
-    completed: oneshot::Receiver<()>,
+    /// For each request its place in `results`, and how many of those have not arrived.
+    entries: Vec<(Range<usize>, usize)>,
+    results: Vec<LimitResult>,
+    /// One for each request. It is an error until the request is decided.
+    verdicts: Vec<Decided>,
+    /// The places of the requests that continue on their own: with one limit, and with several.
+    retried: Vec<usize>,
+    resumed: Vec<(usize, AwaitedVerdict<'a>)>,
 }
 
-impl AwaitedRun<'_> {
-    /// The responses by place; `None` where there will be none.
-    async fn responses(mut self) -> Vec<Option<ShardResponse>> {
-        // The sender lives until all have come.
-        (&mut self.completed).await.ok();
-        self.replies.take()
+impl<'a> Batch<'a> {
+    /// Returns whether a request can be part of a run.
+    pub(crate) fn takes(Deferred { request, buckets, .. }: &Deferred<'_>) -> bool {
+        request.patience.is_zero() && !buckets.is_empty() && buckets.iter().all(|bucket| !bucket.limit.shadow)
     }
-}
 
-impl Drop for AwaitedRun<'_> {
-    fn drop(&mut self) {
-        let unheard = self.replies.abandon().into_iter().flatten();
-        let answers = unheard.filter_map(|response| Answer::try_from(response).ok());
-        let receipts = answers.filter_map(|answer| answer.receipt());
-        receipts.for_each(|receipt| self.refunds.tell_refund(&Refund { receipt, hold: None }));
+    /// Sends the requests, in their order. The caller has checked the lease and the version of their limits.
+    pub(crate) fn send(services: &'a Arc<AllOrNone>, census: &Census, requests: &'a [Deferred<'a>]) -> Self {
+        let buckets = requests.iter().map(|request| request.buckets.len()).sum();
+        let mut batch = Self {
+            services,
+            requests,
+            may_last: census.has_lasting_holds(),
+            asked_at: services.buckets.asked_now(),
+            until: Instant::now() + services.shards.deadline,
+            replies: BatchReplies::new(buckets),
+            entries: Vec::with_capacity(requests.len()),
+            results: Vec::with_capacity(buckets),
+            verdicts: vec![Err(AcquireError::Unavailable); requests.len()],
+            retried: Vec::new(),
+            resumed: Vec::new(),
+        };
+        (0..requests.len()).for_each(|place| batch.send_request(place));
+        batch
     }
-}
 
-/// Decides runs of requests.
-pub struct Batches {
-    pub shards: Arc<ShardClient>,
-    pub buckets: Arc<BucketClient>,
-    pub refunds: Arc<Refunds>,
-}
+    /// The verdicts, in the order of the requests.
+    pub(crate) async fn verdicts(&mut self) -> Vec<Decided> {
+        // A request must not hold units while it waits for other requests, which may wait for those units.
+        let is_eager = 1 < self.requests.len() && self.requests.len() < self.results.len();
+        let mut missing: usize = self.entries.iter().map(|(_, missing)| missing).sum();
+        while missing > 0 {
+            let arrived = poll_fn(|context| self.replies.poll_take(context, if is_eager { 1 } else { missing })).await;
+            missing -= arrived.len();
+            arrived.iter().for_each(|(index, answer)| self.receive(*index, answer));
+        }
 
-impl Batches {
-    /// The bucket that alone decides a request; `None` where there is more to it.
-    pub fn single(&self, limits: &Limits, request: &Request<'_>) -> Option<Single> {
-        let mut matching = request.matching(limits);
-        let (Some(matched), None) = (matching.next(), matching.next()) else { return None };
+        if !self.retried.is_empty() || !self.resumed.is_empty() {
+            Box::pin(self.await_stragglers()).await;
+        }
+        self.services.degraded.persist(&mut self.verdicts).await;
+        std::mem::take(&mut self.verdicts)
+    }
 
-        // Shadow limits, bans and permits take more than the answer of the bucket.
-        let limit = &matched.limit;
-        let is_plain = !limit.shadow && !limit.is_ban && !limit.algorithm.is_of_permits();
-        let is_immediate = request.patience.is_zero() && request.reserve.is_none();
-        let may_fit = matched.cost <= limit.algorithm.capacity();
-        let shard = self.shards.shard(matched.bucket.key);
-        let hold_wait = self.buckets.hold_wait(Duration::ZERO);
-        let options = AcquireOptions {
-            hold_wait,
-            ttl_ns: Some(limit.reservation_ttl_ns),
+    fn options(&self, place: usize) -> AcquireOptions {
+        let Deferred { request, limits, buckets } = self.requests[place];
+        let mut options = AcquireOptions {
+            is_part: buckets.len() > 1,
+
+            reserve: request.reserve,
             tenant: request.tenant,
+            ttl_ns: Some(ttl_ns(buckets.iter().map(|bucket| &**bucket.limit), request.reserve)),
             ..AcquireOptions::new(limits.version())
         };
-        (is_plain && is_immediate && may_fit).then_some(Single { options, matched, shard, is_recalled: false })
+        if !options.is_part {
+            options.hold_wait = self.services.buckets.hold_wait(request.patience);
+        }
+        options
     }
 
-    /// Decides a run of requests, each by its one bucket; the verdicts are in their order.
-    pub async fn decide(&self, mut run: Vec<Single>) -> Vec<Result<Verdict, AcquireError>> {
-        let asked_at = self.buckets.asked_now();
-        let responses = self.send(&mut run, asked_at).responses().await;
-        debug_assert_eq!(responses.len(), run.len(), "each request has a place for its response");
+    fn send_request(&mut self, place: usize) {
+        let (buckets, options, first) = (self.requests[place].buckets, self.options(place), self.results.len());
+        self.results.extend(buckets.iter().map(|bucket| LimitResult::of(bucket.to_matched(), Answer::UNAVAILABLE)));
 
-        let mut unanswered = Vec::new();
-        let mut verdicts = Vec::with_capacity(run.len());
-        for (single, response) in run.into_iter().zip(responses) {
-            let answer = response.and_then(|response| Answer::try_from(response).ok());
-            match answer.filter(|answer| !matches!(answer.outcome, Outcome::Unavailable)) {
-                Some(answer) => {
-                    let Single { options, matched, shard, is_recalled } = single;
-
-                    // Remembered anew, a denial would last longer by the time of each run that recalls it.
-                    if !is_recalled {
-                        self.buckets.remember_denial(&matched, &answer, asked_at);
-                    }
-                    let result = self.buckets.judge(matched, options, answer);
-                    verdicts.push(result.map(|result| verdict_of(result, shard)));
-                }
-                None => {
-                    unanswered.push((verdicts.len(), single));
-                    verdicts.push(Err(AcquireError::Unavailable));
-                }
+        // The last bucket needs no hold if all others have admitted. So a remote one goes last.
+        let is_remote = |bucket: &Resolved<'_>| options.is_part && !self.services.shards.is_led_here(bucket.bucket.key);
+        let last = buckets.iter().position(is_remote).unwrap_or(0);
+        let (mut missing, mut have_admitted, mut may_last) = (0, true, self.may_last);
+        for index in (0..buckets.len()).filter(|index| *index != last).chain([last]) {
+            let options = AcquireOptions { is_held: index != last || !have_admitted, may_last, ..options };
+            match self.ask(first + index, &buckets[index], &options) {
+                Some(answer) => self.results[first + index].set_answer(&answer),
+                None => missing += 1,
             }
+            have_admitted &= self.results[first + index].lets_pass();
+            may_last &= !self.results[first + index].denies();
         }
 
-        // Their shards have no leader, or others than was thought: they are asked again, as any request is.
-        let ask_again = async |(place, Single { options, matched, shard, .. }): (usize, Single)| {
-            let result = self.buckets.acquire_one(matched, options).await;
-            (place, result.map(|result| verdict_of(result, shard)))
+        self.entries.push((first..self.results.len(), missing));
+        if missing == 0 {
+            self.conclude(place);
+        }
+    }
+
+    /// Returns the response of a bucket, unless it arrives later.
+    fn ask(&self, index: usize, bucket: &Resolved<'_>, options: &AcquireOptions) -> Option<Answer> {
+        let AllOrNone { shards, buckets, .. } = &**self.services;
+        let shard = shards.shard(bucket.bucket.key);
+        let request = options.acquire_resolved(bucket, 0, 0, options.is_held.then(|| buckets.new_hold()));
+        match shards.locate_leased(shard) {
+            Some(ShardLocation::Here(inbox)) => {
+                // A request with one limit has just been tried directly.
+                if options.is_part
+                    && let Some(ShardResponse::Acquired(answer)) = shards.slots[shard as usize].respond(&request, false)
+                {
+                    return Some(answer);
+                }
+                inbox.ask_in(request, self.replies.slot(index));
+            }
+            _ if let Some(denied) = buckets.recall_denial(&self.results[index].matched, self.asked_at) => {
+                return Some(denied);
+            }
+            Some(ShardLocation::There(node)) => {
+                shards.environment.events.on(Event::Forwarded { shard });
+                shards.outboxes.to(node).ask_in(shard, request, self.replies.slot(index), self.until);
+            }
+            None => return Some(Answer::UNAVAILABLE),
+        }
+        None
+    }
+
+    fn receive(&mut self, index: usize, answer: &Answer) {
+        self.services.buckets.remember_denial(&self.results[index].matched, answer, self.asked_at);
+        self.results[index].set_answer(answer);
+        let place = self.entries.partition_point(|(results, _)| results.end <= index);
+        self.entries[place].1 -= 1;
+        if self.entries[place].1 == 0 {
+            self.conclude(place);
+        }
+    }
+
+    /// Ends the holds of a request whose responses have all arrived.
+    fn conclude(&mut self, place: usize) {
+        let results = &self.results[self.entries[place].0.clone()];
+        let is_denied = results.iter().any(LimitResult::denies);
+        let is_final = |result: &LimitResult| match result.answer.outcome {
+            Outcome::Admitted(..) => is_denied || result.hold.is_none_or(|hold| !hold.expires),
+            outcome => matches!(outcome, Outcome::Denied(_)),
         };
-
-        for (place, verdict) in join_all(unanswered.into_iter().map(ask_again)).await {
-            verdicts[place] = verdict;
+        if !results.iter().all(is_final) {
+            return self.conclude_unusual(place);
         }
-        self.buckets.degraded.persist(&mut verdicts).await;
 
-        verdicts
+        if is_denied {
+            self.refund(results);
+        } else {
+            for result in results {
+                result.hold.inspect(|hold| self.services.shards.keep(result.matched.bucket.key, *hold));
+            }
+        }
+        self.verdicts[place] = Ok(self.verdict(place, results));
     }
 
-    /// Sends each shard its part of a run as one message.
-    fn send(&self, run: &mut [Single], asked_at: AskedAt) -> AwaitedRun<'_> {
-        debug_assert!(!run.is_empty(), "an empty run is never answered");
-        let (replies, completed, slots) = BatchReplies::new(run.len());
-        // Twice the even share of each shard: hardly any list has to grow.
-        let calls_per_shard = 2 * run.len() / self.shards.inboxes.len() + 2;
-        let mut by_shard: BTreeMap<ShardId, Vec<(ShardRequest, BatchSlot)>> = BTreeMap::new();
-        for (single, slot) in run.iter_mut().zip(slots) {
-            let Single { options, matched, shard, is_recalled } = single;
-            match self.buckets.recall_denial(matched, asked_at) {
-                Some(denied) => {
-                    *is_recalled = true;
-                    let _ = slot.fill(denied.into());
-                }
-                None => {
-                    let acquire = options.acquire(matched, 0, 0, None);
-                    let calls = by_shard.entry(*shard).or_insert_with(|| Vec::with_capacity(calls_per_shard));
-                    calls.push((acquire, slot));
+    #[cold]
+    fn conclude_unusual(&mut self, place: usize) {
+        let (results, options) = (&self.results[self.entries[place].0.clone()], self.options(place));
+        if matches!(results, [only] if only.is_unreached()) {
+            return self.retried.push(place);
+        }
+
+        let mut judged = Vec::with_capacity(results.len());
+        for result in results {
+            match self.services.buckets.judge(result.matched.clone(), options, result.answer) {
+                Ok(result) => judged.push(result),
+                Err(error) => {
+                    self.services.degraded.refund_shares(&judged);
+                    self.refund(results);
+                    self.verdicts[place] = Err(error);
+                    return;
                 }
             }
         }
-
-        for (shard, calls) in by_shard {
-            match self.shards.locate(shard) {
-                Some(ShardLocation::Here(inbox)) => inbox.ask_all(calls),
-                Some(ShardLocation::There(node)) => {
-                    calls.iter().for_each(|_| self.shards.environment.events.on(Event::Forwarded { shard }));
-                    self.shards.outboxes.to(node).ask_all(shard, calls, self.shards.deadline);
-                }
-
-                // The slots are dropped, which tells that there will be no response.
-                None => {}
-            }
+        if options.is_part {
+            self.resumed.push((place, self.services.resume(judged, options)));
+        } else {
+            self.verdicts[place] = Ok(self.verdict(place, &judged));
         }
+    }
 
-        AwaitedRun { refunds: &self.refunds, replies, completed }
+    async fn await_stragglers(&mut self) {
+        self.retried.sort_unstable();
+        let retry = async |place: usize| {
+            let result = self
+                .services
+                .buckets
+                .acquire_one(self.requests[place].buckets[0].to_matched(), self.options(place))
+                .await;
+            (place, result.map(|result| self.verdict(place, &[result])))
+        };
+        for (place, verdict) in join_all(self.retried.clone().into_iter().map(retry)).await {
+            self.verdicts[place] = verdict;
+        }
+        while let Some((place, verdict)) = self.resumed.pop() {
+            self.verdicts[place] = verdict.await;
+        }
+    }
+
+    fn verdict(&self, place: usize, results: &[LimitResult]) -> Verdict {
+        verdict(results, self.requests[place].request.reserve, |key| self.services.shards.shard(key))
+    }
+
+    fn refund(&self, results: &[LimitResult]) {
+        results.iter().filter_map(LimitResult::refund).for_each(|refund| self.services.refunds.tell_refund(&refund));
+    }
+}
+
+impl Drop for Batch<'_> {
+    fn drop(&mut self) {
+        if self.verdicts.is_empty() {
+            return;
+        }
+        self.replies.abandon().iter().for_each(|(index, answer)| self.results[*index].set_answer(answer));
+        for (results, _) in self.entries.iter().filter(|(_, missing)| *missing > 0) {
+            self.refund(&self.results[results.clone()]);
+        }
+        for part in self.verdicts.iter().flatten().flat_map(|verdict| &verdict.parts) {
+            self.services.refunds.tell_refund(&Refund { receipt: part.receipt, hold: None });
+        }
     }
 }

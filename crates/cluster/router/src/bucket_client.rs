@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_limiter::{AcquireOrigin, BucketId, BucketStatus, Matched, Receipt, Refusal, ShardTime, TenantId};
+use tollgate_limiter::{
+    AcquireOrigin, Algorithm, BucketId, BucketStatus, Limit, Matched, Receipt, Refusal, ShardTime, TenantId, Unit,
+};
 use tollgate_peers::environment::Event;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
@@ -15,7 +17,7 @@ use crate::charging::Charges;
 use crate::degraded::DegradedMode;
 use crate::denial_cache::{DenialCache, RoundTrip};
 use crate::limit_result::LimitResult;
-use crate::request::ReserveOptions;
+use crate::request::{ReserveOptions, Resolved};
 use crate::shard_client::ShardClient;
 use crate::unreturned::Unreturned;
 use crate::verdict::AcquireError;
@@ -30,6 +32,8 @@ pub struct AcquireOptions {
     pub is_part: bool,
     /// The bucket holds what is taken until that is confirmed.
     pub is_held: bool,
+    /// The hold may be a lasting one.
+    pub may_last: bool,
     /// Version of the limits that the request was matched with.
     pub version: u64,
     pub reserve: Option<ReserveOptions>,
@@ -49,6 +53,7 @@ impl AcquireOptions {
             hold_wait,
             is_part: false,
             is_held: false,
+            may_last: false,
             version,
             reserve: None,
             ttl_ns: None,
@@ -59,10 +64,21 @@ impl AcquireOptions {
 
     /// Request to the bucket of one limit, by which it holds what is taken under the name `hold`.
     pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
+        let Matched { bucket, ref limit, cost } = *matched;
+        self.acquire_resolved(&Resolved { bucket, limit, cost, base: matched.base_key() }, patience_ns, claim, hold)
+    }
+
+    pub(crate) fn acquire_resolved(
+        &self,
+        resolved: &Resolved<'_>,
+        patience_ns: i64,
+        claim: u128,
+        hold: Option<HoldId>,
+    ) -> ShardRequest {
         let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
         let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
-        let Matched { bucket, cost, .. } = *matched;
-        let (consistency, hold_wait_ns, inline) = (matched.limit.consistency, nanos(hold_wait), matched.inline());
+        let Resolved { bucket, limit, cost, base } = *resolved;
+        let (consistency, hold_wait_ns, inline) = (limit.consistency, nanos(hold_wait), base.map(|_| limit.algorithm));
         let acquire = Acquire {
             bucket,
             cost,
@@ -77,8 +93,10 @@ impl AcquireOptions {
             inline,
             usable_ns,
         };
-        let origin = AcquireOrigin { base: matched.base_key(), tenant: self.tenant };
-        if self.has_older_peer || origin == AcquireOrigin::default() {
+        let origin = AcquireOrigin { base, tenant: self.tenant };
+        if self.may_last && hold.is_some() {
+            ShardRequest::AcquirePart(acquire, origin, lasting_units(limit))
+        } else if self.has_older_peer || origin == AcquireOrigin::default() {
             ShardRequest::Acquire(acquire)
         } else {
             ShardRequest::AcquireFrom(acquire, origin)
@@ -88,6 +106,16 @@ impl AcquireOptions {
     /// True if it is one part of several that are all asked again when one of them has no leader.
     fn is_asked_once(&self) -> bool {
         self.is_part && self.patience.is_zero()
+    }
+}
+
+/// The units of a bucket that lasting holds may put at risk: `max_loss`, and by default at least what refills during a hold.
+fn lasting_units(limit: &Limit) -> u64 {
+    match limit.algorithm {
+        Algorithm::TokenBucket(pace) if limit.max_loss.is_none() && limit.unit == Unit::default() => {
+            limit.max_loss().max((HOLD_NS / pace.interval_ns()).unsigned_abs().min(pace.burst() / 10))
+        }
+        _ => limit.max_loss(),
     }
 }
 

@@ -14,7 +14,7 @@ use tollgate_limiter::{
 };
 use tollgate_peers::span::nanos;
 
-use crate::request::{Request, Resolved, ttl_ns};
+use crate::request::{Request, Resolved, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 
@@ -35,6 +35,26 @@ pub struct Decisions<'a> {
     deferred_keys: KeyFilter,
     /// What was taken, if a single request needs it for a reservation.
     parts: Option<Vec<Part>>,
+}
+
+/// A request that was not decided directly.
+#[derive(Clone, Copy)]
+pub struct Deferred<'a> {
+    pub request: &'a Request<'a>,
+    pub(crate) limits: &'a Limits,
+    /// Its buckets in the order of its verdict, if they alone decide it. Otherwise empty.
+    pub(crate) buckets: &'a [Resolved<'a>],
+}
+
+impl Deferred<'_> {
+    /// The number of limits that it matches.
+    pub fn limit_count(&self) -> usize {
+        let mut count = self.buckets.len();
+        if count == 0 {
+            self.request.resolve(self.limits, |_| count += 1);
+        }
+        count
+    }
 }
 
 struct Entry {
@@ -83,8 +103,15 @@ impl<'a> Decisions<'a> {
     }
 
     /// The deferred requests, in their order.
-    pub fn deferred(&self) -> Vec<Request<'a>> {
-        self.iter().filter(|(_, verdict)| verdict.is_none()).map(|(request, _)| *request).collect()
+    pub fn deferred(&self) -> impl Iterator<Item = Deferred<'_>> {
+        self.requests.iter().enumerate().filter_map(|(place, request)| {
+            let buckets = match self.entries.get(place) {
+                Some(Entry { state: EntryState::Decided { .. }, .. }) => return None,
+                Some(entry) => &self.buckets[entry.buckets.clone()],
+                None => &[],
+            };
+            Some(Deferred { request, limits: self.limits, buckets })
+        })
     }
 
     #[inline]
@@ -113,33 +140,33 @@ impl<'a> Decisions<'a> {
         // Limits that the index cannot file take their time for each request.
         let length = if self.limits.len() > 1_000 { 8 } else { 128 };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
-        let (first_bucket, requests) = (self.buckets.len(), self.requests);
-        requests[run.clone()].iter().for_each(|request| self.resolve(request, slots));
+        let (mut needed, requests) = (ShardSet::default(), self.requests);
+        requests[run.clone()].iter().for_each(|request| self.resolve(request, slots, &mut needed));
+        if self.entries[run.clone()].iter().all(|entry| entry.state == EntryState::Deferred) {
+            return run.end < requests.len();
+        }
 
         // After a panic the shards restart, and the requests that are still open are deferred.
-        let decide = AssertUnwindSafe(|| self.decide_locked(run.clone(), first_bucket, slots, valid_time));
+        let decide = AssertUnwindSafe(|| self.decide_locked(run.clone(), needed, slots, valid_time));
         matches!(catch_unwind(decide), Ok(Some(()))) && run.end < self.requests.len()
     }
 
-    fn resolve(&mut self, request: &'a Request<'a>, slots: &[Arc<ShardSlot>]) {
+    fn resolve(&mut self, request: &'a Request<'a>, slots: &[Arc<ShardSlot>], needed: &mut ShardSet) {
         let first = self.buckets.len();
         request.resolve(self.limits, |bucket| self.buckets.push(bucket));
         let own = &mut self.buckets[first..];
         let shard_of = |resolved: &Resolved<'_>| resolved.bucket.key.shard(slots.len() as u32);
 
-        let is_direct = own.len() <= MAX_LIMITS
-            && (request.reserve.is_none() || self.parts.is_some())
-            && own.iter().all(|resolved| is_plain(resolved) && slots[shard_of(resolved) as usize].is_open());
-        if !is_direct {
+        let is_simple =
+            own.len() <= MAX_LIMITS && (request.reserve.is_none() || self.parts.is_some()) && own.iter().all(is_plain);
+        if !is_simple {
             self.defer(first..self.buckets.len());
             self.buckets.truncate(first);
             return self.entries.push(Entry { buckets: first..first, state: EntryState::Deferred });
         }
 
         if !request.inline.is_empty() {
-            own.sort_unstable_by_key(|resolved| {
-                (&resolved.limit.name, resolved.limit.algorithm.window_ns(), resolved.bucket.key)
-            });
+            own.sort_unstable_by_key(|resolved| rank(resolved.limit, resolved.bucket.key));
         }
         let status = BucketStatus { limit: 0, remaining: 0, retry_after_ns: 0, reset_after_ns: 0 };
         for resolved in &*own {
@@ -151,7 +178,16 @@ impl<'a> Decisions<'a> {
                 shard: shard_of(resolved),
             });
         }
-        self.entries.push(Entry { buckets: first..self.buckets.len(), state: EntryState::Open });
+
+        let (buckets, mut state) = (first..self.buckets.len(), EntryState::Open);
+        let verdicts = &self.verdicts[first..];
+        if verdicts.iter().all(|verdict| slots[verdict.shard as usize].is_open()) {
+            verdicts.iter().for_each(|verdict| needed.insert(verdict.shard));
+        } else {
+            self.defer(buckets.clone());
+            state = EntryState::Deferred;
+        }
+        self.entries.push(Entry { buckets, state });
     }
 
     /// Keeps other requests of the list from overtaking a deferred one at these buckets.
@@ -164,15 +200,13 @@ impl<'a> Decisions<'a> {
     fn decide_locked(
         &mut self,
         run: Range<usize>,
-        first_bucket: usize,
+        needed: ShardSet,
         slots: &[Arc<ShardSlot>],
         valid_time: &dyn Fn(u64) -> Option<i64>,
     ) -> Option<()> {
-        let mut is_needed = [false; MAX_SHARDS as usize];
-        self.verdicts[first_bucket..].iter().for_each(|verdict| is_needed[verdict.shard as usize] = true);
         let mut locked = SmallVec::<[_; USUAL_LIMITS]>::new();
-        for (shard, slot) in slots.iter().enumerate().filter(|(shard, _)| is_needed[*shard]) {
-            if let Some(lock) = slot.try_lock() {
+        for shard in needed {
+            if let Some(lock) = slots[shard].try_lock() {
                 locked.push((shard, lock));
             }
         }
@@ -189,6 +223,7 @@ impl<'a> Decisions<'a> {
 
         // Buckets lie far apart in memory: all are fetched before the first is decided.
         if run.len() > 1 {
+            let first_bucket = self.entries[run.start].buckets.start;
             for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
                 shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));
             }
@@ -265,6 +300,27 @@ fn input(request: &Request<'_>, resolved: &Resolved<'_>, ttl_ns: i64) -> Acquire
         claim: 0,
         inline: resolved.base.map(|_| resolved.limit.algorithm),
         usable_ns: request.reserve.map_or(0, |reserve| nanos(reserve.usable)),
+    }
+}
+
+/// A set of shards, which iterates in ascending order.
+#[derive(Clone, Default)]
+struct ShardSet([u64; MAX_SHARDS as usize / 64]);
+
+impl ShardSet {
+    fn insert(&mut self, shard: u32) {
+        self.0[shard as usize / 64] |= 1 << (shard % 64);
+    }
+}
+
+impl Iterator for ShardSet {
+    type Item = usize;
+
+    fn next(&mut self) -> Option<usize> {
+        let (index, word) = self.0.iter_mut().enumerate().find(|(_, word)| **word != 0)?;
+        let bit = word.trailing_zeros() as usize;
+        *word &= *word - 1;
+        Some(index * 64 + bit)
     }
 }
 

@@ -4,7 +4,7 @@
 //! meets several limits takes units of all of them or of none. Where the quorum of a shard is absent, a limit's `on_unavailable` decides.
 
 pub mod all_or_none;
-pub mod batch;
+mod batch;
 pub mod bucket_client;
 pub mod charging;
 pub mod degraded;
@@ -15,6 +15,7 @@ pub mod limit_result;
 pub mod local_fallback;
 pub mod recovery;
 pub mod refunds;
+pub mod remote_caller;
 pub mod renewer;
 pub mod request;
 pub mod reservation;

@@ -1,10 +1,12 @@
 //! Results of the single limits of a request.
 
+use std::sync::Arc;
+
 use tollgate_limiter::{BucketStatus, Key, Matched, Planted, Receipt, Refusal, ShardId};
 use tollgate_shard::{Answer, Held, Outcome};
 
 use crate::local_fallback::LocalReceipt;
-use crate::request::{ReserveOptions, ttl_ns};
+use crate::request::{ReserveOptions, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict};
 
@@ -32,9 +34,13 @@ impl LimitResult {
         Self { matched, answer, hold: answer.held, share: None }
     }
 
-    /// Orders the results of a request by name. Unnamed inline limits follow each other by the length of their windows.
+    pub(crate) fn set_answer(&mut self, answer: &Answer) {
+        (self.answer, self.hold) = (*answer, answer.held);
+    }
+
+    /// Its place among the results of a request.
     pub fn rank(&self) -> (&str, i64, Key) {
-        (self.matched.limit.name.as_str(), self.matched.limit.algorithm.window_ns(), self.matched.bucket.key)
+        rank(&self.matched.limit, self.matched.bucket.key)
     }
 
     /// True if the request may not pass because of this limit.
@@ -120,24 +126,19 @@ impl LimitResult {
 }
 
 /// The verdict on a request by the results of all limits that it meets.
-pub fn verdict(
-    results: impl AsRef<[LimitResult]> + IntoIterator<Item = LimitResult>,
-    reserve: Option<ReserveOptions>,
-    shard_of: impl Fn(Key) -> ShardId,
-) -> Verdict {
-    let all = results.as_ref();
+pub fn verdict(all: &[LimitResult], reserve: Option<ReserveOptions>, shard_of: impl Fn(Key) -> ShardId) -> Verdict {
     let ttl_ns = ttl_ns(all.iter().map(|taken| &*taken.matched.limit), reserve);
     let allowed = !all.iter().any(LimitResult::denies);
     let degraded = all.iter().any(|taken| taken.answer.degraded);
     let parts = if allowed { all.iter().filter_map(|taken| taken.part(ttl_ns)).collect() } else { Vec::new() };
-    let limits = results.into_iter().filter_map(|taken| {
+    let limits = all.iter().filter_map(|taken| {
         // A denied request has taken nothing, so its answer shows each bucket as it was before the request.
         let known = if allowed { taken.status() } else { taken.status_untaken() };
         let is_undecided = known.is_none();
         let status = known.or_else(|| taken.status_unknown())?;
         let shard = shard_of(taken.matched.bucket.key);
         let allowed = taken.has_room() || is_undecided;
-        Some(LimitVerdict { allowed, limit: taken.matched.limit, status, is_undecided, shard })
+        Some(LimitVerdict { allowed, limit: Arc::clone(&taken.matched.limit), status, is_undecided, shard })
     });
 
     Verdict { allowed, degraded, limits: limits.collect(), ttl_ns, parts }

@@ -56,7 +56,7 @@ impl Refunds {
         let Refund { receipt, hold } = *refund;
         let shard = self.shards.shard(receipt.bucket.key);
         let (node, request) = match hold {
-            Some(hold) => (Some(hold.holder), ShardRequest::Release(hold.id)),
+            Some(hold) => (Some(hold.holder), hold.release(receipt)),
             // Where its leader has gone, the right to give anything back has gone with it.
             None => (self.shards.leader(shard), ShardRequest::GiveBack(receipt)),
         };

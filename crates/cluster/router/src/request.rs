@@ -76,6 +76,17 @@ pub(crate) struct Resolved<'a> {
     pub(crate) base: Option<Key>,
 }
 
+impl Resolved<'_> {
+    pub(crate) fn to_matched(self) -> Matched {
+        Matched { bucket: self.bucket, limit: Arc::clone(self.limit), cost: self.cost }
+    }
+}
+
+/// Orders the limits of a request by name. Unnamed inline limits follow each other by the length of their windows.
+pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
+    (limit.name.as_str(), limit.algorithm.window_ns(), key)
+}
+
 /// Options of a reservation.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ReserveOptions {
@@ -90,12 +101,10 @@ pub const DEFAULT_TTL_NS: i64 = 600_000_000_000;
 
 impl<'a> Request<'a> {
     /// The limits that it matches: those of the cluster, and its inline limits.
-    pub fn matching(&self, limits: &'a Limits) -> impl Iterator<Item = Matched> + 'a {
+    pub fn matching(&self, limits: &'a Limits) -> Vec<Matched> {
         let mut matched = Vec::new();
-        self.resolve(limits, |Resolved { bucket, limit, cost, .. }| {
-            matched.push(Matched { bucket, limit: Arc::clone(limit), cost })
-        });
-        matched.into_iter()
+        self.resolve(limits, |resolved| matched.push(resolved.to_matched()));
+        matched
     }
 
     /// Visits the bucket of each limit that it matches.

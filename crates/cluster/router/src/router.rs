@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -24,12 +24,12 @@ use tollgate_raft::NodeId;
 use tollgate_shard::{ShardRequest, Unavailable};
 
 use crate::all_or_none::AllOrNone;
-use crate::batch::{Batches, Single};
+use crate::batch::Batch;
 use crate::bucket_client::{AcquireOptions, BucketClient};
 use crate::charging::Charges;
 use crate::degraded::DegradedMode;
 use crate::denial_cache::DenialCache;
-use crate::direct::Decisions;
+use crate::direct::{Decisions, Deferred};
 use crate::limit_result::{LimitResult, verdict};
 use crate::local_fallback::LocalFallback;
 use crate::local_fallback::journal::Journal;
@@ -51,6 +51,9 @@ const RESET_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Attempts to take what a bucket has left.
 const TAKE_AWAY_ATTEMPTS: u32 = 10;
+
+/// A batch ends at about this many buckets, because it is sent without yielding.
+const MAX_BATCH_BUCKETS: usize = 1_024;
 
 /// Dependencies of the router.
 pub struct RouterArgs {
@@ -92,7 +95,6 @@ pub struct Router {
     charges: Arc<Charges>,
     buckets: Arc<BucketClient>,
     all_or_none: Arc<AllOrNone>,
-    batches: Batches,
     renewer: Renewer,
     reservation_shares: Mutex<ReservationShares>,
     census: Arc<Census>,
@@ -154,8 +156,6 @@ impl Router {
             refunds: Arc::clone(&refunds),
         });
 
-        let batches =
-            Batches { shards: Arc::clone(&shards), buckets: Arc::clone(&buckets), refunds: Arc::clone(&refunds) };
         let renewer = Renewer { shards: Arc::clone(&shards), census: Arc::clone(&census) };
         let stopping = watch::Sender::new(false);
         Self {
@@ -169,7 +169,6 @@ impl Router {
             charges,
             buckets,
             all_or_none,
-            batches,
             census,
             renewer,
             stopping,
@@ -199,21 +198,19 @@ impl Router {
         Box::pin(async move {
             // A caller that never has to wait must not keep its thread forever.
             tokio::task::coop::consume_budget().await;
-            match self.decide_one_directly(request) {
-                Some(verdict) => Ok(self.completed(request, verdict).await),
-                None => self.route(request).await,
+            let limits = self.limits();
+            let mut decisions = Decisions::with_parts(&limits, request);
+            if request.reserve.is_none() || self.census.may_reserve() {
+                self.decide_run(&mut decisions);
             }
+            let deferred = decisions.deferred().next();
+            let verdict = match deferred {
+                None => decisions.take_verdict().map(Ok),
+                Some(deferred) if self.may_batch(&[deferred]) => self.batch(&[deferred]).verdicts().await.pop(),
+                Some(_) => return self.route(request).await,
+            };
+            Ok(self.completed(request, verdict.expect("each request has a verdict")?).await)
         })
-    }
-
-    fn decide_one_directly(&self, request: &Request<'_>) -> Option<Verdict> {
-        if request.reserve.is_some() && !self.census.may_reserve() {
-            return None;
-        }
-        let limits = self.limits.load();
-        let mut decisions = Decisions::with_parts(&limits, request);
-        self.decide_run(&mut decisions);
-        decisions.take_verdict()
     }
 
     /// Decides what can be decided on this thread. It waits for nothing, but a long list lets other tasks run.
@@ -225,14 +222,19 @@ impl Router {
     }
 
     fn decide_run(&self, decisions: &mut Decisions<'_>) -> bool {
+        self.is_calm() && decisions.decide_run(&self.shards.slots, &|version| self.valid_time(version))
+    }
+
+    /// Returns false while requests need the extra steps of an outage's charges or of an upgrade from version 0.2.0.
+    fn is_calm(&self) -> bool {
+        !self.charges.is_any_owed() && !self.census.has_older_peer()
+    }
+
+    /// The monotonic time, if the node may decide by this version of the limits.
+    fn valid_time(&self, version: u64) -> Option<i64> {
         // A lease is given for the latest limits, so their version is read after it.
-        let valid_time = |version| {
-            let mono_ns = self.shards.environment.clock.mono_ns();
-            (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
-        };
-        !self.charges.is_any_owed()
-            && !self.census.has_older_peer()
-            && decisions.decide_run(&self.shards.slots, &valid_time)
+        let mono_ns = self.shards.environment.clock.mono_ns();
+        (self.shards.lease.is_valid(mono_ns) && self.limits.load().version() == version).then_some(mono_ns)
     }
 
     /// Decides requests that are independent of each other. The results are in their order.
@@ -240,7 +242,8 @@ impl Router {
         let limits = self.limits();
         let mut decisions = Decisions::new(&limits, requests);
         self.decide_directly(&mut decisions).await;
-        let mut routed = self.route_many(&decisions.deferred()).await.into_iter();
+        let deferred: Vec<_> = decisions.deferred().collect();
+        let mut routed = self.route_many(&deferred).await.into_iter();
         decisions
             .iter()
             .filter_map(|(_, verdict)| verdict.map(VerdictView::to_verdict).map(Ok).or_else(|| routed.next()))
@@ -248,7 +251,7 @@ impl Router {
     }
 
     /// Sends a request to the bucket actors of its limits, on this node or others.
-    pub fn route<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
+    fn route<'a>(&'a self, request: &'a Request<'_>) -> BoxFuture<'a, Result<Verdict, AcquireError>> {
         Box::pin(async move {
             if request.patience.is_zero() {
                 return self.decide_request(request).await;
@@ -262,39 +265,42 @@ impl Router {
         })
     }
 
-    /// Like [`Router::route`], for requests that are independent of each other. The results are in their order.
-    ///
-    /// Consecutive requests that match one limit each go out as a batch. What lies between such runs, because it matches several limits or may
-    /// wait for its turn, is decided by itself. All reach their buckets in their order.
-    pub fn route_many<'a>(&'a self, requests: &'a [Request<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
-        Box::pin(async move {
-            let limits = self.limits();
-            let may_batch = self.shards.has_lease() && !self.charges.is_any_owed() && !self.census.has_older_peer();
+    /// Decides deferred requests. Their order holds at their buckets and in the results.
+    pub async fn route_many(&self, requests: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
+        if requests.len() == 1 && self.may_batch(requests) {
+            self.batch(requests).verdicts().await
+        } else {
+            self.route_in_runs(requests).await
+        }
+    }
 
-            // A run is empty where a request is decided by itself.
-            let mut runs: Vec<(usize, Vec<Single>)> = Vec::new();
-            let mut slice = TimeSlice::default();
-            for (index, request) in requests.iter().enumerate() {
-                slice.take_turn().await;
-                let single = if may_batch { self.batches.single(&limits, request) } else { None };
-                match (single, runs.last_mut()) {
-                    (Some(single), Some((_, run))) if !run.is_empty() => run.push(single),
-                    (single, _) => runs.push((index, single.into_iter().collect())),
-                }
-            }
+    /// Sends consecutive immediate requests as one batch, and each other request by itself.
+    fn route_in_runs<'a>(&'a self, requests: &'a [Deferred<'_>]) -> BoxFuture<'a, Vec<Result<Verdict, AcquireError>>> {
+        let mut buckets = 0;
+        let is_current = requests.first().is_some_and(|first| self.valid_time(first.limits.version()).is_some());
+        let runs = requests.chunk_by(|last, next| {
+            let joins = is_current && Batch::takes(last) && Batch::takes(next) && buckets < MAX_BATCH_BUCKETS;
+            buckets = if joins { buckets + next.buckets.len() } else { 0 };
+            joins
+        });
+        let runs: Vec<_> = runs.map(|run| self.route_run(run)).collect();
+        Box::pin(async { join_in_turns(runs).await.into_iter().flatten().collect() })
+    }
 
-            let decide = async |(index, run): (usize, Vec<Single>)| {
-                if run.is_empty() { vec![self.route(&requests[index]).await] } else { self.batches.decide(run).await }
-            };
+    async fn route_run(&self, run: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
+        if self.may_batch(run) {
+            return self.batch(run).verdicts().await;
+        }
+        join_all(run.iter().map(|deferred| self.route(deferred.request)).collect::<Vec<_>>()).await
+    }
 
-            // Nearly always there is one run, whose verdicts are not copied.
-            let runs: Vec<_> = runs.into_iter().map(decide).collect();
-            let mut decided = join_in_turns(runs).await.into_iter();
-            let mut verdicts = decided.next().unwrap_or_default();
-            decided.for_each(|more| verdicts.extend(more));
-            debug_assert_eq!(verdicts.len(), requests.len(), "each request has one verdict");
-            verdicts
-        })
+    /// Returns whether a run can go out as a batch now. Its first request stands for all.
+    fn may_batch(&self, run: &[Deferred<'_>]) -> bool {
+        Batch::takes(&run[0]) && self.is_calm() && self.valid_time(run[0].limits.version()).is_some()
+    }
+
+    fn batch<'a>(&'a self, run: &'a [Deferred<'a>]) -> Batch<'a> {
+        Batch::send(&self.all_or_none, &self.census, run)
     }
 
     /// Answers all requests that wait for their turn, and those that would have to from here on, that the node is stopping.
@@ -335,7 +341,7 @@ impl Router {
     async fn decide_matched(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
         let has_lease = self.shards.await_lease().await;
         let limits = self.limits.load();
-        let mut matched: Vec<_> = request.matching(&limits).collect();
+        let mut matched = request.matching(&limits);
         let version = limits.version();
         drop(limits);
 
@@ -362,7 +368,7 @@ impl Router {
 
         if !has_lease {
             let alone = self.degraded.decide_all(matched, request.tenant)?;
-            return Ok(Verdict { degraded: true, ..self.verdict(alone, reserve) });
+            return Ok(Verdict { degraded: true, ..self.verdict(&alone, reserve) });
         }
 
         debug_assert!(
@@ -376,13 +382,13 @@ impl Router {
         let options =
             AcquireOptions { reserve, ttl_ns, has_older_peer, tenant: request.tenant, ..AcquireOptions::new(version) };
         match matched.pop() {
-            None => Ok(self.verdict([], reserve)),
+            None => Ok(self.verdict(&[], reserve)),
             Some(only) if matched.is_empty() => {
                 // A limit in shadow keeps nobody waiting.
                 let patience = Some(request.patience).filter(|_| !only.limit.shadow);
                 let hold_wait = patience.map_or(Duration::ZERO, |patience| self.buckets.hold_wait(patience));
                 let options = AcquireOptions { patience: patience.unwrap_or_default(), hold_wait, ..options };
-                Ok(self.verdict([self.buckets.acquire_one(only, options).await?], reserve))
+                Ok(self.verdict(&[self.buckets.acquire_one(only, options).await?], reserve))
             }
             Some(last) => {
                 matched.push(last);
@@ -399,11 +405,7 @@ impl Router {
         Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }
     }
 
-    fn verdict(
-        &self,
-        results: impl AsRef<[LimitResult]> + IntoIterator<Item = LimitResult>,
-        reserve: Option<ReserveOptions>,
-    ) -> Verdict {
+    fn verdict(&self, results: &[LimitResult], reserve: Option<ReserveOptions>) -> Verdict {
         verdict(results, reserve, |key| self.shards.shard(key))
     }
 

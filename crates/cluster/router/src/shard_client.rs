@@ -14,7 +14,7 @@ use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_peers::shard::reply::Overloaded;
 use tollgate_raft::NodeId;
-use tollgate_shard::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
+use tollgate_shard::{Acquire, Answer, Held, Outcome, ShardRequest, ShardResponse};
 
 use crate::departures::{AskedOf, AwaitedAnswer};
 
@@ -221,6 +221,11 @@ impl ShardClient {
             self.lease.want();
             return None;
         }
+        self.locate_leased(shard)
+    }
+
+    /// Like [`ShardClient::locate`], for a caller that has just checked the lease.
+    pub(crate) fn locate_leased(&self, shard: ShardId) -> Option<ShardLocation<'_>> {
         let inbox = self.inboxes.get(shard as usize)?;
         if inbox.is_served() {
             return Some(ShardLocation::Here(inbox));
@@ -252,6 +257,12 @@ impl ShardClient {
         } else if self.slots[shard as usize].respond(&request, false).is_none() {
             self.inboxes[shard as usize].tell(request);
         }
+    }
+
+    /// Ends a hold that does not expire. If the message is lost or the leader has changed, its units count as spent anyway.
+    pub(crate) fn keep(&self, key: Key, hold: Held) {
+        debug_assert!(!hold.expires, "{hold:?} needs a confirmation");
+        self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
     }
 
     /// True if the limits that this node has may be counted by; waits for a lease, as long as for a leader.

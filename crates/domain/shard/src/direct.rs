@@ -2,6 +2,7 @@
 
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime, State};
 
+use crate::holds::HoldKind;
 use crate::leading::Leading;
 use crate::request::{Acquire, Answer, Outcome, ShardRequest, ShardResponse};
 use crate::waiter::Waiter;
@@ -63,14 +64,19 @@ impl<W: Waiter> Shard<W> {
         request: &ShardRequest,
         is_remote: bool,
     ) -> Option<ShardResponse> {
+        let kind = if is_remote { HoldKind::Expiring } else { HoldKind::Local };
         match request {
             ShardRequest::Acquire(acquire) => {
-                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), is_remote)
+                self.acquire_directly(state, now, acquire, AcquireOrigin::default(), kind)
             }
-            ShardRequest::AcquireFrom(acquire, origin) => {
-                self.acquire_directly(state, now, acquire, *origin, is_remote)
+            ShardRequest::AcquireFrom(acquire, origin) => self.acquire_directly(state, now, acquire, *origin, kind),
+            ShardRequest::AcquirePart(acquire, origin, most) => {
+                let may_last = is_remote && self.holds.may_last(acquire.bucket, acquire.cost, *most, now);
+                self.acquire_directly(state, now, acquire, *origin, if may_last { HoldKind::Lasting } else { kind })
             }
-            ShardRequest::Confirm(hold) if self.waiting.for_holds.buckets().next().is_none() => {
+            ShardRequest::Confirm(hold) | ShardRequest::Keep(hold)
+                if self.waiting.for_holds.buckets().next().is_none() =>
+            {
                 Some(self.holds.confirm(*hold, now).is_some().into())
             }
             _ => None,
@@ -83,7 +89,7 @@ impl<W: Waiter> Shard<W> {
         now: ShardTime,
         acquire: &Acquire,
         origin: AcquireOrigin,
-        is_remote: bool,
+        kind: HoldKind,
     ) -> Option<ShardResponse> {
         if acquire.version > state.limits_version() {
             return None;
@@ -95,11 +101,9 @@ impl<W: Waiter> Shard<W> {
             Some(Decision::Denied(_)) | None => None,
         };
         match self.decide_directly(DecisionMode::Immediate, state, now, &ask, origin) {
-            Decision::Admitted(status, receipt) => {
-                Some(self.admit(acquire.hold, is_remote, status, receipt, before).into())
-            }
+            Decision::Admitted(status, receipt) => Some(self.admit(acquire.hold, kind, status, receipt, before).into()),
             Decision::Denied(status) if acquire.patience_ns == 0 => {
-                if is_remote {
+                if kind != HoldKind::Local {
                     self.remotely_cached.note(acquire.bucket, now.plus(status.retry_after_ns));
                 }
                 Some(Answer::decided(Outcome::Denied(status), now).into())

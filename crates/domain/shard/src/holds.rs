@@ -3,10 +3,13 @@
 //! The router that coordinates such a request confirms its holds when every limit admits it, and releases them when one denies. While a
 //! hold is open its units may still come back, so a denial that rests on them is not final (see `hold_waiters`).
 //!
-//! A hold for a router on another node expires, because that node may have crashed or be cut off, and its units are given back. Its
+//! An *expiring* hold is for a router on another node. It expires because that node may have crashed or be cut off, and its units are given back. Its
 //! confirmation is answered, and the request is admitted only if every confirmation was answered in time: nothing is given back that was
 //! admitted. A router that has not heard the answer releases the hold, which for a while gives back what was confirmed, too. A hold for
 //! the router of this node does not expire: the two share a fate, and its confirmation needs no answer.
+//!
+//! A *lasting* hold saves the round trip of the confirmation: if its router goes silent, its units stay spent. So a bucket grants
+//! one only for the few units that its limit can afford to lose.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,6 +20,9 @@ use tollgate_limiter::{BucketId, Planted, Receipt, ShardTime};
 /// Lifetime of a hold without a confirmation, in nanoseconds: several times the deadline of a decision.
 pub const HOLD_NS: i64 = 1_000_000_000;
 
+/// After a lasting hold has timed out, its shard grants none for this long. So a fault that goes on loses no further units.
+const LASTING_BACKOFF_NS: i64 = 60 * HOLD_NS;
+
 /// Identity of a hold.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct HoldId {
@@ -24,6 +30,17 @@ pub struct HoldId {
     pub incarnation: u64,
     /// Its number there.
     pub number: u64,
+}
+
+/// What happens to a hold that its router does not end.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum HoldKind {
+    /// Nothing: the router is on this node.
+    Local,
+    /// Its units are refunded after [`HOLD_NS`].
+    Expiring,
+    /// Its units stay spent after [`HOLD_NS`].
+    Lasting,
 }
 
 /// The open holds of one shard. Bounded by the requests under way: a router resolves its holds before it answers. Those confirmed are
@@ -42,23 +59,32 @@ pub(crate) struct Holds {
     /// may still name some that were.
     confirmed: BTreeMap<HoldId, Receipt>,
     confirmed_until: VecDeque<(ShardTime, HoldId)>,
+    lasting_timed_out: Option<ShardTime>,
 }
 
 /// An open hold.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     receipt: Receipt,
-    /// Expiry of the hold; `None` if the router is on this node.
+    /// When its units are refunded; `None` for never.
     until: Option<ShardTime>,
 }
 
 impl Holds {
-    /// Holds what was taken, until `until` if the router is on another node.
-    pub(crate) fn hold(&mut self, id: HoldId, receipt: Receipt, until: Option<ShardTime>) {
+    /// Holds what was taken at `now`.
+    pub(crate) fn hold(&mut self, id: HoldId, receipt: Receipt, kind: HoldKind, now: ShardTime) {
+        let end = (kind != HoldKind::Local).then(|| now.plus(HOLD_NS));
+        let until = end.filter(|_| kind == HoldKind::Expiring || Planted::LastingHoldRefunded.is_made());
         self.add_units(&receipt);
         let before = self.held.insert(id, Held { receipt, until });
         debug_assert!(before.is_none(), "a router numbers its holds, and {id:?} is used twice");
-        self.ends.extend(until.map(|until| (until, id)));
+        self.ends.extend(end.map(|end| (end, id)));
+    }
+
+    /// Returns whether a hold of `cost` units may be a lasting one, if a bucket may lose `most`.
+    pub(crate) fn may_last(&self, bucket: BucketId, cost: u64, most: u64, now: ShardTime) -> bool {
+        self.units(bucket).saturating_add(cost) <= most
+            && self.lasting_timed_out.is_none_or(|at| now.since(at) >= LASTING_BACKOFF_NS)
     }
 
     /// Returns whether there are no open holds.
@@ -92,13 +118,17 @@ impl Holds {
         self.remove(id).or_else(|| self.confirmed.remove(&id))
     }
 
-    /// Takes out what has expired.
-    pub(crate) fn take_expired(&mut self, now: ShardTime) -> Vec<Receipt> {
+    /// Ends the holds whose time is over.
+    pub(crate) fn take_expired(&mut self, now: ShardTime) -> Vec<(HoldKind, Receipt)> {
         let mut expired = Vec::new();
         while let Some((_, id)) = self.ends.pop_front_if(|(until, _)| *until <= now) {
             // What was confirmed has not expired.
-            if self.held.contains_key(&id) {
-                expired.extend(self.release(id));
+            if let Some(held) = self.held.get(&id) {
+                let kind = if held.until.is_some() { HoldKind::Expiring } else { HoldKind::Lasting };
+                if kind == HoldKind::Lasting {
+                    self.lasting_timed_out = Some(now);
+                }
+                expired.extend(self.release(id).map(|receipt| (kind, receipt)));
             }
         }
         expired
@@ -190,7 +220,7 @@ mod tests {
     fn a_hold_is_confirmed_released_or_expires_and_each_only_once() {
         let mut holds = Holds::default();
         for number in 1..=4 {
-            holds.hold(id(number), receipt(number), Some(at(100 + number as i64)));
+            holds.hold(id(number), receipt(number), HoldKind::Expiring, at(100 + number as i64 - HOLD_NS));
         }
 
         assert_eq!(holds.next_end(), Some(at(101)));
@@ -200,8 +230,8 @@ mod tests {
         assert_eq!(holds.release(id(4)), Some(receipt(4)));
         assert_eq!(holds.release(id(4)), None);
         assert_eq!(holds.next_end(), Some(at(102)));
-        assert_eq!(holds.take_expired(at(102)), [receipt(2)]);
-        assert_eq!(holds.take_expired(at(1_000)), [receipt(3)]);
+        assert_eq!(holds.take_expired(at(102)), [(HoldKind::Expiring, receipt(2))]);
+        assert_eq!(holds.take_expired(at(1_000)), [(HoldKind::Expiring, receipt(3))]);
         assert!(holds.is_empty() && holds.next_end().is_none());
     }
 
@@ -209,7 +239,7 @@ mod tests {
     fn a_confirmed_hold_is_released_by_a_router_that_did_not_hear_of_it_for_a_while() {
         let mut holds = Holds::default();
         for number in 1..=3 {
-            holds.hold(id(number), receipt(number), Some(at(100)));
+            holds.hold(id(number), receipt(number), HoldKind::Expiring, at(100 - HOLD_NS));
             assert_eq!(holds.confirm(id(number), at(50)), Some(receipt(number)));
         }
 
@@ -220,7 +250,7 @@ mod tests {
         assert_eq!(holds.release(id(2)), Some(receipt(2)));
 
         let late = at(50).plus(HOLD_NS);
-        holds.hold(id(4), receipt(4), None);
+        holds.hold(id(4), receipt(4), HoldKind::Local, at(0));
         assert_eq!(holds.confirm(id(4), late), Some(receipt(4)));
         assert_eq!(holds.release(id(3)), None, "too long ago");
         assert_eq!(holds.release(id(4)), None, "the router of this node heard of it");
@@ -229,7 +259,7 @@ mod tests {
     #[test]
     fn a_hold_for_the_router_of_this_node_does_not_expire() {
         let mut holds = Holds::default();
-        holds.hold(id(1), receipt(3), None);
+        holds.hold(id(1), receipt(3), HoldKind::Local, at(0));
         assert_eq!(holds.next_end(), None);
         assert_eq!(holds.take_expired(ShardTime::MAX), []);
         assert_eq!(holds.confirm(id(1), ShardTime::MAX), Some(receipt(3)));
@@ -238,9 +268,9 @@ mod tests {
     #[test]
     fn the_units_of_a_bucket_that_may_come_back_are_those_of_its_open_holds() {
         let mut holds = Holds::default();
-        holds.hold(id(1), receipt(3), None);
-        holds.hold(id(2), receipt(4), Some(at(100)));
-        holds.hold(id(3), receipt(5), Some(at(100)));
+        holds.hold(id(1), receipt(3), HoldKind::Local, at(0));
+        holds.hold(id(2), receipt(4), HoldKind::Expiring, at(100 - HOLD_NS));
+        holds.hold(id(3), receipt(5), HoldKind::Expiring, at(100 - HOLD_NS));
         assert_eq!(holds.units(bucket()), 12);
         assert_eq!(holds.units(BucketId::new(LimitId(1), Key::from_bits(1))), 0, "of another limit");
         holds.confirm(id(1), at(0));
@@ -264,5 +294,16 @@ mod tests {
         assert_eq!(holds.take_returned(), [bucket()]);
         assert_eq!(holds.units(bucket()), 0);
         assert!(holds.take_returned().is_empty());
+    }
+
+    #[test]
+    fn a_lasting_hold_counts_until_its_time_is_over() {
+        let mut holds = Holds::default();
+        holds.hold(id(1), receipt(3), HoldKind::Lasting, at(0));
+        assert_eq!((holds.units(bucket()), holds.next_end()), (3, Some(at(HOLD_NS))));
+        assert_eq!([3, 4].map(|most| holds.may_last(bucket(), 1, most, at(0))), [false, true]);
+        assert_eq!(holds.take_expired(at(HOLD_NS)), [(HoldKind::Lasting, receipt(3))]);
+        assert_eq!([0, LASTING_BACKOFF_NS].map(|ns| holds.may_last(bucket(), 1, 4, at(HOLD_NS + ns))), [false, true]);
+        assert!(holds.is_empty());
     }
 }

@@ -40,7 +40,7 @@ pub use waiter::Waiter;
 
 use clock_recovery::ClockRecovery;
 use deferred::{Deferred, DeferredReplies};
-use holds::Holds;
+use holds::{HoldKind, Holds};
 use leading::Leading;
 use pending::Pending;
 use queues::{Place, Queues, Turn};
@@ -306,8 +306,12 @@ impl<W: Waiter> Shard<W> {
         }
 
         let mut leading = Leading { leader: &mut leader, context, now: stamp.at };
-        for receipt in self.holds.take_expired(stamp.at) {
-            self.give_back(&mut leading, &receipt);
+        for (kind, receipt) in self.holds.take_expired(stamp.at) {
+            if kind == HoldKind::Lasting {
+                self.waiting.for_holds.wake(receipt.bucket);
+            } else {
+                self.give_back(&mut leading, &receipt);
+            }
         }
 
         then(self, &mut leading);
@@ -517,7 +521,10 @@ impl<W: Waiter> Shard<W> {
         let now = leading.now;
         match (call.request, call.waiter) {
             (ShardRequest::Acquire(acquire), Some(waiter)) => self.decide(leading, Pending::new(acquire, waiter, now)),
-            (ShardRequest::AcquireFrom(acquire, origin), Some(waiter)) => {
+            (
+                ShardRequest::AcquireFrom(acquire, origin) | ShardRequest::AcquirePart(acquire, origin, _),
+                Some(waiter),
+            ) => {
                 self.decide(leading, Pending { origin, ..Pending::new(acquire, waiter, now) });
             }
             (ShardRequest::Departed(bucket, requester), _) => {
@@ -536,7 +543,13 @@ impl<W: Waiter> Shard<W> {
                     self.give_back(leading, &receipt);
                 }
             }
-            (ShardRequest::Confirm(hold), waiter) => {
+            (ShardRequest::Cancel(hold, receipt), _) => {
+                self.holds.release(hold);
+                if !Planted::HoldNeverReleased.is_made() {
+                    self.give_back(leading, &receipt);
+                }
+            }
+            (ShardRequest::Confirm(hold) | ShardRequest::Keep(hold), waiter) => {
                 let confirmed = self.holds.confirm(hold, now);
                 confirmed.iter().for_each(|receipt| self.waiting.for_holds.wake(receipt.bucket));
                 waiter.into_iter().for_each(|waiter| self.reply(waiter, confirmed.is_some()));
@@ -551,6 +564,7 @@ impl<W: Waiter> Shard<W> {
             (
                 request @ (ShardRequest::Acquire(_)
                 | ShardRequest::AcquireFrom(..)
+                | ShardRequest::AcquirePart(..)
                 | ShardRequest::Renew(..)
                 | ShardRequest::StillWaits(_)
                 | ShardRequest::Settle(_)
@@ -689,7 +703,8 @@ impl<W: Waiter> Shard<W> {
 
         match decision {
             Decision::Admitted(status, receipt) => {
-                let answer = self.admit(pending.acquire.hold, pending.waiter.is_remote(), status, receipt, before);
+                let kind = if pending.waiter.is_remote() { HoldKind::Expiring } else { HoldKind::Local };
+                let answer = self.admit(pending.acquire.hold, kind, status, receipt, before);
                 self.reply(pending.waiter, answer);
             }
             Decision::Refused(refusal) => {
@@ -732,21 +747,26 @@ impl<W: Waiter> Shard<W> {
         !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
     }
 
-    /// The response for units that were taken. It holds them if that was requested; the hold of another node `expires`.
+    /// The response for units that were taken. It holds them if that was requested.
     fn admit(
         &mut self,
         hold: Option<HoldId>,
-        expires: bool,
+        kind: HoldKind,
         status: BucketStatus,
         receipt: Receipt,
         before: Option<BucketStatus>,
     ) -> Answer {
         let (holder, at) = (self.options.node, receipt.taken());
-        let held = hold.filter(|_| receipt.units > 0).map(|id| Held { id, holder, expires, before });
+        let held = hold.filter(|_| receipt.units > 0).map(|id| Held {
+            id,
+            holder,
+            expires: kind == HoldKind::Expiring,
+            before,
+        });
 
         // Units that are taken for a part of a request are held until its other parts are decided.
         if let Some(held) = held {
-            self.holds.hold(held.id, receipt, held.expires.then(|| at.plus(HOLD_NS)));
+            self.holds.hold(held.id, receipt, kind, at);
         }
 
         let answer = Answer::decided(Outcome::Admitted(status, Some(receipt)), at);

@@ -20,10 +20,9 @@ pub enum ShardRequest {
     StillWaits(BucketId),
     /// Give back what was taken a moment ago for a request that another limit denied, or that nobody waits for. Not answered.
     GiveBack(Receipt),
-    /// Give back what is held for a request that another limit denied. Not answered.
+    /// Refund an expiring hold or a held permit. It has no response.
     Release(HoldId),
-    /// Spends for good what is held. Where the router is on another node, [`ShardResponse::Confirmed`] says whether it was still held:
-    /// only there it may have expired.
+    /// Spend the units of an expiring hold. [`ShardResponse::Confirmed`] says whether it was still open.
     Confirm(HoldId),
     /// Settle one bucket's part of a reservation: [`ShardResponse::Settled`].
     Settle(Settlement),
@@ -36,6 +35,13 @@ pub enum ShardRequest {
     AcquireFrom(Acquire, AcquireOrigin),
     /// Extend a permit to this many nanoseconds from now: [`ShardResponse::Settled`]. Version 0.2.0 cannot decode it.
     Renew(Receipt, i64),
+    /// An [`ShardRequest::AcquireFrom`] with a hold. The hold may be a lasting one while at most this many units of the bucket
+    /// are held. This and the following requests need revision 3.
+    AcquirePart(Acquire, AcquireOrigin, u64),
+    /// End a hold that does not expire, and keep its units spent. It has no response.
+    Keep(HoldId),
+    /// End a hold that does not expire, and refund its units even if it has ended. It has no response, and must be sent only once.
+    Cancel(HoldId, Receipt),
 }
 
 /// The response to a [`ShardRequest`].
@@ -55,7 +61,9 @@ impl ShardRequest {
     /// The bucket from which units are asked for.
     pub fn acquired(&self) -> Option<BucketId> {
         match self {
-            Self::Acquire(acquire) | Self::AcquireFrom(acquire, _) => Some(acquire.bucket),
+            Self::Acquire(acquire) | Self::AcquireFrom(acquire, _) | Self::AcquirePart(acquire, ..) => {
+                Some(acquire.bucket)
+            }
             Self::Departed(..)
             | Self::StillWaits(_)
             | Self::GiveBack(_)
@@ -64,6 +72,8 @@ impl ShardRequest {
             | Self::Settle(_)
             | Self::Return(..)
             | Self::Renew(..)
+            | Self::Keep(_)
+            | Self::Cancel(..)
             | Self::Reset(..) => None,
         }
     }
@@ -72,8 +82,10 @@ impl ShardRequest {
     /// not answered.
     pub fn unprocessed(&self, answer: Answer) -> Option<ShardResponse> {
         match self {
-            Self::Acquire(_) | Self::AcquireFrom(..) | Self::StillWaits(_) => Some(ShardResponse::Acquired(answer)),
-            Self::Departed(..) | Self::GiveBack(_) | Self::Release(_) => None,
+            Self::Acquire(_) | Self::AcquirePart(..) | Self::AcquireFrom(..) | Self::StillWaits(_) => {
+                Some(ShardResponse::Acquired(answer))
+            }
+            Self::Departed(..) | Self::GiveBack(_) | Self::Keep(_) | Self::Cancel(..) | Self::Release(_) => None,
             Self::Confirm(_) => Some(ShardResponse::Confirmed(false)),
             Self::Renew(..) | Self::Settle(_) => Some(ShardResponse::Settled(Err(Unavailable.into()))),
             Self::Return(..) | Self::Reset(..) => Some(ShardResponse::Done(Err(Unavailable))),
@@ -163,10 +175,21 @@ pub struct Held {
     pub id: HoldId,
     /// Number of the node whose leader holds them. Only there the hold can be confirmed or released, even while that hands its shard over.
     pub holder: u64,
-    /// It expires if it is not confirmed, because the router is on another node.
+    /// Its units are refunded unless it is confirmed in time.
     pub expires: bool,
     /// Status of the bucket before, and again if the hold is released. `None` where that could not be told.
     pub before: Option<BucketStatus>,
+}
+
+impl Held {
+    /// The request that refunds its units.
+    pub fn release(&self, receipt: Receipt) -> ShardRequest {
+        if self.expires || receipt.is_of_permit() {
+            ShardRequest::Release(self.id)
+        } else {
+            ShardRequest::Cancel(self.id, receipt)
+        }
+    }
 }
 
 impl Answer {
@@ -199,7 +222,7 @@ impl Answer {
     /// Request that gives back all that it gave; `None` where it gave nothing.
     pub fn undo(&self) -> Option<ShardRequest> {
         let receipt = self.receipt()?;
-        Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| ShardRequest::Release(held.id)))
+        Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| held.release(receipt)))
     }
 
     /// The proof of what it gave; `None` where it gave nothing.

@@ -37,16 +37,20 @@ impl Gateway {
         self.node.router().decide_directly(&mut decisions).await;
         self.count_direct(&decisions, started);
 
-        let deferred = decisions.deferred();
-        let mut routed = match deferred.as_slice() {
-            [] => Vec::new(),
-            [only] if !limits.has_shared() => {
-                let decided = self.node.router().route(only).await;
-                vec![self.count(only, (decided, None), started.elapsed())]
+        let first_deferred = decisions.deferred().next();
+        let (mut only, mut routed) = (None, Vec::new().into_iter());
+        match first_deferred {
+            None => {}
+            Some(deferred) if requests.len() == 1 && !limits.has_shared() => {
+                let decided = self.node.router().route_many(&[deferred]).await.pop();
+                only = decided.map(|decided| self.count(deferred.request, (decided, None), started.elapsed()));
             }
-            _ => Box::pin(self.route_within(&deferred, &mut held, requests.len() * REQUEST_BYTES)).await,
+            Some(_) => {
+                routed =
+                    Box::pin(self.route_within(&decisions, &mut held, requests.len() * REQUEST_BYTES)).await.into_iter()
+            }
         }
-        .into_iter();
+        let mut routed = only.into_iter().chain(routed);
         for (request, verdict) in decisions.iter() {
             render(
                 request,
@@ -57,6 +61,9 @@ impl Gateway {
 
     fn count_direct(&self, decisions: &Decisions<'_>, started: Instant) {
         let decided = || decisions.iter().filter_map(|(request, verdict)| Some((request, verdict?)));
+        if decided().next().is_none() {
+            return;
+        }
         self.telemetry.decided_all(decided(), started.elapsed());
         if let Some(observer) = &self.observer {
             decided()
@@ -68,21 +75,20 @@ impl Gateway {
     /// budget is decided part by part.
     async fn route_within(
         &self,
-        requests: &[Request<'_>],
+        decisions: &Decisions<'_>,
         held: &mut HeldBytes<'_>,
         mut bytes: usize,
     ) -> Vec<Result<Verdict, NotDecided>> {
-        let (limits, mut slice, mut fitting) = (self.node.limits(), TimeSlice::default(), 0);
-        for request in requests {
+        let (mut slice, mut fitting) = (TimeSlice::default(), Vec::new());
+        for deferred in decisions.deferred() {
             slice.take_turn().await;
-            let configured = limits.matching_refs(request.prefix, request.costs, |name| request.label(name)).count();
-            bytes += (configured + request.inline.len()).saturating_sub(1) * FURTHER_LIMIT_BYTES;
+            bytes += deferred.limit_count().saturating_sub(1) * FURTHER_LIMIT_BYTES;
             if held.grow_to(bytes).is_err() {
                 break;
             }
-            fitting += 1;
+            fitting.push(deferred);
         }
-        let (decided, took) = self.decide_many(&requests[..fitting]).await;
-        requests.iter().zip(decided).map(|(request, decided)| self.count(request, decided, took)).collect()
+        let (decided, took) = self.decide_many(&fitting).await;
+        fitting.iter().zip(decided).map(|(deferred, decided)| self.count(deferred.request, decided, took)).collect()
     }
 }

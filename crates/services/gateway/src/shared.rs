@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Limit, Matched, OnUnavailable, ShardId};
-use tollgate_node::{AcquireError, LimitVerdict, Request, Verdict};
+use tollgate_node::{AcquireError, Deferred, LimitVerdict, Request, Verdict};
 
 use crate::Gateway;
 
@@ -136,11 +136,11 @@ impl Gateway {
     }
 
     /// Has several requests decided, each by itself if one of them meets a shared limit.
-    pub(crate) async fn decide_many(&self, requests: &[Request<'_>]) -> (Vec<Counted>, Duration) {
+    pub(crate) async fn decide_many(&self, requests: &[Deferred<'_>]) -> (Vec<Counted>, Duration) {
         let started = Instant::now();
         let is_any_shared = self.node.limits().has_shared();
         let decided: Vec<Counted> = if is_any_shared {
-            let decisions: Vec<_> = requests.iter().map(|request| self.decide(request)).collect();
+            let decisions: Vec<_> = requests.iter().map(|deferred| self.decide(deferred.request)).collect();
             tollgate_node::join_in_turns(decisions).await
         } else {
             self.node.router().route_many(requests).await.into_iter().map(|decided| (decided, None)).collect()

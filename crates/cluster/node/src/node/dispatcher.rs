@@ -19,19 +19,20 @@ use tollgate_peers::groups::{ShardGroup, seen_time};
 use tollgate_peers::peers::decoding::{decode_notice, decode_request};
 use tollgate_peers::peers::dedup_window::DedupWindow;
 use tollgate_peers::peers::heard_invalidations::HeardInvalidations;
-use tollgate_peers::peers::outbox::{Outbox, Outboxes, ReturnAddress};
+use tollgate_peers::peers::outbox::{Outbox, Outboxes};
 use tollgate_peers::peers::routes::Routes;
 use tollgate_peers::peers::wire::{
     Invalidations, JobFailure, JobRequest, JobResponse, LeaseGrant, MoveFailure, Notice, PeerBatch, PeerPart, Pong,
-    QuorumAge, REVISION, RemoteAsk, Request, Status,
+    QuorumAge, REVISION, Request, Status,
 };
 use tollgate_peers::quorum_watch::QuorumWatch;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_raft::codec::encode;
 use tollgate_raft::{HostedGroups, NodeId};
 use tollgate_router::denial_cache::DenialCache;
+use tollgate_router::remote_caller::RemoteCaller;
 use tollgate_router::unreturned::Unreturned;
-use tollgate_shard::{Answer, ShardRequest};
+use tollgate_shard::Answer;
 use tollgate_transport::Handler;
 
 use crate::alerts::samples::Samples;
@@ -253,36 +254,13 @@ impl RpcDispatcher {
             return;
         }
 
-        if let Some(services) = self.services.get().filter(|_| !answers.is_empty()) {
-            services.quorums.answered(from);
+        let (outbox, services) = (self.outboxes.to(from), self.services.get());
+        if !answers.is_empty() {
+            services.inspect(|services| services.quorums.answered(from));
+            outbox.answered(answers).iter().for_each(|unwanted| self.give_back(&outbox, unwanted));
         }
-
-        let outbox = self.outboxes.to(from);
-        for unwanted in outbox.answered(answers) {
-            self.give_back(&outbox, &unwanted);
-        }
-
-        let mut by_shard: BTreeMap<ShardId, Vec<(ReturnAddress, ShardRequest)>> = BTreeMap::new();
-        for RemoteAsk { number, shard, request } in asks {
-            tracing::debug!(from, shard, number, "request of another node");
-            let address = ReturnAddress { outbox: Arc::clone(&outbox), incarnation, number };
-
-            // Once a request has to wait, the later ones of its shard stay behind it.
-            let slot = self.services.get().and_then(|services| services.slots.get(shard as usize));
-            let slot = slot.filter(|_| address.is_reachable() && !by_shard.contains_key(&shard));
-            match slot.and_then(|slot| slot.respond(&request, true)) {
-                Some(response) => address.send(response),
-                None => by_shard.entry(shard).or_default().push((address, request)),
-            }
-        }
-
-        for (shard, requests) in by_shard {
-            match self.services.get().and_then(|services| services.inboxes.get(shard as usize)) {
-                Some(inbox) => inbox.ask_all_for(requests),
-                // An inbox that nobody serves answers that nobody leads the shard here.
-                None => Inbox::default().ask_all_for(requests),
-            }
-        }
+        let (slots, inboxes) = services.map(|services| (&*services.slots, &*services.inboxes)).unwrap_or_default();
+        RemoteCaller { node: from, incarnation, outbox }.serve(&asks, slots, inboxes);
     }
 }
 

@@ -86,24 +86,20 @@ impl Actor for PeerActor {
 impl PeerState {
     /// Sends all that waits.
     fn flush(&mut self) {
-        for batch in self.outbox.take(MAX_IN_A_BATCH) {
+        while let Some(batch) = self.outbox.take(MAX_IN_A_BATCH) {
             self.peers.tell(self.peer, &Notice::Batch(batch));
         }
-        self.set_timer(self.outbox.is_waiting());
+        if !self.ticking && self.outbox.is_waiting() {
+            self.ticking = true;
+            self.myself.send_after(TICK, || PeerMsg::Tick);
+        }
     }
 
     /// Gives up what has waited too long.
     fn tick(&mut self) {
         debug_assert!(self.ticking, "a timer that was not set");
         self.ticking = false;
-        let is_waiting = self.outbox.give_up(Instant::now());
-        self.set_timer(is_waiting);
-    }
-
-    fn set_timer(&mut self, is_waiting: bool) {
-        if !self.ticking && is_waiting {
-            self.ticking = true;
-            self.myself.send_after(TICK, || PeerMsg::Tick);
-        }
+        self.outbox.give_up(Instant::now());
+        self.flush();
     }
 }

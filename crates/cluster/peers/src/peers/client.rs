@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
-use tollgate_raft::codec::{decode, encode};
+use tollgate_raft::codec::{decode, encode, encode_into};
 use tollgate_raft::{CallFailure, NodeId, RaftCall};
 use tollgate_transport::{
     CallError, Calls, CallsOptions, Handler, HelloRefusal, Inbound, Instance, PeerAddress, Transport,
@@ -20,6 +20,9 @@ use crate::peers::wire::{Notice, PeerPart, Request};
 
 /// A node that has said nothing for so long is taken for dead. Nodes tell each other of themselves four times a second.
 const ALIVE: Duration = Duration::from_millis(1_000);
+
+/// About the encoded size of a forwarded request or its response.
+const ITEM_BYTES: usize = 192;
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -117,7 +120,9 @@ impl Peers {
     /// Tells a node something. It may be lost.
     pub fn tell(&self, to: NodeId, notice: &Notice) {
         debug_assert_ne!(to, self.me, "a node tells itself nothing over the network");
-        if let Err(error) = self.calls.tell(tollgate_transport::NodeId(to), Bytes::from(encode(notice))) {
+        let items = if let Notice::Batch(batch) = notice { batch.asks.len() + batch.answers.len() } else { 0 };
+        let bytes = encode_into(notice, Vec::with_capacity((items + 1) * ITEM_BYTES));
+        if let Err(error) = self.calls.tell(tollgate_transport::NodeId(to), bytes.into()) {
             tracing::error!(to, %error, "a notice was not sent");
         }
     }

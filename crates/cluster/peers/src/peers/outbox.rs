@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tollgate_limiter::{BucketId, ShardId};
@@ -26,15 +25,10 @@ const MAX_UNDER_WAY: usize = 65_536;
 pub struct Outbox {
     /// Of this incarnation of the node: an answer to an earlier one is nobody's.
     incarnation: u64,
-    waiting: Mutex<Outgoing>,
-    /// Requests that were sent and wait for a response, by their number.
-    sent: Mutex<BTreeMap<u64, Awaited>>,
+    state: Mutex<State>,
     /// Wakes the actor that sends; `None` while there is no way to the node.
     actor: ArcSwapOption<Wake>,
     under_way: Admission,
-    /// Numbers of batches and of requests. Kept here, because an actor that is started anew must not use them again.
-    batches: AtomicU64,
-    requests: AtomicU64,
 }
 
 /// The queues to all other nodes.
@@ -61,68 +55,61 @@ impl Outboxes {
     }
 }
 
-/// All that is to be sent.
 #[derive(Debug, Default)]
-pub struct Outgoing {
-    pub asks: Vec<Forward>,
-    pub answers: Vec<RemoteAnswer>,
-}
+struct State {
+    asks: Vec<RemoteAsk>,
+    answers: Vec<RemoteAnswer>,
 
-/// A request for another node.
-#[derive(Debug)]
-pub struct Forward {
-    pub number: u64,
-    pub shard: ShardId,
-    pub request: ShardRequest,
-    /// `None` when nobody waits for a response.
-    pub awaited: Option<Awaited>,
+    /// The requests that wait for a response, by number.
+    awaited: BTreeMap<u64, Awaited>,
+    /// The numbers used so far. They outlive a restart of the actor.
+    batches: u64,
+    requests: u64,
 }
 
 /// A request that waits for the response of another node.
 #[derive(Debug)]
-pub struct Awaited {
+struct Awaited {
     reply: Reply,
-    /// The response if none comes in time.
-    unanswered: ShardResponse,
+    /// The response if none comes in time. `None` stands for the usual one, [`Answer::UNKNOWN`], which is large.
+    unanswered: Option<Box<ShardResponse>>,
     until: Instant,
 }
 
-impl Forward {
-    /// A request whose response, if there is a way back for one, is awaited until then.
-    fn new(number: u64, shard: ShardId, request: ShardRequest, reply: Option<Reply>, until: Instant) -> Self {
-        tracing::debug!(shard, number, "request forwarded");
-        let awaited = reply.zip(request.unprocessed(Answer::UNKNOWN));
-        let awaited = awaited.map(|(reply, unanswered)| Awaited { reply, unanswered, until });
-        Self { number, shard, request, awaited }
-    }
-}
-
 impl Awaited {
-    /// No response came in time.
     fn give_up(self) {
-        self.reply.send(self.unanswered);
+        self.reply.send(self.unanswered.map_or(Answer::UNKNOWN.into(), |response| *response));
     }
 }
 
-impl Outgoing {
-    /// True if nothing waits.
-    pub fn is_empty(&self) -> bool {
+impl State {
+    /// Queues a request, and returns its number.
+    fn push(&mut self, shard: ShardId, request: ShardRequest, awaited: Option<Awaited>) -> u64 {
+        let number = self.requests;
+        self.requests += 1;
+        tracing::debug!(shard, number, "request forwarded");
+        self.asks.push(RemoteAsk { number, shard, request });
+        if let Some(awaited) = awaited {
+            self.awaited.insert(number, awaited);
+        }
+        number
+    }
+
+    fn is_empty(&self) -> bool {
         self.asks.is_empty() && self.answers.is_empty()
     }
+}
+
+/// Takes the first `most` items. The next batch is probably as long, so it finds capacity.
+fn take_first<T>(items: &mut Vec<T>, most: usize) -> Vec<T> {
+    let rest = if items.len() > most { items.split_off(most) } else { Vec::with_capacity(items.len().min(32)) };
+    std::mem::replace(items, rest)
 }
 
 impl Outbox {
     /// The queue of this incarnation of the node.
     pub fn new(incarnation: u64) -> Self {
-        Self {
-            incarnation,
-            waiting: Mutex::default(),
-            sent: Mutex::default(),
-            actor: ArcSwapOption::empty(),
-            under_way: Admission::default(),
-            batches: AtomicU64::new(0),
-            requests: AtomicU64::new(0),
-        }
+        Self { incarnation, state: Mutex::default(), actor: ArcSwapOption::empty(), under_way: Admission::default() }
     }
 
     /// Sends the node a request. Returns where its response will be, at the latest after `within`, and the number of the request.
@@ -133,23 +120,25 @@ impl Outbox {
         within: Duration,
     ) -> Result<(oneshot::Receiver<ShardResponse>, u64), Overloaded> {
         let (reply, receiver) = self.under_way.here(MAX_UNDER_WAY)?;
-        let number = self.push(shard, request, Some(reply), within);
-        Ok((receiver, number))
+        let awaited = request.unprocessed(Answer::UNKNOWN).map(|response| Awaited {
+            reply,
+            unanswered: Some(Box::new(response)),
+            until: Instant::now() + within,
+        });
+        Ok((receiver, self.add(|state| state.push(shard, request, awaited)).unwrap_or(u64::MAX)))
     }
 
-    /// Sends the node the part of a batch that is for a shard. Each response is there at the latest after `within`.
-    pub fn ask_all(&self, shard: ShardId, requests: Vec<(ShardRequest, BatchSlot)>, within: Duration) {
-        let until = Instant::now() + within;
-        let mut number = self.requests.fetch_add(requests.len() as u64, Ordering::Relaxed);
-        let forwards = requests.into_iter().filter_map(|(request, slot)| {
-            let reply = self.under_way.batch(slot, MAX_UNDER_WAY)?;
-            number += 1;
-            Some(Forward::new(number - 1, shard, request, Some(reply), until))
-        });
-        let forwards: Vec<_> = forwards.collect();
-        if !forwards.is_empty() {
-            self.add(|outgoing| outgoing.asks.extend(forwards));
-        }
+    /// Sends the node a request for units. Its slot is filled by `until`.
+    pub fn ask_in(&self, shard: ShardId, request: ShardRequest, slot: BatchSlot, until: Instant) {
+        let Some(reply) = self.under_way.batch(slot, MAX_UNDER_WAY) else { return };
+        self.add(|state| state.push(shard, request, Some(Awaited { reply, unanswered: None, until })));
+    }
+
+    /// Sends the node responses to its requests.
+    pub fn respond(&self, mut answers: Vec<RemoteAnswer>) {
+        self.add(
+            |state| if state.answers.is_empty() { state.answers = answers } else { state.answers.append(&mut answers) },
+        );
     }
 
     /// Identity of this node as the requester of the request of this number.
@@ -159,13 +148,13 @@ impl Outbox {
 
     /// Sends the node a request to which nobody waits for a response.
     pub fn tell(&self, shard: ShardId, request: ShardRequest) {
-        self.push(shard, request, None, Duration::ZERO);
+        self.add(|state| state.push(shard, request, None));
     }
 
     /// Tells the node that the request of this number still waits at a bucket.
     pub fn still_waits(&self, shard: ShardId, number: u64, bucket: BucketId) {
         let request = ShardRequest::StillWaits(bucket);
-        self.add(|outgoing| outgoing.asks.push(Forward { number, shard, request, awaited: None }));
+        self.add(|state| state.asks.push(RemoteAsk { number, shard, request }));
     }
 
     /// Fill level of the queue: requests that wait for answers of the node.
@@ -190,96 +179,72 @@ impl Outbox {
         }
     }
 
-    /// Takes all that waits to be sent, in batches of at most so many requests and answers each.
-    pub fn take(&self, most: usize) -> Vec<PeerBatch> {
-        let Outgoing { asks, answers } = std::mem::take(&mut *self.waiting.lock());
-        let (mut asks, mut answers) = (asks.into_iter().peekable(), answers.into_iter().peekable());
+    /// Takes the next batch to send, of at most so many requests and responses each. The actor calls it until there is none.
+    pub fn take(&self, most: usize) -> Option<PeerBatch> {
         debug_assert!(most > 0, "nothing would ever be sent");
-        let mut sent = self.sent();
-        let mut batches = Vec::new();
-        while asks.peek().is_some() || answers.peek().is_some() {
-            let asks = asks.by_ref().take(most).map(|Forward { number, shard, request, awaited }| {
-                if let Some(awaited) = awaited {
-                    let other = sent.insert(number, awaited);
-                    debug_assert!(other.is_none(), "two requests have number {number}");
-                }
-
-                RemoteAsk { number, shard, request }
-            });
-
-            let asks = asks.collect();
-            let answers = answers.by_ref().take(most).collect();
-
-            // The first is number 1.
-            let sequence = self.batches.fetch_add(1, Ordering::Relaxed) + 1;
-            batches.push(PeerBatch { incarnation: self.incarnation, sequence, asks, answers });
+        let mut state = self.state.lock();
+        if state.is_empty() {
+            return None;
         }
 
-        batches
+        let (asks, answers) = (take_first(&mut state.asks, most), take_first(&mut state.answers, most));
+
+        state.batches += 1;
+        Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, asks, answers })
     }
 
-    /// Hands the node's responses to those who wait for them; returns the answers that may have given units to nobody any more.
+    /// Delivers the node's responses. Returns those that may have given units to a request that no longer waits.
     pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<Answer> {
-        let mut sent = self.sent();
+        let mut state = self.state.lock();
         let ours = responses.into_iter().filter(|response| response.incarnation == self.incarnation);
-        let unwanted =
-            ours.filter_map(|RemoteAnswer { number, response, .. }| match (sent.remove(&number), response) {
-                (Some(awaited), response) => awaited.reply.deliver(response),
-                // It was given up.
-                (None, ShardResponse::Acquired(answer)) => Some(answer),
-                (None, ShardResponse::Confirmed(_) | ShardResponse::Settled(_) | ShardResponse::Done(_)) => None,
-            });
+        let unwanted = ours.filter_map(|RemoteAnswer { number, response, .. }| match state.awaited.remove(&number) {
+            Some(awaited) => awaited.reply.deliver(response),
+            None => response.try_into().ok(),
+        });
         unwanted.collect()
     }
 
-    /// Gives up what has been waited for until now; returns whether something is waited for still.
-    pub fn give_up(&self, now: Instant) -> bool {
-        let mut sent = self.sent();
-        sent.extract_if(.., |_, awaited| awaited.until <= now).for_each(|(_, awaited)| awaited.give_up());
-        !sent.is_empty()
+    /// Times out the overdue requests.
+    pub fn give_up(&self, now: Instant) {
+        let mut state = self.state.lock();
+        state.awaited.extract_if(.., |_, awaited| awaited.until <= now).for_each(|(_, awaited)| awaited.give_up());
     }
 
-    /// True if an answer of the node is waited for.
+    /// Returns whether a request waits for a response.
     pub fn is_waiting(&self) -> bool {
-        !self.sent().is_empty()
+        !self.state.lock().awaited.is_empty()
     }
 
-    /// Gives up all that is waited for, sent or not.
     fn give_all_up(&self) {
-        drop(std::mem::take(&mut *self.waiting.lock()));
-        std::mem::take(&mut *self.sent()).into_values().for_each(Awaited::give_up);
+        let mut state = self.state.lock();
+        // A request that was not sent may be retried elsewhere.
+        for unsent in std::mem::take(&mut state.asks) {
+            if !matches!(unsent.request, ShardRequest::StillWaits(_)) {
+                state.awaited.remove(&unsent.number);
+            }
+        }
+        state.answers = Vec::new();
+        std::mem::take(&mut state.awaited).into_values().for_each(Awaited::give_up);
     }
 
-    /// True if there is a way to the node.
-    fn is_served(&self) -> bool {
+    /// Returns whether an actor sends to the node.
+    pub fn is_served(&self) -> bool {
         self.actor.load().is_some()
     }
 
-    fn push(&self, shard: ShardId, request: ShardRequest, reply: Option<Reply>, within: Duration) -> u64 {
-        let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        let forward = Forward::new(number, shard, request, reply, Instant::now() + within);
-        self.add(|outgoing| outgoing.asks.push(forward));
-        number
-    }
-
-    /// Without a way to the node it is lost, as on the way, and whoever waits hears that at once.
-    fn add(&self, add: impl FnOnce(&mut Outgoing)) {
+    /// Without an actor, `add` is dropped, and with it the reply that a request waits for.
+    fn add<T>(&self, add: impl FnOnce(&mut State) -> T) -> Option<T> {
         let actor = self.actor.load();
-        let Some(wake) = actor.as_deref() else { return };
-        let was_empty = {
-            let mut waiting = self.waiting.lock();
-            let was_empty = waiting.is_empty();
-            add(&mut waiting);
-            was_empty
-        };
-        if was_empty {
-            // An actor that just ended leaves what waits here to the next one.
+        let wake = actor.as_deref()?;
+        let mut state = self.state.lock();
+        let was_empty = state.is_empty();
+        let added = add(&mut state);
+        if was_empty && !state.is_empty() {
+            drop(state);
+            // An actor that has just ended leaves the queue to the next one.
             wake();
         }
-    }
-
-    fn sent(&self) -> MutexGuard<'_, BTreeMap<u64, Awaited>> {
-        self.sent.lock()
+        Some(added)
     }
 }
 
@@ -300,7 +265,7 @@ impl ReturnAddress {
     /// Sends the answer.
     pub fn send(self, response: ShardResponse) {
         let Self { outbox, incarnation, number } = self;
-        outbox.add(|outgoing| outgoing.answers.push(RemoteAnswer { incarnation, number, response }));
+        outbox.add(|state| state.answers.push(RemoteAnswer { incarnation, number, response }));
     }
 }
 
@@ -327,7 +292,7 @@ mod tests {
         let mut asked = Vec::new();
         for number in 0..2 {
             let (reply, receiver) = outbox.under_way.here(MAX_UNDER_WAY).expect("there is room");
-            outbox.sent().insert(number, Awaited { reply, unanswered: Answer::UNKNOWN.into(), until: late });
+            outbox.state.lock().awaited.insert(number, Awaited { reply, unanswered: None, until: late });
             asked.push(receiver);
         }
 

@@ -12,8 +12,14 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
-/// Counts the sets of messages that were added since version 0.2.0. Revision 2 knows allowances and `max_loss`.
-pub const REVISION: u32 = 2;
+/// Counts the sets of messages that were added since version 0.2.0.
+pub const REVISION: u32 = LASTING_HOLDS_REVISION;
+
+/// The first revision that knows allowances and `max_loss`.
+pub(crate) const ALLOWANCES_REVISION: u32 = 2;
+
+/// The first revision that knows [`ShardRequest::AcquirePart`].
+pub(crate) const LASTING_HOLDS_REVISION: u32 = 3;
 
 /// Request of a node to another that is answered. Each says what answers it.
 #[derive(Debug, Deserialize, Serialize)]

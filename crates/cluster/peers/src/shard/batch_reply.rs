@@ -1,28 +1,27 @@
-//! Responses to the requests of a batch, which wake the task of the batch once.
+//! The responses to a batch of requests for units, which one task awaits.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
-use tollgate_shard::ShardResponse;
+use tollgate_shard::{Answer, ShardResponse};
 
-/// Responses to a batch, as they come.
+/// A place in the batch, and its response.
+pub type Arrival = (usize, Answer);
+
+/// Collects the responses to a batch.
 #[derive(Debug)]
 pub struct BatchReplies(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// By place in the batch; `None` where none has come.
-    responses: Vec<Option<ShardResponse>>,
-    /// Slots that are neither filled nor dropped.
-    outstanding: usize,
-    /// Wakes the batch's task; taken when nothing is outstanding.
-    complete: Option<oneshot::Sender<()>>,
-    /// True once the client has departed.
+    arrived: Vec<Arrival>,
+    /// The task, and the number of responses that it waits for.
+    waiting: Option<(Waker, usize)>,
     is_abandoned: bool,
 }
 
-/// The place of one response in a batch. Dropped without a response, it counts as one to which none comes.
+/// The place of one response. Dropping it counts as [`Answer::UNAVAILABLE`].
 #[derive(Debug)]
 pub struct BatchSlot {
     batch: Arc<BatchReplies>,
@@ -31,38 +30,57 @@ pub struct BatchSlot {
 }
 
 impl BatchReplies {
-    /// The replies to a batch of so many requests, with what tells when none is outstanding, and a slot for each.
-    pub fn new(size: usize) -> (Arc<Self>, oneshot::Receiver<()>, impl Iterator<Item = BatchSlot>) {
-        debug_assert!(size > 0, "nothing would ever complete an empty batch");
-        let (complete, completed) = oneshot::channel();
-        let state =
-            State { responses: vec![None; size], outstanding: size, complete: Some(complete), is_abandoned: false };
-        let batch = Arc::new(Self(Mutex::new(state)));
-        let slots = Arc::clone(&batch);
-        let slots = (0..size).map(move |place| BatchSlot { batch: Arc::clone(&slots), place, is_filled: false });
-        (batch, completed, slots)
+    /// Expects about `size` responses.
+    pub fn new(size: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(State { arrived: Vec::with_capacity(size), waiting: None, is_abandoned: false })))
     }
 
-    /// Takes the responses that have come.
-    pub fn take(&self) -> Vec<Option<ShardResponse>> {
-        std::mem::take(&mut self.0.lock().responses)
+    /// The slot for the response at this place.
+    pub fn slot(self: &Arc<Self>, place: usize) -> BatchSlot {
+        BatchSlot { batch: Arc::clone(self), place, is_filled: false }
     }
 
-    /// Takes the responses that have come; those that come from here on are refused.
-    pub fn abandon(&self) -> Vec<Option<ShardResponse>> {
-        self.0.lock().is_abandoned = true;
-        self.take()
+    /// Takes the responses that have arrived, once there are at `least` so many.
+    pub fn poll_take(&self, context: &Context<'_>, least: usize) -> Poll<Vec<Arrival>> {
+        let mut state = self.0.lock();
+        if state.arrived.len() >= least {
+            return Poll::Ready(std::mem::take(&mut state.arrived));
+        }
+        state.waiting = Some((context.waker().clone(), least));
+        Poll::Pending
+    }
+
+    /// Takes the responses that have arrived, and rejects all later ones.
+    pub fn abandon(&self) -> Vec<Arrival> {
+        let mut state = self.0.lock();
+        (state.is_abandoned, state.waiting) = (true, None);
+        std::mem::take(&mut state.arrived)
+    }
+
+    /// Returns false if the batch is abandoned.
+    fn add(&self, place: usize, answer: &Answer) -> bool {
+        let mut state = self.0.lock();
+        if state.is_abandoned {
+            return false;
+        }
+        state.arrived.push((place, *answer));
+        let arrived = state.arrived.len();
+        let due = state.waiting.take_if(|(_, least)| arrived >= *least);
+        drop(state);
+        due.into_iter().for_each(|(waker, _)| waker.wake());
+        true
     }
 }
 
 impl BatchSlot {
-    /// Fills the slot. Returns the response if nobody waits for the batch any more.
+    /// Fills the slot. Returns the response if the batch is abandoned.
     pub fn fill(mut self, response: ShardResponse) -> Option<ShardResponse> {
+        let ShardResponse::Acquired(answer) = &response else { return None };
         self.is_filled = true;
-        self.batch.0.lock().resolve(self.place, Some(response))
+        (!self.batch.add(self.place, answer)).then_some(response)
     }
 
-    /// True if nobody waits for the batch any more.
+    /// Returns whether the client of the batch has left.
     pub fn is_abandoned(&self) -> bool {
         self.batch.0.lock().is_abandoned
     }
@@ -71,56 +89,34 @@ impl BatchSlot {
 impl Drop for BatchSlot {
     fn drop(&mut self) {
         if !self.is_filled {
-            self.batch.0.lock().resolve(self.place, None);
+            self.batch.add(self.place, &Answer::UNAVAILABLE);
         }
-    }
-}
-
-impl State {
-    /// One place is no longer outstanding. Returns a response that nobody waits for.
-    fn resolve(&mut self, place: usize, response: Option<ShardResponse>) -> Option<ShardResponse> {
-        debug_assert!(self.outstanding > 0, "a slot is filled or dropped once");
-        if self.is_abandoned {
-            return response;
-        }
-        debug_assert!(self.responses[place].is_none(), "place {place} has a response already");
-        self.responses[place] = response;
-        self.outstanding -= 1;
-        if self.outstanding == 0 {
-            debug_assert!(self.complete.is_some(), "a batch is complete once");
-            self.complete.take().into_iter().for_each(|complete| complete.send(()).unwrap_or_default());
-        }
-        None
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tollgate_shard::Outcome;
+
     use super::*;
 
-    fn is_confirmed(response: &Option<ShardResponse>) -> Option<bool> {
-        response.as_ref().map(|response| matches!(response, ShardResponse::Confirmed(true)))
+    #[test]
+    fn a_dropped_slot_completes_its_batch() {
+        let (batch, context) = (BatchReplies::new(2), Context::from_waker(Waker::noop()));
+        assert!(batch.slot(1).fill(Answer::OVERLOADED.into()).is_none());
+        assert!(batch.poll_take(&context, 2).is_pending());
+        drop(batch.slot(0));
+        let Poll::Ready(arrived) = batch.poll_take(&context, 2) else { panic!("both have arrived") };
+        let outcomes: Vec<_> = arrived.iter().map(|(place, answer)| (*place, answer.outcome)).collect();
+        assert!(matches!(outcomes[..], [(1, Outcome::Overloaded), (0, Outcome::Unavailable)]));
     }
 
     #[test]
-    fn a_batch_is_complete_when_each_slot_is_filled_or_dropped() {
-        let (batch, mut completed, slots) = BatchReplies::new(3);
-        let mut slots: Vec<_> = slots.collect();
-        assert!(slots.remove(1).fill(true.into()).is_none());
-        drop(slots.remove(0));
-        assert!(completed.try_recv().is_err(), "one is outstanding");
-        assert!(slots.remove(0).fill(false.into()).is_none());
-        assert!(completed.try_recv().is_ok());
-        assert_eq!(batch.take().iter().map(is_confirmed).collect::<Vec<_>>(), [None, Some(true), Some(false)]);
-    }
-
-    #[test]
-    fn what_comes_for_an_abandoned_batch_goes_back() {
-        let (batch, _completed, slots) = BatchReplies::new(3);
-        let mut slots: Vec<_> = slots.collect();
-        assert!(slots.remove(0).fill(true.into()).is_none());
-        assert_eq!(batch.abandon().iter().map(is_confirmed).collect::<Vec<_>>(), [Some(true), None, None]);
-        assert!(slots[0].is_abandoned());
-        assert!(slots.remove(0).fill(true.into()).is_some(), "nobody would hear it");
+    fn an_abandoned_batch_loses_no_response() {
+        let batch = BatchReplies::new(2);
+        let late = batch.slot(1);
+        batch.slot(0).fill(Answer::OVERLOADED.into());
+        assert_eq!(batch.abandon().len(), 1);
+        assert!(late.is_abandoned() && late.fill(Answer::OVERLOADED.into()).is_some());
     }
 }

@@ -45,14 +45,11 @@ impl Inbox {
         Ok(receiver)
     }
 
-    /// Sends the actor the part of a batch that is for its shard.
-    pub fn ask_all(&self, requests: Vec<(ShardRequest, BatchSlot)>) {
-        let mut calls = Vec::with_capacity(requests.len());
-        calls.extend(requests.into_iter().filter_map(|(request, slot)| {
-            let waiter = self.under_way.batch(slot, MAX_UNDER_WAY)?;
-            Some(ShardCall { request, waiter: Some(waiter) })
-        }));
-        self.push_all(calls);
+    /// Sends the actor a request of a batch.
+    pub fn ask_in(&self, request: ShardRequest, slot: BatchSlot) {
+        if let Some(waiter) = self.under_way.batch(slot, MAX_UNDER_WAY) {
+            self.push(ShardCall { request, waiter: Some(waiter) });
+        }
     }
 
     /// Sends the actor requests of another node. One too many is answered at once.

@@ -130,7 +130,12 @@ impl FrameReader {
             }
 
             // As long as only small frames are taken, so much is not needed.
-            self.buffer.reserve(READ_BYTES.min(2 * self.max_frame_bytes));
+            let read_bytes = READ_BYTES.min(2 * self.max_frame_bytes);
+
+            // Frames share the buffer's memory, so reserving all of it for each read would allocate each time.
+            if self.buffer.capacity() - self.buffer.len() < read_bytes / 4 {
+                self.buffer.reserve(read_bytes);
+            }
             if self.stream.read(&mut self.buffer).await? == 0 {
                 return Err(ConnectionError::ClosedByPeer);
             }

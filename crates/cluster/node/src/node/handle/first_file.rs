@@ -66,6 +66,6 @@ impl Node {
         let is_extended = |limit: &Limit| limit.max_loss.is_some();
         !limits.iter().any(is_extended)
             || self.meta.state().read(|state| state.limits().iter().any(|(_, limit)| is_extended(limit)))
-            || self.census.are_current(self.meta.members().into_iter())
+            || self.census.know_max_loss(self.meta.members().into_iter())
     }
 }
