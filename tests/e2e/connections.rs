@@ -90,6 +90,10 @@ async fn an_acquire_is_answered_alike_whoever_reads_it() {
         ("/v1/acquire", "", "400 Bad Request"),
         ("/v1/acquire_many", &many, "200 OK"),
         ("/v1/acquire_many", "[]", "400 Bad Request"),
+        ("/v1/reserve", banned, "429 Too Many Requests"),
+        ("/v1/settle", r#"{"reservation":"none","actual":1}"#, "404 Not Found"),
+        ("/openai/v1/chat/completions", r#"{"model":"none"}"#, "404 Not Found"),
+        ("/anthropic/v1/messages", "[]", "400 Bad Request"),
     ] {
         // With a query, the path is not one that the loop knows.
         let responses = [path.to_owned(), format!("{path}?")].map(|path| {
@@ -116,6 +120,29 @@ fn requests_that_come_together_are_answered_in_their_order() {
         let (status, _, body) = connection.response();
         assert!(status == "HTTP/1.1 200 OK" && body.starts_with(start), "{status} {body}");
     }
+}
+
+#[test]
+fn a_connection_alternates_between_hyper_and_the_fast_path_however_it_is_cut() {
+    let node = Node::start();
+    let acquire = post("/v1/acquire", r#"{"endpoint":"e"}"#);
+    let chunked = format!(
+        "POST /v1/acquire HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n{acquire}\r\n0\r\n\r\n",
+        acquire.len()
+    );
+    let sent = [&*post("/v1/renew", &acquire), &acquire, &chunked, &acquire].concat();
+    let mut connection = Connection::open(&node);
+    for cut in 0..sent.len() {
+        connection.write(&sent[..cut]);
+        std::thread::sleep(Duration::from_millis(1));
+        assert_eq!([&sent[cut..], "", "", ""].map(|rest| connection.ask(rest)), [400, 200, 400, 200], "cut at {cut}");
+    }
+
+    assert_eq!(
+        connection.ask(&format!("GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n{acquire}")),
+        200
+    );
+    assert_eq!(connection.line(), "", "nothing is served after a close");
 }
 
 #[test]

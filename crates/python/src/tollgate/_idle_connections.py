@@ -12,7 +12,7 @@ KEPT_CONNECTIONS = 100
 #: Seconds after which an idle connection is closed: earlier than a node closes it.
 KEPT_FOR = 5.0
 
-#: A node and a path. Paths do not share connections, because another call can take one off the node's fast path.
+#: A node and a path. Paths do not share connections, because version 0.2.0 never returns one to its fast path.
 Route = tuple[str, str]
 
 

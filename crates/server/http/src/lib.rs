@@ -26,7 +26,6 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
-use tollgate_gateway::Gateway;
 use tollgate_job_service::JobDesk;
 use tollgate_llm_proxy::LlmProxy;
 
@@ -34,11 +33,6 @@ use admin::observe;
 use conn::protocol;
 use llm::calls;
 use respond::ProblemResponse;
-use tokio::sync::watch;
-
-use crate::conn::connection_table::Admission;
-use crate::conn::fast_path::FastPath;
-use crate::conn::shared_stream::SharedStream;
 
 pub use admin::audit::audit_entry;
 pub use conn::admin_socket::AdminSocket;
@@ -51,8 +45,8 @@ pub use proxies::TrustedProxies;
 #[derive(Clone)]
 pub struct Api {
     router: Router,
-    /// Answers the calls of the hot path, past the router; `None` before the node takes part in its cluster.
-    gateway: Option<Arc<Gateway>>,
+    /// It and its gateway serve the fast path; `None` until the node has joined its cluster.
+    llm: Option<Arc<LlmProxy>>,
     pages: Arc<Pages>,
     proxies: Arc<TrustedProxies>,
 }
@@ -68,31 +62,19 @@ impl Api {
 
     fn guarding(routes: Router, llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies) -> Self {
         let (gateway, pages, proxies) = (Arc::clone(llm.gateway()), Arc::new(pages), Arc::new(proxies));
-        let router =
-            calls::router(Arc::clone(&llm)).merge(routes.layer(Extension(llm)).layer(Extension(Arc::new(jobs))));
+        let router = calls::router(Arc::clone(&llm))
+            .merge(routes.layer(Extension(Arc::clone(&llm))).layer(Extension(Arc::new(jobs))));
         let router = stale_reads::guard(router, Arc::clone(&gateway));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
-        let router = pages::guard(router, Arc::clone(&pages), Arc::clone(&gateway));
+        let router = pages::guard(router, Arc::clone(&pages), gateway);
         let router = calls::with_errors_of_providers(protocol::guard(router));
-        Self { router, gateway: Some(gateway), pages, proxies }
-    }
-
-    /// The loop in which a connection begins, unless the node is starting or the connection serves only probes.
-    fn fast_path(
-        &self,
-        socket: &SharedStream,
-        admission: Admission,
-        stopping: &watch::Receiver<bool>,
-    ) -> Option<FastPath<'_>> {
-        let gateway = self.gateway.as_ref().filter(|_| admission == Admission::Regular)?;
-        let (socket, stopping) = (socket.clone(), stopping.clone());
-        Some(FastPath { gateway, pages: &self.pages, proxies: &self.proxies, socket, stopping, headers: "" })
+        Self { router, llm: Some(llm), pages, proxies }
     }
 
     /// The answers of a node that takes part in no cluster yet: that it does not.
     pub fn starting() -> Self {
         let router = Router::new().route("/health", axum::routing::get(observe::health_at_start)).fallback(starting);
-        Self { router: protocol::guard(router), gateway: None, pages: Arc::default(), proxies: Arc::default() }
+        Self { router: protocol::guard(router), llm: None, pages: Arc::default(), proxies: Arc::default() }
     }
 }
 

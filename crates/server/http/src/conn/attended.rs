@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::header::STRICT_TRANSPORT_SECURITY;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::RouterIntoService;
 use futures::future::BoxFuture;
@@ -18,6 +19,7 @@ use tollgate_api::Problem;
 
 use crate::access::Origin;
 use crate::conn::connection_table::Admission;
+use crate::conn::protocol::HSTS;
 use crate::conn::shared_stream::SharedStream;
 use crate::respond::{ProblemResponse, problem};
 
@@ -30,11 +32,12 @@ pub(crate) struct Attended {
     router: TowerToHyperService<RouterIntoService<Incoming>>,
     stream: SharedStream,
     admission: Admission,
+    is_secure: bool,
 }
 
 impl Attended {
-    pub(crate) fn new(router: &Router, stream: SharedStream, admission: Admission) -> Self {
-        Self { router: TowerToHyperService::new(router.clone().into_service()), stream, admission }
+    pub(crate) fn new(router: &Router, stream: SharedStream, admission: Admission, is_secure: bool) -> Self {
+        Self { router: TowerToHyperService::new(router.clone().into_service()), stream, admission, is_secure }
     }
 }
 
@@ -46,13 +49,16 @@ impl Service<Request<Incoming>> for Attended {
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(Origin::Client(self.stream.client_address()));
         request.extensions_mut().insert(self.admission);
-        let (answer, stream) = (self.router.call(request), self.stream.clone());
+        let (answer, stream, is_secure) = (self.router.call(request), self.stream.clone(), self.is_secure);
         async move {
             stream.begin_answer();
             let answer = attend(&stream, answer).await;
             stream.end_answer();
-            let response = answer.unwrap_or_else(|| Ok(ProblemResponse(given_up()).into_response()));
-            response.map(|response| until_gone(response, stream))
+            let Ok(mut response) = answer.unwrap_or_else(|| Ok(ProblemResponse(given_up()).into_response()));
+            if is_secure {
+                response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
+            }
+            Ok(until_gone(response, stream))
         }
         .boxed()
     }
@@ -165,7 +171,7 @@ mod tests {
             .expect("loopback can be listened on");
         let address = listener.address().expect("it is bound");
         let (stop, stopped) = oneshot::channel::<()>();
-        let (_, apis) = watch::channel(Api { router, gateway: None, pages: Arc::default(), proxies: Arc::default() });
+        let (_, apis) = watch::channel(Api { router, llm: None, pages: Arc::default(), proxies: Arc::default() });
         tokio::spawn(listener.serve(apis, Box::pin(async { stopped.await.unwrap_or_default() }), Duration::ZERO));
         (waiting, TcpStream::connect(address).await.expect("it listens"), stop)
     }

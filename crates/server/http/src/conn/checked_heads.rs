@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use bytes::{Buf, BytesMut};
 use httparse::{Request, Status};
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tollgate_api::Problem;
 use tollgate_gateway::HeldBytes;
 
@@ -73,29 +73,50 @@ enum Part {
 /// A number of bytes that hyper may read, and the part behind them.
 type Cleared = (u64, Part);
 
-/// All that is still to come: hyper will end the connection, or it is HTTP/2.
+/// All that is still to come: hyper will end the connection.
 const THE_REST: Cleared = (u64::MAX, Part::Head);
 
-/// The reading side of a connection.
+/// Recognizes a head that hyper does not serve.
+type HeadFilter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
+
+/// A connection as hyper sees it.
 pub(crate) struct CheckedHeads<'a, R> {
-    reader: R,
+    wire: R,
     received: BytesMut,
     /// The budget of what was received before hyper took over, until hyper has read that.
     held: Option<HeldBytes<'a>>,
     cleared: Cleared,
     /// Bytes of the next part that were found to be incomplete.
     seen: usize,
+    ends_at: HeadFilter<'a>,
+    has_begun: bool,
+    /// `received` begins with a head that `ends_at` has recognized.
+    has_ended: bool,
 }
 
 impl<'a, R> CheckedHeads<'a, R> {
     /// Continues a connection of which the beginning of a request was `received`.
-    pub(crate) fn new(received: BytesMut, held: Option<HeldBytes<'a>>, reader: R) -> Self {
-        Self { reader, received, held, cleared: (0, Part::Head), seen: 0 }
+    pub(crate) fn new(received: BytesMut, held: Option<HeldBytes<'a>>, wire: R) -> Self {
+        Self {
+            wire,
+            received,
+            held,
+            cleared: (0, Part::Head),
+            seen: 0,
+            ends_at: &|_| false,
+            has_begun: false,
+            has_ended: false,
+        }
     }
 
-    /// A connection by HTTP/2, which has no such heads.
-    pub(crate) fn unchecked(reader: R) -> Self {
-        Self { reader, received: BytesMut::new(), held: None, cleared: THE_REST, seen: 0 }
+    /// Ends before any head but the first that `ends_at` recognizes. To hyper, the client has then closed the connection.
+    pub(crate) fn until(self, ends_at: HeadFilter<'a>) -> Self {
+        Self { ends_at, ..self }
+    }
+
+    /// What was received from such a head on.
+    pub(crate) fn into_rest(self) -> Option<BytesMut> {
+        self.has_ended.then_some(self.received)
     }
 
     /// Checks the next part; `None` if it has not all come.
@@ -139,10 +160,17 @@ impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<'_, R> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
+            if this.has_ended {
+                return Poll::Ready(Ok(()));
+            }
             if this.cleared.0 == 0
                 && let Some(cleared) = this.check()?
             {
+                let is_later_head =
+                    std::mem::replace(&mut this.has_begun, true) && matches!(this.cleared.1, Part::Head);
+                this.has_ended = is_later_head && (this.ends_at)(&this.received);
                 (this.cleared, this.seen) = (cleared, 0);
+                continue;
             }
             let wanted = this.cleared.0.min(buffer.remaining() as u64) as usize;
             if this.cleared.0 > 0 && !this.received.is_empty() {
@@ -159,10 +187,37 @@ impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<'_, R> {
             }
 
             this.received.reserve(wanted.max(READ_BYTES));
-            if ready!(pin!(this.reader.read_buf(&mut this.received)).poll(cx))? == 0 {
+            if ready!(pin!(this.wire.read_buf(&mut this.received)).poll(cx))? == 0 {
                 return Poll::Ready(Ok(()));
             }
         }
+    }
+}
+
+impl<W: AsyncWrite + Unpin> AsyncWrite for CheckedHeads<'_, W> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.wire).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.wire).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.wire.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.wire).poll_flush(cx)
+    }
+
+    /// Only flushes: the connection may go on without hyper.
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(cx)
     }
 }
 
@@ -261,5 +316,16 @@ mod tests {
                 assert!(read.starts_with(&expected), "{head:?} cut at {cut}: {read:?}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn it_ends_before_a_recognized_head_unless_that_is_the_first() {
+        let (fast, mut read) = ("POST / HTTP/1.1\r\n\r\n", String::new());
+        let sent = [fast, SOUND, fast, SOUND].concat();
+        let mut heads =
+            CheckedHeads::new(BytesMut::new(), None, sent.as_bytes()).until(&|head| head.starts_with(b"POST"));
+        heads.read_to_string(&mut read).await.expect("all are sound");
+        assert_eq!(read, [fast, SOUND].concat());
+        assert_eq!(heads.into_rest().expect("it has ended"), read);
     }
 }

@@ -4,16 +4,19 @@ use std::mem::MaybeUninit;
 use std::ops::Range;
 
 use httparse::{Header, Request, Status};
+use tollgate_auth::Scope;
+use tollgate_llm::Operation;
 
 use crate::access::credential_among;
 use crate::body::MAX_BYTES;
 use crate::conn::checked_heads::has_bare_line_feed;
 use crate::limits::deciding::Format;
+use crate::llm::calls::OPERATIONS;
 use crate::pages::Pages;
 use crate::proxies::FORWARDED_FOR;
 
 /// The most headers and bytes that a head has here. Hyper takes longer ones.
-const MAX_HEADERS: usize = 32;
+pub(super) const MAX_HEADERS: usize = 32;
 const MAX_HEAD_BYTES: usize = 8 << 10;
 
 /// The route of a call.
@@ -22,6 +25,28 @@ pub(super) enum Call {
     Requests(Format),
     AcquireBatch,
     Report,
+    Reserve,
+    Settle,
+    Llm(Operation),
+}
+
+impl Call {
+    fn of(path: &str) -> Option<Self> {
+        Some(match path {
+            "/v1/acquire" => Self::Requests(Format::Single),
+            "/v1/acquire_many" => Self::Requests(Format::List),
+            "/v1/pipeline" => Self::Requests(Format::Frame),
+            "/v1/acquire_batch" => Self::AcquireBatch,
+            "/v1/report" => Self::Report,
+            "/v1/reserve" => Self::Reserve,
+            "/v1/settle" => Self::Settle,
+            _ => Self::Llm(OPERATIONS.iter().find(|(known, _)| *known == path)?.1),
+        })
+    }
+
+    pub(super) fn scope(self) -> Scope {
+        if matches!(self, Self::Llm(_)) { Scope::Llm } else { Scope::Acquire }
+    }
 }
 
 /// The kind of the bytes that a connection has received.
@@ -65,13 +90,9 @@ impl Received {
             Ok(_) | Err(_) => return Self::Other,
         };
 
-        let call = match (request.method, request.path, request.version) {
-            (Some("POST"), Some("/v1/acquire"), Some(1)) => Call::Requests(Format::Single),
-            (Some("POST"), Some("/v1/acquire_many"), Some(1)) => Call::Requests(Format::List),
-            (Some("POST"), Some("/v1/pipeline"), Some(1)) => Call::Requests(Format::Frame),
-            (Some("POST"), Some("/v1/acquire_batch"), Some(1)) => Call::AcquireBatch,
-            (Some("POST"), Some("/v1/report"), Some(1)) => Call::Report,
-            _ => return Self::Other,
+        let (Some("POST"), Some(call), Some(1)) = (request.method, request.path.and_then(Call::of), request.version)
+        else {
+            return Self::Other;
         };
 
         match body_bytes(request.headers, rules) {
@@ -173,7 +194,7 @@ mod tests {
         for head in [
             "GET /v1/acquire HTTP/1.1|host: localhost|content-length: 2",
             "POST /v1/acquire?a HTTP/1.1|host: localhost|content-length: 2",
-            "POST /v1/reserve HTTP/1.1|host: localhost|content-length: 2",
+            "POST /v1/renew HTTP/1.1|host: localhost|content-length: 2",
             "POST /v1/acquire HTTP/1.0|host: localhost|content-length: 2",
             "POST /v1/acquire HTTP/1.1|host: localhost",
             "POST /v1/acquire HTTP/1.1|host: localhost\ncontent-length: 2",

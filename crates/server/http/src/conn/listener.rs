@@ -1,28 +1,23 @@
-//! Takes connections and serves HTTP/1.1 on them: the calls of the hot path by [`fast_path`](super::fast_path), all others by hyper.
+//! Accepts connections, and closes those that time out.
 //!
 //! hyper is driven directly, because `axum::serve` leaves Nagle's algorithm on, which costs 40 ms stalls, and sets no time for
 //! a request's head to arrive.
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its listener")]
 
-use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use bytes::BytesMut;
 use futures::future::BoxFuture;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio::io::Join;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tollgate_config::Connections;
 
-use crate::conn::attended::Attended;
-use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::conn::connection_table::{Admission, ConnectionTable};
+use crate::conn::http1::Http1;
+use crate::conn::interrupt::unless;
 use crate::conn::shared_stream::SharedStream;
 use crate::{Api, Tls};
 
@@ -141,53 +136,23 @@ impl Connection {
                 Admission::Reserve => tokio::time::sleep(RESERVE_DEADLINE).await,
             }
         };
-        tokio::select! {
-            biased;
-            () = self.converse() => {}
-            () = timed_out => tracing::debug!("connection closed: idle or write timeout"),
+        match unless(pin!(self.converse()), pin!(timed_out)).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) => tracing::debug!(%error, "connection failed"),
+            None => tracing::debug!("connection closed: idle or write timeout"),
         }
     }
 
-    async fn converse(self) {
-        if let Some(tls) = self.tls {
-            if let Err(error) = tls.serve(self.stream, self.admission, self.apis, self.stopping).await {
-                tracing::debug!(%error, "a connection by TLS broke off");
-            }
-            return;
-        }
-
-        let stream = self.stream.clone();
-        tokio::select! {
-            biased;
-            ended = self.answer() => {
-                if let Err(error) = ended {
-                    tracing::debug!(%error, "a connection broke off");
-                }
-            }
-            () = stream.stalled_head() => tracing::debug!("connection closed: incomplete request head"),
-        }
-    }
-
-    async fn answer(mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let (mut received, mut held) = (BytesMut::new(), None);
-        if let Some(fast_path) = self.api.fast_path(&self.stream, self.admission, &self.stopping) {
-            match fast_path.serve(&mut self.stream.clone()).await? {
-                Some((request, bytes)) => (received, held) = (request, Some(bytes)),
-                None => return Ok(()),
+    async fn converse(self) -> io::Result<()> {
+        let Self { stream, admission, tls, api, apis, stopping, .. } = self;
+        match tls {
+            Some(tls) => Box::pin(tls.serve(stream, admission, apis, stopping)).await,
+            None => {
+                Http1 { api: &api, socket: &stream, admission, stopping: &stopping, is_secure: false }
+                    .serve(&mut stream.clone())
+                    .await
             }
         }
-
-        // Whatever else a client asks for is answered by hyper from here on.
-        let reader = CheckedHeads::new(received, held, self.stream.clone());
-        let connection = hyper_connection(reader, self.stream, &self.api.router, self.admission);
-        tokio::pin!(connection);
-        tokio::select! {
-            // It looks at what was read before it is told to end: else it would count as idle.
-            biased;
-            ended = &mut connection => return Ok(ended?),
-            _ = self.stopping.wait_for(|stopping| *stopping) => connection.as_mut().graceful_shutdown(),
-        }
-        Ok(connection.await?)
     }
 }
 
@@ -196,24 +161,6 @@ fn shared(stream: TcpStream) -> SharedStream {
         tracing::debug!(%error, "Nagle's algorithm stays on for a connection");
     }
     SharedStream::new(stream)
-}
-
-/// A connection's stream as hyper takes it: what was read already comes first.
-type Io<'a> = TokioIo<Join<CheckedHeads<'a, SharedStream>, SharedStream>>;
-
-fn hyper_connection<'a>(
-    reader: CheckedHeads<'a, SharedStream>,
-    stream: SharedStream,
-    router: &Router,
-    admission: Admission,
-) -> http1::Connection<Io<'a>, Attended> {
-    let io = tokio::io::join(reader, stream.clone());
-    http1::Builder::new()
-        .max_buf_size(BUFFER_BYTES)
-        // Else hyper drops a request as soon as its client closes its side, if nothing is to be read before that; `Attended` sees it in
-        // any case, and gives an answer that is nearly there a moment.
-        .half_close(true)
-        .serve_connection(TokioIo::new(io), Attended::new(router, stream, admission))
 }
 
 fn is_of_one_connection(error: &io::Error) -> bool {

@@ -18,6 +18,9 @@ use crate::respond::{ProblemResponse, problem};
 /// Paths that are answered however many connections there are.
 const PROBES: [&str; 3] = ["/health", "/ready", "/metrics"];
 
+/// `Strict-Transport-Security` of TLS connections: browsers keep to TLS for a year (RFC 6797).
+pub(super) const HSTS: &str = "max-age=31536000";
+
 /// Has a router follow these rules.
 pub(crate) fn guard(router: Router) -> Router {
     router.layer(from_fn(check))

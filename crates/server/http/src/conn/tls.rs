@@ -12,12 +12,11 @@ use axum::http::HeaderValue;
 use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
 use axum::routing::RouterIntoService;
-use bytes::BytesMut;
 use futures::stream::{StreamExt, unfold};
 use hyper::body::Incoming;
+use hyper::server::conn::http2;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
@@ -30,9 +29,9 @@ use tokio_rustls::rustls::{Error, RootCertStore, ServerConfig};
 
 use crate::Api;
 use crate::access::Origin;
-use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::conn::connection_table::Admission;
-use crate::conn::fast_path::FastPath;
+use crate::conn::http1::Http1;
+use crate::conn::protocol::HSTS;
 use crate::conn::shared_stream::SharedStream;
 
 /// Deadline of a handshake, and then of the first request.
@@ -40,10 +39,6 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The most requests at once on a connection by HTTP/2.
 const MAX_STREAMS: u32 = 250;
-
-/// Browsers are to come by TLS from then on, for a year (RFC 6797).
-const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
-const HSTS_LINE: &str = "\r\nstrict-transport-security: max-age=31536000";
 
 /// The certificate that clients are shown. Clones are the same.
 #[derive(Clone, Debug)]
@@ -87,27 +82,16 @@ impl Tls {
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
 
         let api = apis.borrow_and_update().clone();
-        let mut received = BytesMut::new();
-        if let Some(fast_path) = api.fast_path(&socket, admission, &stopping).filter(|_| !is_http2) {
+        if !is_http2 {
             socket.end_handshake();
-            let unserved = tokio::select! {
-                biased;
-                unserved = FastPath { headers: HSTS_LINE, ..fast_path }.serve(&mut stream) => unserved?,
-                () = socket.stalled_head() => None,
-            };
-            let Some((request, _)) = unserved else { return stream.shutdown().await };
-            // This connection type cannot borrow the budget. Hyper counts the body again as it reads it.
-            received = request;
+            Http1 { api: &api, socket: &socket, admission, stopping: &stopping, is_secure: true }
+                .serve(&mut stream)
+                .await?;
+            return stream.shutdown().await;
         }
 
-        let (reader, writer) = tokio::io::split(stream);
-        let reader = if is_http2 { CheckedHeads::unchecked(reader) } else { CheckedHeads::new(received, None, reader) };
-        let stream = tokio::io::join(reader, writer);
-
-        let builder = auto::Builder::new(TokioExecutor::new());
-        let mut builder = if is_http2 { builder.http2_only() } else { builder.http1_only() };
-        builder.http1().max_buf_size(BUFFER_BYTES);
-        builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
         let (router, client) = (TowerToHyperService::new(api.router.clone().into_service()), socket.clone());
         let service = service_fn(move |request| respond(router.clone(), client.clone(), admission, request));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -118,7 +102,7 @@ impl Tls {
             () = never_used(&socket) => return Ok(()),
             _ = stopping.wait_for(|stopping| *stopping) => {}
             // By HTTP/2 a client would go on asking the answers of a node that starts.
-            _ = apis.changed(), if api.gateway.is_none() => {}
+            _ = apis.changed(), if api.llm.is_none() => {}
         }
         connection.as_mut().graceful_shutdown();
         connection.await.map_err(io::Error::other)
@@ -144,7 +128,7 @@ async fn respond(
     request.extensions_mut().insert(admission);
     let _in_use = stream.in_use();
     let mut response = router.call(request).await?;
-    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HSTS);
+    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS));
     Ok(in_use_while_streaming(response, stream))
 }
 

@@ -92,8 +92,9 @@ pub(crate) async fn renew(
 ))]
 pub(crate) async fn settle(
     State(gateway): State<Arc<Gateway>>,
-    Json(request): Json<SettleRequest>,
-) -> Result<axum::Json<SettleAnswer>, ProblemResponse> {
+    Raw(body): Raw,
+) -> Result<FullResponse, ProblemResponse> {
+    let request: SettleRequest = parse_json(&body).map_err(Problem::from)?;
     request.validate().map_err(Problem::from)?;
     let actuals = Costs::new(request.actual_requests(), request.actuals.others());
     let settled = gateway.node().settle(&request.reservation, actuals).await.map_err(|error| settle_problem(&error))?;
@@ -102,7 +103,8 @@ pub(crate) async fn settle(
     // Every reservation has a cost in requests.
     let SettledUnits { reserved, actual, returned, charged } = units.remove(Unit::REQUESTS).unwrap_or_default();
     let reservation = request.reservation;
-    Ok(axum::Json(SettleAnswer { reservation, reserved, actual, returned, charged, units }))
+    let answer = SettleAnswer { reservation, reserved, actual, returned, charged, units };
+    Ok(FullResponse::json(serde_json::to_vec(&answer).expect("it has only text and numbers")))
 }
 
 fn settled_units(settled: Settled) -> (String, SettledUnits) {

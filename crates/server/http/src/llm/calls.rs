@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Extension, Path, Request, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
@@ -24,7 +24,7 @@ use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy
 use crate::access::refusal;
 use crate::body::Raw;
 use crate::render::verdict_response;
-use crate::respond::{FullResponse, ProblemResponse, RETRY_AFTER, acquire_problem, problem};
+use crate::respond::{FullResponse, JSON, ProblemResponse, RETRY_AFTER, acquire_problem, problem};
 
 /// Roots of the calls in each form.
 const OPENAI: &str = "/openai/";
@@ -45,6 +45,19 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// Largest document of an error that is put into another form.
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
+/// The paths of the calls.
+pub(crate) const OPERATIONS: [(&str, Operation); 6] = [
+    ("/openai/v1/chat/completions", Operation::ChatCompletions),
+    ("/openai/v1/completions", Operation::Completions),
+    ("/openai/v1/responses", Operation::Responses),
+    ("/openai/v1/embeddings", Operation::Embeddings),
+    ("/anthropic/v1/messages", Operation::Messages),
+    ("/anthropic/v1/messages/count_tokens", Operation::CountTokens),
+];
+
+/// Looks up the first value of a request header.
+type Headers<'a> = &'a (dyn Fn(&str) -> Option<&'a [u8]> + Sync);
+
 /// True if a path is of a call to a provider.
 pub(crate) fn is_call(path: &str) -> bool {
     path == "/v1/llm/call" || form_of(path).is_some()
@@ -60,17 +73,8 @@ fn form_of(path: &str) -> Option<WireForm> {
 
 /// The calls, and the lists of models.
 pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
-    let calls = [
-        ("/openai/v1/chat/completions", Operation::ChatCompletions),
-        ("/openai/v1/completions", Operation::Completions),
-        ("/openai/v1/responses", Operation::Responses),
-        ("/openai/v1/embeddings", Operation::Embeddings),
-        ("/anthropic/v1/messages", Operation::Messages),
-        ("/anthropic/v1/messages/count_tokens", Operation::CountTokens),
-    ];
-    let router = calls.into_iter().fold(Router::new(), |router, (path, operation)| {
-        let handler = move |State(proxy), Extension(grant), headers, Raw(body)| async move {
-            call(proxy, grant, operation, headers, &body).await
+    let router = OPERATIONS.into_iter().fold(Router::new(), |router, (path, operation)| {
+        let handler = move |State(proxy): State<Arc<LlmProxy>>, Extension(grant), headers: HeaderMap, Raw(body)| async move { call(&proxy, &grant, operation, &|name| Some(headers.get(name)?.as_bytes()), &body).await.map(response)
         };
         router.route(path, post(handler))
     });
@@ -91,33 +95,45 @@ async fn translate_errors(request: Request, next: Next) -> Response {
         return Response::from_parts(head, body);
     }
 
-    /// A problem, or a denial, which has more fields.
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct Told {
-        detail: String,
-        field: Option<String>,
-    }
     let body = to_bytes(body, MAX_PROBLEM_BYTES).await.unwrap_or_default();
-    let Told { detail, field } = serde_json::from_slice(&body).unwrap_or_default();
+
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     head.headers.remove(CONTENT_LENGTH);
-    let error = form.error(head.status.as_u16(), &detail, field.as_deref());
+    let error = error_in_form(form, head.status, &body);
     Response::from_parts(head, error.into())
 }
 
-async fn call(proxy: Arc<LlmProxy>, grant: Grant, operation: Operation, headers: HeaderMap, body: &[u8]) -> Response {
-    let wishes = headers.get(CACHE).map(|wishes| String::from_utf8_lossy(wishes.as_bytes())).unwrap_or_default();
-    let cache = match CacheControl::parse(&wishes) {
-        Ok(cache) => cache,
-        Err(error) => {
-            let error = FieldError::new(CACHE, error.to_string());
-            return FullResponse::from(Problem::from(error)).into_response();
-        }
-    };
-    let context = text(&headers, CONTEXT).unwrap_or_default();
+/// Rewrites a problem in the form that the clients of a provider read.
+pub(crate) fn translate_error(form: WireForm, problem: &mut FullResponse) {
+    (problem.media_type, problem.body) = (JSON, error_in_form(form, problem.status, &problem.body));
+}
+
+fn error_in_form(form: WireForm, status: StatusCode, problem: &[u8]) -> Vec<u8> {
+    /// A problem, or a denial, which has more fields.
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Fields {
+        detail: String,
+        field: Option<String>,
+    }
+    let Fields { detail, field } = serde_json::from_slice(problem).unwrap_or_default();
+    form.error(status.as_u16(), &detail, field.as_deref())
+}
+
+/// Makes a call in a provider's form.
+pub(crate) async fn call(
+    proxy: &LlmProxy,
+    grant: &Grant,
+    operation: Operation,
+    headers: Headers<'_>,
+    body: &[u8],
+) -> Result<Answer, FullResponse> {
+    let directives = String::from_utf8_lossy(headers(CACHE).unwrap_or_default());
+    let cache =
+        CacheControl::parse(&directives).map_err(|error| Problem::from(FieldError::new(CACHE, error.to_string())))?;
+    let context = text(headers, CONTEXT).unwrap_or_default();
     let terms = Terms { context, tags: Vec::new(), cache, priority: None, patience: None };
-    answer_call(&proxy, &grant, &headers, (operation, body), terms).await
+    answer_call(proxy, grant, headers, (operation, body), terms).await
 }
 
 /// The part of a call that stands beside what the provider is asked.
@@ -132,21 +148,16 @@ struct Terms {
 async fn answer_call(
     proxy: &LlmProxy,
     grant: &Grant,
-    headers: &HeaderMap,
+    headers: Headers<'_>,
     (operation, body): (Operation, &[u8]),
     Terms { context, tags, cache, priority, patience }: Terms,
-) -> Response {
-    let mut labels = match headers.get(LABELS).map_or(Ok(Labels::default()), labels) {
-        Ok(labels) => labels,
-        Err(error) => return FullResponse::from(Problem::from(error)).into_response(),
-    };
+) -> Result<Answer, FullResponse> {
+    let mut labels = headers(LABELS).map_or(Ok(Labels::default()), labels).map_err(Problem::from)?;
     if let Some(name) = grant.token_name() {
         labels.set(TOKEN_LABEL, name);
     }
     let prefix = grant.prefix().to_owned();
-    if let Err(error) = proxy.gateway().bind(grant, &prefix, &mut labels) {
-        return refusal(&error).into_response();
-    }
+    proxy.gateway().bind(grant, &prefix, &mut labels).map_err(|error| refusal(&error))?;
     let tenant = format!("{prefix}/{}", grant.token_name().unwrap_or_default());
     let headers = PASSED_ON.into_iter().filter_map(|name| Some((name, text(headers, name)?))).collect();
     let is_bound = grant.is_bound();
@@ -167,14 +178,15 @@ async fn answer_call(
         patience,
         attempts: Attempts::OfRoute,
     };
-    match proxy.call(&call).await {
-        Ok(answer) => response(answer),
-        Err(error) => refused(error).into_response(),
-    }
+    proxy.call(&call).await.map_err(refused)
 }
 
-fn text(headers: &HeaderMap, name: &str) -> Option<String> {
-    Some(headers.get(name)?.to_str().ok()?.to_owned())
+fn text(headers: Headers<'_>, name: &str) -> Option<String> {
+    Some(ascii(headers(name)?)?.to_owned())
+}
+
+fn ascii(value: &[u8]) -> Option<&str> {
+    str::from_utf8(value).ok().filter(|text| text.is_ascii())
 }
 
 /// Calls an AI provider. The answer is that of the provider, in OpenAI's form, with the headers `x-tollgate-provider`, `x-tollgate-attempts` and
@@ -238,13 +250,14 @@ pub(crate) async fn call_neutrally(
         patience: call.deadline_ms.map(Duration::from_millis),
     };
     let body = Value::Object(request).to_string();
-    Ok(answer_call(&proxy, &grant, &headers, (operation, body.as_bytes()), terms).await)
+    let header = |name: &str| Some(headers.get(name)?.as_bytes());
+    Ok(answer_call(&proxy, &grant, &header, (operation, body.as_bytes()), terms).await.map(response).into_response())
 }
 
 /// Reads `name=value` pairs with commas between them.
-fn labels(header: &HeaderValue) -> Result<Labels<'static>, FieldError> {
+fn labels(header: &[u8]) -> Result<Labels<'static>, FieldError> {
     let wrong = || FieldError::new(LABELS, "must be labels such as `user=42, tier=pro`");
-    let text = header.to_str().map_err(|_| wrong())?;
+    let text = ascii(header).ok_or_else(wrong)?;
     let mut labels = Labels::default();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or_else(wrong)?;
@@ -271,13 +284,18 @@ fn response(answer: Answer) -> Response {
     *response.status_mut() = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    for (name, value) in answer.headers {
-        if let Ok(value) = HeaderValue::from_str(&value) {
+    for (name, value) in response_headers(&answer.headers) {
+        if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(name, value);
         }
     }
     response
+}
+
+/// The headers of a response, without values that a header cannot hold.
+pub(crate) fn response_headers<'a>(own: &'a [(&'static str, String)]) -> impl Iterator<Item = (&'static str, &'a str)> {
+    let valid = own.iter().filter(|(_, value)| value.bytes().all(|byte| byte == b'\t' || !byte.is_ascii_control()));
+    valid.map(|(name, value)| (*name, value.as_str())).chain([("cache-control", "no-cache")])
 }
 
 fn refused(error: CallError) -> FullResponse {
@@ -342,7 +360,7 @@ mod tests {
     #[test]
     fn labels_of_a_call_stand_in_a_header() {
         let read = |text: &str| {
-            let labels = labels(&HeaderValue::from_str(text).expect("it is a header")).map_err(|error| error.field)?;
+            let labels = labels(text.as_bytes()).map_err(|error| error.field)?;
             Ok::<_, String>(labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "))
         };
         for (text, expected) in [

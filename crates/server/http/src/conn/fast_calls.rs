@@ -1,0 +1,81 @@
+//! Passes an authorized call of the fast path to the handler that the router has for it.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::http::StatusCode;
+use bytes::Bytes;
+use futures::FutureExt;
+use tollgate_gateway::{Caller, Grant};
+use tollgate_llm::Operation;
+use tollgate_llm_proxy::{AnswerBody, LlmProxy};
+use tollgate_node::acting_for;
+
+use crate::body::Raw;
+use crate::conn::fast_head::{Call, Head, MAX_HEADERS};
+use crate::conn::output::Events;
+use crate::limits::deciding::Exchange;
+use crate::limits::{acquire, batches, settle};
+use crate::llm::calls;
+use crate::render::Renderer;
+use crate::respond::{FullResponse, ProblemResponse};
+
+/// A call whose body has arrived.
+pub(super) struct FastCall<'a> {
+    pub(super) llm: &'a LlmProxy,
+    pub(super) grant: &'a Grant,
+    pub(super) caller: Caller<'a>,
+    pub(super) head: &'a Head,
+    pub(super) received: &'a [u8],
+}
+
+impl FastCall<'_> {
+    /// Leaves the response in the renderer, and returns its body if that is a stream.
+    pub(super) async fn respond(&self, renderer: &mut Renderer) -> Option<Events> {
+        let (gateway, grant, body) = (self.llm.gateway(), self.grant, &self.received[self.head.body.clone()]);
+        let (state, extension, raw) =
+            (|| State(Arc::clone(gateway)), || Extension(grant.clone()), || Raw(Bytes::copy_from_slice(body)));
+        let either = |result: Result<_, ProblemResponse>| result.unwrap_or_else(|problem| problem.0.into());
+        let handler = match self.head.call {
+            Call::Requests(format) => {
+                acquire::answer(Exchange { gateway, grant, format, renderer }, body).await;
+                return None;
+            }
+            Call::Llm(operation) => {
+                return acting_for(
+                    grant.author(self.caller),
+                    self.call_provider(operation, body, &mut renderer.response).boxed(),
+                )
+                .await;
+            }
+            Call::AcquireBatch => batches::acquire(state(), extension(), raw()).boxed(),
+            Call::Report => batches::report(state(), extension(), raw()).boxed(),
+            Call::Reserve => settle::reserve(state(), extension(), raw()).map(either).boxed(),
+            Call::Settle => settle::settle(state(), raw()).map(either).boxed(),
+        };
+        renderer.response = acting_for(grant.author(self.caller), handler).await;
+        None
+    }
+
+    async fn call_provider(&self, operation: Operation, body: &[u8], response: &mut FullResponse) -> Option<Events> {
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        httparse::Request::new(&mut headers).parse(self.received).expect("the head was parsed before");
+        let header = |name: &str| Some(headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?.value);
+        let answer = match calls::call(self.llm, self.grant, operation, &header, body).await {
+            Ok(answer) => answer,
+            Err(rejection) => {
+                *response = rejection;
+                calls::translate_error(operation.form(), response);
+                return None;
+            }
+        };
+
+        response.reset(StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY), answer.content_type);
+        calls::response_headers(&answer.headers).for_each(|(name, value)| response.header(name).push_str(value));
+        match answer.body {
+            AnswerBody::Whole(body) => response.body = body.into(),
+            AnswerBody::Events(events) => return Some(events),
+        }
+        None
+    }
+}

@@ -1,0 +1,80 @@
+//! An HTTP/1 connection, with or without TLS. It passes between the fast path and hyper from request to request.
+
+use std::io;
+use std::pin::pin;
+
+use bytes::BytesMut;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::sync::watch;
+
+use crate::Api;
+use crate::conn::attended::Attended;
+use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
+use crate::conn::connection_table::Admission;
+use crate::conn::fast_path::FastPath;
+use crate::conn::interrupt::unless;
+use crate::conn::output::Wire;
+use crate::conn::shared_stream::SharedStream;
+
+pub(super) struct Http1<'a> {
+    pub(super) api: &'a Api,
+    pub(super) socket: &'a SharedStream,
+    pub(super) admission: Admission,
+    /// Changes once, when the node stops.
+    pub(super) stopping: &'a watch::Receiver<bool>,
+    pub(super) is_secure: bool,
+}
+
+impl Http1<'_> {
+    /// Serves requests until the connection ends. The caller shuts it down.
+    pub(super) async fn serve(&self, wire: &mut dyn Wire) -> io::Result<()> {
+        let ended = unless(pin!(self.alternate(wire)), pin!(self.socket.stalled_head())).await;
+        ended.unwrap_or_else(|| {
+            tracing::debug!("connection closed: incomplete request head");
+            Ok(())
+        })
+    }
+
+    async fn alternate(&self, wire: &mut dyn Wire) -> io::Result<()> {
+        let mut received = BytesMut::new();
+        let Some(fast_path) = self.fast_path() else {
+            return Box::pin(self.serve_by_hyper(&mut CheckedHeads::new(received, None, wire))).await;
+        };
+        let is_fast = |head: &[u8]| fast_path.takes(head);
+        while let Some((unserved, held)) = fast_path.serve(wire, received).await? {
+            let mut heads = CheckedHeads::new(unserved, Some(held), &mut *wire).until(&is_fast);
+            Box::pin(self.serve_by_hyper(&mut heads)).await?;
+            let Some(rest) = heads.into_rest() else { break };
+            received = rest;
+        }
+        Ok(())
+    }
+
+    /// `None` while the node starts, and for a connection that serves only probes.
+    fn fast_path(&self) -> Option<FastPath<'_>> {
+        let Self { api: Api { llm, pages, proxies, .. }, socket, stopping, is_secure, admission } = *self;
+        let llm = llm.as_deref().filter(|_| admission == Admission::Regular)?;
+        Some(FastPath { gateway: llm.gateway(), llm, pages, proxies, socket, stopping, is_secure })
+    }
+
+    async fn serve_by_hyper<W: Wire + ?Sized>(&self, heads: &mut CheckedHeads<'_, &mut W>) -> io::Result<()> {
+        let service = Attended::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
+
+        // With `half_close`, hyper reads nothing while a request is in flight. `Attended` notices a client that leaves.
+        let mut connection = pin!(
+            http1::Builder::new()
+                .max_buf_size(BUFFER_BYTES)
+                .half_close(true)
+                .serve_connection(TokioIo::new(heads), service)
+        );
+        let mut stopping = self.stopping.clone();
+        tokio::select! {
+            // Hyper must see what was received before the shutdown, or the connection would count as idle.
+            biased;
+            ended = &mut connection => return ended.map_err(io::Error::other),
+            _ = stopping.wait_for(|stopping| *stopping) => connection.as_mut().graceful_shutdown(),
+        }
+        connection.await.map_err(io::Error::other)
+    }
+}
