@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tollgate_bucket_actor::ShardSlot;
-use tollgate_limiter::{BucketStatus, Key, LimitName, Limits, Matched, Receipt, Unit};
+use tollgate_limiter::{BucketStatus, Costs, Key, LimitName, Limits, Matched, Receipt, Unit};
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::Environment;
 use tollgate_peers::groups::OpenGroups;
@@ -416,6 +416,22 @@ impl Router {
         spent: &'a [UnitsSpent],
     ) -> BoxFuture<'a, Result<Vec<Settled>, SettleReservationError>> {
         Box::pin(async move { self.settler.settle(reservation, spent, &self.renewer).await })
+    }
+
+    /// Settles a reservation that has never left this node. Only its holder can settle it, so the parts whose cost was
+    /// reserved exactly need no commit.
+    pub async fn settle_own(
+        &self,
+        reservation: &Reservation,
+        actuals: Costs<'_>,
+    ) -> Result<(), SettleReservationError> {
+        let (spent, mut changed) = (reservation.spent(actuals), reservation.clone());
+        let is_exact = |part: &Part| actuals.of(&part.unit).is_none_or(|actual| actual == part.receipt.units);
+        changed.parts.retain(|part| part.receipt.is_of_permit() || !is_exact(part));
+        if !changed.parts.is_empty() {
+            self.settle(&changed, &spent).await?;
+        }
+        Ok(())
     }
 
     /// Renews the permits of a reservation.

@@ -129,12 +129,11 @@ impl CallBody {
 
         // In OpenAI's older forms a stream tells of its usage only if it is asked to.
         let is_silent = matches!(operation, Operation::ChatCompletions | Operation::Completions);
-        let options = self.field::<Map<String, Value>>("stream_options").unwrap_or_default();
-        let options = [("include_usage".to_owned(), json!(true))].into_iter().chain(options);
-        let mut options: Map<String, Value> = options.collect();
-        options.insert("include_usage".to_owned(), json!(true));
-        let options = to_raw_value(&options).expect("a map is JSON");
+        let options;
         if is_silent && self.is_streamed() {
+            let mut wanted = self.field::<Map<String, Value>>("stream_options").unwrap_or_default();
+            wanted.insert("include_usage".to_owned(), json!(true));
+            options = to_raw_value(&wanted).expect("a map is JSON");
             fields.insert("stream_options", &options);
         }
         serde_json::to_vec(&fields).expect("JSON stays JSON")

@@ -1,6 +1,7 @@
 //! Clocks and random numbers of the operating system.
 #![expect(clippy::disallowed_types, reason = "here time comes in from outside")]
 
+use std::cell::RefCell;
 use std::time::{Duration, SystemTime};
 
 use tollgate_limiter::ClockReading;
@@ -61,8 +62,16 @@ pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     fn bits(&self) -> u128 {
-        let mut bytes = [0; 16];
-        getrandom::fill(&mut bytes).expect("Linux gives random numbers once it has booted");
-        u128::from_le_bytes(bytes)
+        thread_local! {
+            /// Fetched ahead, because an LLM call takes several numbers. A node never forks.
+            static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
+        }
+        UNUSED.with_borrow_mut(|unused| {
+            if unused.is_empty() {
+                unused.resize(64, [0; 16]);
+                getrandom::fill(unused.as_flattened_mut()).expect("Linux gives random numbers once it has booted");
+            }
+            u128::from_le_bytes(unused.pop().expect("it was just filled"))
+        })
     }
 }

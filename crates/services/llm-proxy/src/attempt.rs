@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
-use reqwest::Response;
-use reqwest::header::CONTENT_TYPE;
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::{AcquireRequest, MAX_WAIT_MS};
 use tollgate_llm::{
@@ -19,7 +18,7 @@ use crate::answer::{Answer, AnswerBody};
 use crate::call::{Call, CallError};
 use crate::caller::Caller;
 use crate::permitted::Permitted;
-use crate::provider_client;
+use crate::provider_client::{self, Response, next_chunk};
 use crate::redaction::CallKey;
 use crate::reserved::{Reserved, price};
 use crate::streamed::{IDLE, Streamed};
@@ -99,11 +98,11 @@ impl Caller {
     /// Calls a provider once, unless it is to be left alone, and has the cluster know how it went.
     pub(crate) async fn attempt(&self, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
         let Candidate { id, provider, model, .. } = candidate;
-        let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: format!("{id}/{}", model.name) };
+        let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: [id, "/", &model.name].concat() };
 
         // A pause is for a key at an address: with another one the provider may have units.
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
-        let paused = format!("{}#{key_name}#{}", lane.endpoint, provider.base_url);
+        let paused = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
         if let Some(left) = self.sharing.paused(&paused) {
             let told = Err(CallError::Paused(id.clone(), left));
             return Err(Failed { failure: Failure::Limited, asked: Some(left), told });
@@ -187,12 +186,15 @@ impl Caller {
         let Candidate { id, provider, model, .. } = candidate;
         let operation = plan.call.operation;
 
+        let body = plan.body.for_provider(operation, &model.name);
+        let request = provider_client::request(provider, key.as_str(), operation, &plan.call.headers, body);
+        let request = request.ok_or_else(|| Failed::new(Failure::Passing, CallError::Unreachable(id.clone())))?;
+
         // From here on the call counts, whatever becomes of it.
         reserved.sent(estimate, plan.body.is_streamed());
         plan.trace.attempt(id);
         let counted = self.under_way.count(id);
-        let request = provider_client::request(&self.client, provider, key.as_str(), operation, &plan.call.headers);
-        let sending = request.body(plan.body.for_provider(operation, &model.name)).send();
+        let sending = self.client.request(request);
         let sent_at = Instant::now();
 
         // A stream begins at once, or never.
@@ -203,7 +205,7 @@ impl Caller {
                 if error.is_connect() {
                     reserved.never_left();
                 }
-                let error = error.without_url();
+
                 tracing::debug!(provider = %id, %error, "a provider was not reached");
                 return Err(Failed::new(Failure::Passing, CallError::Unreachable(id.clone())));
             }
@@ -348,14 +350,21 @@ fn has_type(response: &Response, media_type: &str) -> bool {
 }
 
 fn passed_back(response: &Response) -> Vec<(&'static str, String)> {
-    let header = |name: &'static str| Some((name, response.headers().get(name)?.to_str().ok()?.to_owned()));
-    PASSED_BACK.into_iter().filter_map(header).collect()
+    let mut passed = Vec::with_capacity(PASSED_BACK.len());
+    for name in response.headers().keys() {
+        if let Some(known) = PASSED_BACK.into_iter().find(|known| *known == name.as_str())
+            && let Ok(value) = response.headers()[name].to_str()
+        {
+            passed.push((known, value.to_owned()));
+        }
+    }
+    passed
 }
 
 /// Reads a body to its end; `None` if it breaks off, or is larger than `most`.
 async fn read(mut response: Response, most: usize) -> Option<Bytes> {
     let mut body = BytesMut::new();
-    while let Some(part) = response.chunk().await.ok()? {
+    while let Some(part) = next_chunk(&mut response).await.ok()? {
         if body.len() + part.len() > most {
             return None;
         }

@@ -33,7 +33,7 @@ impl Caller {
             let plan = &Plan { limit_wait: if has_another { Duration::ZERO } else { plan.limit_wait }, ..*plan };
             let attempted = match plan.hedge_after.filter(|_| made == 1) {
                 Some(patience) => {
-                    let (of, attempted) = self.attempt_twice(plan, &candidates, patience).await;
+                    let (of, attempted) = Box::pin(self.attempt_twice(plan, &candidates, patience)).await;
                     place = of;
                     attempted
                 }

@@ -46,7 +46,7 @@ pub struct Call<'a> {
 impl Call<'_> {
     /// The key of everything that is cached, deduplicated or budgeted for the caller.
     pub(crate) fn entitled(&self) -> String {
-        format!("{}\n{}", self.tenant, self.owner)
+        [&self.tenant, "\n", &self.owner].concat()
     }
 
     /// The tenant whose share of buckets and reservations the call uses.

@@ -20,7 +20,7 @@ use crate::under_way::UnderWay;
 /// Calls providers.
 pub(crate) struct Caller {
     pub(crate) gateway: Arc<Gateway>,
-    pub(crate) client: reqwest::Client,
+    pub(crate) client: provider_client::Client,
     pub(crate) estimator: Arc<Mutex<Estimator>>,
     pub(crate) under_way: UnderWay,
     pub(crate) sharing: Arc<Sharing>,

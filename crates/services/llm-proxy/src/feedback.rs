@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderMap;
 use parking_lot::Mutex;
-use reqwest::header::HeaderMap;
 use tokio::time::Instant;
 use tollgate_limiter::{Algorithm, Limit, LimitName};
 use tollgate_llm::{Allowance, Candidate, Provider, allowances};
@@ -51,7 +51,12 @@ impl Feedback {
 
     /// Heeds the headers of an answer to a call that was `reserved`, and sent at `sent`: now, and when it is settled, for that gives units back.
     pub(crate) fn heed(&self, candidate: &Candidate, headers: &HeaderMap, reserved: &mut Reserved, sent: Instant) {
-        let told: Vec<Allowance> = allowances(|name| headers.get(name)?.to_str().ok()).collect();
+        let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value)).collect();
+        let told: Vec<Allowance> =
+            allowances(|name| headers.iter().find(|(other, _)| *other == name)?.1.to_str().ok()).collect();
+        if told.is_empty() {
+            return;
+        }
         self.resize(candidate, &told, sent);
         for allowance in told {
             let Ok(name) = LimitName::of_provider(&candidate.id, allowance.limit) else { continue };

@@ -302,7 +302,7 @@ impl LlmProxy {
         // It is over at once, so it holds no permit.
         if verdict.holds_permit() {
             let node = Arc::clone(self.caller.gateway.node());
-            let reservation = node.reservation(&verdict, costs_of(&request));
+            let reservation = verdict.reservation(self.caller.entropy.bits(), costs_of(&request));
             tokio::spawn(async move { release(&node, &reservation).await });
         }
         Ok(())

@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tollgate_limiter::{Costs, Limit, LimitName};
 use tollgate_llm::{Estimate, Prices, Usage};
-use tollgate_node::{Node, RenewError, SettleReservationError};
+use tollgate_node::{Node, RenewError, Reservation, SettleReservationError};
 
 use crate::feedback::{Feedback, Lowered};
 
@@ -31,7 +31,7 @@ pub(crate) type UnitCost = (Cow<'static, str>, u64);
 pub(crate) struct Reserved {
     node: Arc<Node>,
     /// `None` if no limit was met.
-    reservation: Option<String>,
+    reservation: Option<Reservation>,
     /// Costs that were reserved.
     costs: Vec<UnitCost>,
     /// Limits of the provider, each with the units that were left of it.
@@ -50,7 +50,7 @@ pub(crate) struct Reserved {
 impl Reserved {
     pub(crate) fn new(
         node: Arc<Node>,
-        (reservation, costs): (Option<String>, Vec<UnitCost>),
+        (reservation, costs): (Option<Reservation>, Vec<UnitCost>),
         left: Vec<(Arc<Limit>, u64)>,
         prices: Option<Prices>,
         unsettled: Arc<()>,
@@ -67,7 +67,7 @@ impl Reserved {
             loop {
                 tokio::time::sleep(delay).await;
                 // If one permit is lost, the others still need their renewals.
-                let should_retry = node.renew(&reservation).await == Err(RenewError::Unavailable);
+                let should_retry = node.router().renew(&reservation).await == Err(RenewError::Unavailable);
                 delay = if should_retry { interval.min(PAUSE) } else { interval };
             }
         });
@@ -127,7 +127,7 @@ impl Drop for Reserved {
 }
 
 /// Gives back the permits of a call that is over at once, and keeps its request.
-pub(crate) async fn release(node: &Node, reservation: &str) {
+pub(crate) async fn release(node: &Node, reservation: &Reservation) {
     settle(node, reservation, (&[], Vec::new()), 1).await;
 }
 
@@ -147,12 +147,17 @@ pub(crate) fn price(usage: Usage, prices: Prices) -> u64 {
 }
 
 /// Settles a reservation at `costs`, or as near as its limits allow.
-async fn settle(node: &Node, reservation: &str, (reserved, mut costs): (&[UnitCost], Vec<UnitCost>), requests: u64) {
+async fn settle(
+    node: &Node,
+    reservation: &Reservation,
+    (reserved, mut costs): (&[UnitCost], Vec<UnitCost>),
+    requests: u64,
+) {
     let mut pause = PAUSE;
     let mut attempts = 0;
     while attempts < ATTEMPTS {
-        match node.settle(reservation, Costs::new(Some(requests), &costs)).await {
-            Ok(_) | Err(SettleReservationError::AlreadySettled) => return,
+        match node.router().settle_own(reservation, Costs::new(Some(requests), &costs)).await {
+            Ok(()) | Err(SettleReservationError::AlreadySettled) => return,
             Err(SettleReservationError::Unavailable) => {
                 attempts += 1;
                 tokio::time::sleep(pause).await;
@@ -167,7 +172,7 @@ async fn settle(node: &Node, reservation: &str, (reserved, mut costs): (&[UnitCo
             }
             Err(error) => {
                 tracing::warn!(%error, "a call to a provider counts as estimated: its cost cannot be settled");
-                drop(node.settle(reservation, Costs::new(None, &[])).await);
+                drop(node.router().settle_own(reservation, Costs::new(None, &[])).await);
                 return;
             }
         }

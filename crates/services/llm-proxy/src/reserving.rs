@@ -103,7 +103,8 @@ impl Caller {
         }
 
         let node = self.gateway.node();
-        let reservation = (!verdict.limits.is_empty()).then(|| node.reservation(&verdict, costs_of(&request)));
+        let reservation =
+            (!verdict.limits.is_empty()).then(|| verdict.reservation(self.entropy.bits(), costs_of(&request)));
         let of_provider = verdict.limits.iter().filter(|decided| decided.limit.name.provider().is_some());
         let left = of_provider.map(|decided| (Arc::clone(&decided.limit), decided.status.remaining)).collect();
         let unsettled = Arc::clone(&self.unsettled);

@@ -141,7 +141,9 @@ impl Sharing {
     }
 
     fn owner(&self, identity: u128) -> NodeId {
-        owner_among(self.node.alive_nodes(), identity).unwrap_or_else(|| self.node.number())
+        let nodes = self.node.alive_nodes();
+        if nodes.len() == 1 { nodes.first().copied() } else { owner_among(nodes, identity) }
+            .unwrap_or_else(|| self.node.number())
     }
 
     /// Returns a test that is true until the node dies or starts anew, and so forgets what it was asked.
@@ -183,7 +185,7 @@ impl Sharing {
         let is_alive = |node| self.node.alive_nodes().contains(&node);
         while Instant::now() < deadline {
             // The call stays with its owner while that lives: a node that has come since knows nothing of it.
-            if !is_alive(owner) {
+            if owner != me && !is_alive(owner) {
                 owner = self.owner(identity);
             }
             let left = deadline.saturating_duration_since(Instant::now());

@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use reqwest::Response;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tollgate_llm::{CallFailure, EventMeter, EventSplitter, Prices, Usage, WireForm};
 
 use crate::attempt::Sent;
+use crate::provider_client::{Response, next_chunk};
 use crate::redaction::CallKey;
 use crate::trace::Trace;
 
@@ -44,7 +44,7 @@ impl Streamed {
         loop {
             let until = self.deadline.min(Instant::now() + IDLE);
             let part = tokio::select! {
-                part = timeout_at(until, self.response.chunk()) => part,
+                part = timeout_at(until, next_chunk(&mut self.response)) => part,
                 _ = self.stopping.wait_for(|stopping| *stopping) => return Err("the node stops".to_owned()),
             };
             let part = match part {
