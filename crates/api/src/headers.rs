@@ -113,9 +113,13 @@ fn push_string(value: &mut String, text: &str) {
     value.push('"');
 }
 
+#[inline(always)]
 fn push_parameter(value: &mut String, key: &str, number: u64) {
     let number = number.min(MAX_STRUCTURED_INTEGER);
-    value.extend([";", key, "=", itoa::Buffer::new().format(number)]);
+    value.push(';');
+    value.push_str(key);
+    value.push('=');
+    value.push_str(itoa::Buffer::new().format(number));
 }
 
 #[cfg(test)]

@@ -88,6 +88,7 @@ impl Pace {
     }
 
     /// GCRA's emission interval T in nanoseconds, rounded up; at least 1.
+    #[inline]
     pub fn interval_ns(self) -> i64 {
         if self.ticks_per_ns == 1 {
             return self.ticks_per_unit;
@@ -106,11 +107,13 @@ impl Pace {
     }
 
     /// The first whole nanosecond at or after an instant of the axis.
+    #[inline]
     pub(crate) fn at(self, ticks: Ticks) -> ShardTime {
         ShardTime::from_nanos(self.ceil_ns(ticks))
     }
 
     /// A span of the axis in nanoseconds, rounded up.
+    #[inline]
     pub(crate) fn ceil_ns(self, ticks: Ticks) -> i64 {
         let per_ns = i128::from(self.ticks_per_ns);
         let ns = if per_ns == 1 { ticks } else { ticks.div_euclid(per_ns) + i128::from(ticks.rem_euclid(per_ns) != 0) };
@@ -118,6 +121,7 @@ impl Pace {
     }
 
     /// Length of `units` on the axis, at most [`MAX_SPAN_NS`] × 2 (a debt beyond that is not told apart).
+    #[inline]
     pub(crate) fn span(self, units: u64) -> Ticks {
         let span = i128::from(self.ticks_per_unit) * i128::from(units);
         debug_assert!(span >= 0, "{units} units take {span} ticks");
@@ -125,16 +129,19 @@ impl Pace {
     }
 
     /// The end of the interval that `units` would take now.
+    #[inline]
     pub(crate) fn end(self, arrival: Ticks, now: Ticks, units: u64) -> Ticks {
         arrival.max(now) + self.span(units)
     }
 
     /// Nanoseconds until the interval that ends at `end` fits, rounded up; 0 when it fits now.
+    #[inline]
     pub(crate) fn wait_ns(self, end: Ticks, now: Ticks) -> i64 {
         self.ceil_ns((end - now - self.tolerance()).max(0))
     }
 
     /// Whole units that are left now.
+    #[inline]
     pub(crate) fn remaining(self, arrival: Ticks, now: Ticks) -> u64 {
         let free = (self.tolerance() - (arrival.max(now) - now)).max(0);
         let units = self.units(free);
@@ -143,6 +150,7 @@ impl Pace {
     }
 
     /// Whole units that a span of the axis holds.
+    #[inline]
     pub(crate) fn units(self, span: Ticks) -> u64 {
         // A division of 64 bits is several times faster.
         match u64::try_from(span) {

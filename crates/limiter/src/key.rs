@@ -110,6 +110,7 @@ impl Key {
     }
 
     /// A key from its 128 bits; the one vacant pattern is moved aside.
+    #[inline]
     pub fn from_bits(bits: u128) -> Self {
         let bytes = bits.to_le_bytes();
         let (low, high) = bytes.split_at(8);

@@ -15,6 +15,7 @@ mod resets;
 mod reshaping;
 mod shares;
 mod spending;
+mod warm;
 mod window_uses;
 mod windowed;
 

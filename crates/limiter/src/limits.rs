@@ -33,10 +33,31 @@ pub struct Limits {
 /// What is derived from one version of the limits when it is first needed. No result depends on when that is.
 #[derive(Debug, Default)]
 struct Compiled {
-    listed: OnceLock<Vec<(LimitId, Arc<Limit>)>>,
+    listed: OnceLock<Vec<Listed>>,
     has_shared: OnceLock<bool>,
     requests: AtomicU32,
     index: OnceLock<Index>,
+}
+
+#[derive(Debug)]
+struct Listed {
+    id: LimitId,
+    limit: Arc<Limit>,
+    /// For a limit without `by`, the first prefix that it has matched, and the key for that.
+    only_key: OnceLock<(String, Key)>,
+}
+
+impl Listed {
+    #[inline]
+    fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str> + Copy) -> Key {
+        if self.limit.by.is_empty() {
+            let (known, key) = self.only_key.get_or_init(|| (prefix.to_owned(), self.limit.key(prefix, |_| None)));
+            if known == prefix {
+                return *key;
+            }
+        }
+        self.limit.key(prefix, label)
+    }
 }
 
 /// A limit that a request meets, and the bucket of it.
@@ -155,12 +176,14 @@ impl Limits {
         costs: Costs<'a>,
         label: impl Fn(&str) -> Option<&'a str> + Copy + 'a,
     ) -> impl Iterator<Item = (BucketId, &'a Arc<Limit>, u64)> + 'a {
-        let listed = self.compiled.listed.get_or_init(|| self.by_name.values().cloned().collect());
+        let listed = self.compiled.listed.get_or_init(|| {
+            self.iter().map(|(id, limit)| Listed { id, limit: Arc::clone(limit), only_key: OnceLock::new() }).collect()
+        });
         self.candidates(prefix, &label).into_iter().filter_map(move |place| {
-            let (id, limit) = &listed[place as usize];
+            let listed @ Listed { id, limit, .. } = &listed[place as usize];
             let cost = costs.of(&limit.unit).filter(|_| limit.meets(prefix, label))?;
             let cost = if Planted::EveryUnitIsRequests.is_made() { costs.requests() } else { cost };
-            let bucket = BucketId::new(*id, limit.key(prefix, label));
+            let bucket = BucketId::new(*id, listed.key(prefix, label));
             Some((bucket, limit, cost))
         })
     }

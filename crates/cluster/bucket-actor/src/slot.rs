@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use ractor::ActorId;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime};
 use tollgate_peers::environment::Event;
 use tollgate_peers::groups::ShardState;
 use tollgate_peers::shard::reply::Reply;
@@ -161,6 +161,14 @@ impl Deciding<'_> {
     #[inline]
     pub fn fetch(&self, bucket: BucketId) {
         self.shard.fetch(bucket);
+    }
+
+    /// See [`Shard::admit_warm`].
+    #[inline]
+    pub fn admit_warm(&mut self, mode: DecisionMode, bucket: BucketId, cost: u64) -> Option<BucketStatus> {
+        let status = self.shard.admit_warm(mode, &self.state, self.now, bucket, cost)?;
+        self.left.decided += usize::from(mode != DecisionMode::Checked);
+        Some(status)
     }
 
     /// See [`Shard::decide_directly`].

@@ -252,18 +252,24 @@ impl<'a> Decisions<'a> {
         let needs_ttl = self.parts.is_some() || !request.inline.is_empty();
         let ttl_ns = if needs_ttl { ttl_ns(buckets.iter().map(|bucket| &**bucket.limit), request.reserve) } else { 0 };
         let mut decide_one = |mode, resolved: &Resolved<'_>, verdict: &mut LimitVerdict<_>| {
+            let shard = shards.get(verdict.shard)?;
+            if self.parts.is_none()
+                && let Some(status) = shard.admit_warm(mode, resolved.bucket, resolved.cost)
+            {
+                (verdict.allowed, verdict.status) = (true, status);
+                return Some(true);
+            }
             let origin = AcquireOrigin { base: resolved.base, tenant: request.tenant };
-            (verdict.allowed, verdict.status) =
-                match &shards.get(verdict.shard)?.decide(mode, &input(request, resolved, ttl_ns), origin) {
-                    Decision::Admitted(status, receipt) => {
-                        if let Some(parts) = self.parts.as_mut().filter(|_| receipt.units > 0) {
-                            parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
-                        }
-                        (true, *status)
+            (verdict.allowed, verdict.status) = match &shard.decide(mode, &input(request, resolved, ttl_ns), origin) {
+                Decision::Admitted(status, receipt) => {
+                    if let Some(parts) = self.parts.as_mut().filter(|_| receipt.units > 0) {
+                        parts.push(Part::new(*receipt, resolved.limit, receipt.taken(), ttl_ns));
                     }
-                    Decision::Denied(status) => (false, *status),
-                    Decision::Wait(_) | Decision::Refused(_) => return None,
-                };
+                    (true, *status)
+                }
+                Decision::Denied(status) => (false, *status),
+                Decision::Wait(_) | Decision::Refused(_) => return None,
+            };
             Some(verdict.allowed || resolved.limit.shadow)
         };
 

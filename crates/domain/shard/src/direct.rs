@@ -1,6 +1,6 @@
 //! Decisions for a caller that has the shard at hand, and needs no waiter and no effect.
 
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Decision, DecisionMode, ShardTime, State};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime, State};
 
 use crate::holds::HoldKind;
 use crate::leading::Leading;
@@ -27,6 +27,24 @@ impl<W: Waiter> Shard<W> {
     pub fn fetch(&self, bucket: BucketId) {
         if let Phase::Leading(leader) = &self.phase {
             leader.fetch(std::iter::once(bucket));
+        }
+    }
+
+    /// See [`Leader::admit_warm`](tollgate_limiter::Leader::admit_warm).
+    #[inline]
+    pub fn admit_warm(
+        &mut self,
+        mode: DecisionMode,
+        state: &State,
+        now: ShardTime,
+        bucket: BucketId,
+        cost: u64,
+    ) -> Option<BucketStatus> {
+        match &mut self.phase {
+            Phase::Leading(leader) if self.waiting.is_empty_at(bucket) => {
+                leader.admit_warm(mode, state, now, bucket, cost)
+            }
+            _ => None,
         }
     }
 

@@ -41,7 +41,25 @@ impl Arrivals {
         }
     }
 
+    /// Replaces the arrival of a bucket that has an entry by what `next` makes of it, and returns that.
+    #[inline]
+    pub(super) fn update(&mut self, pace: Pace, key: Key, next: impl FnOnce(Ticks) -> Option<Ticks>) -> Option<Ticks> {
+        let whole = self.whole.get_mut(key)?;
+        let earlier = if self.earlier.is_empty() { 0 } else { self.earlier.get(key).copied().unwrap_or(0) };
+        let before = pace.ticks(*whole) - Ticks::from(earlier);
+        let after = next(before)?;
+        if after != before {
+            if earlier == 0 && Self::is_whole(pace, after) {
+                *whole = pace.at(after);
+            } else {
+                self.set(pace, key, after);
+            }
+        }
+        Some(after)
+    }
+
     /// True if the bucket's arrival is a whole nanosecond, so that nothing is lost where only those are kept.
+    #[inline]
     pub(super) fn is_whole(pace: Pace, arrival: Ticks) -> bool {
         pace.ticks(pace.at(arrival)) == arrival
     }

@@ -133,7 +133,7 @@ impl DecisionContext<'_> {
     fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, is_new: bool) -> bool {
         // Most are far within the horizon, and nothing else is looked at.
         let bucket = self.ask.bucket;
-        if self.horizon.since(end) >= most_a_grant_ns(pace, self.options.commit_ns) / 2 {
+        if is_far_within(self.horizon, pace, end, self.options.commit_ns) {
             return true;
         }
 
@@ -201,10 +201,11 @@ pub(super) fn is_spare(arrival: ShardTime, start: ShardTime, now: ShardTime) -> 
     arrival.max(start) <= now || arrival == start
 }
 
-/// Longest span of a grant for a bucket that spends as fast as it refills: so much is computed without a division. One that spends faster
-/// is granted more, and asks for it when this little is left of the horizon.
-fn most_a_grant_ns(pace: Pace, commit_ns: i64) -> i64 {
-    commit_ns.saturating_mul(COMMITS_PER_GRANT).max(pace.interval_ns())
+/// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers half of the grant of a bucket
+/// that spends as fast as it refills.
+#[inline]
+pub(super) fn is_far_within(horizon: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64) -> bool {
+    horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT).max(pace.interval_ns()) / 2
 }
 
 /// Number of units that a single grant holds: what the bucket earns in 20 commits, at least one, at most a tenth of its burst.

@@ -184,6 +184,7 @@ impl PendingGrants {
     }
 
     /// True if the bucket is to be reset, and that has not committed.
+    #[inline]
     pub(super) fn is_resetting(&self, bucket: BucketId) -> bool {
         self.grants.reset.contains(&bucket) || self.resets_in_flight.contains(&bucket)
     }

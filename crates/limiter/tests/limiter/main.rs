@@ -17,3 +17,4 @@ mod settlements;
 mod shard;
 mod slices;
 mod takeover;
+mod warm;

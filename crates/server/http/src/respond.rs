@@ -41,8 +41,11 @@ impl FullResponse {
     }
 
     /// Begins a header, whose value is appended to the result.
+    #[inline]
     pub(crate) fn header(&mut self, name: &str) -> &mut String {
-        self.headers.extend(["\r\n", name, ": "]);
+        self.headers.push_str("\r\n");
+        self.headers.push_str(name);
+        self.headers.push_str(": ");
         &mut self.headers
     }
 
