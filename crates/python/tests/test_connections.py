@@ -16,6 +16,7 @@ from bad_servers import serving
 from processes import PATIENCE, Node, wait_until
 
 from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded
+from tollgate._connection import _connect
 from tollgate._http_request import Origin
 from tollgate.models import LimitDocument
 
@@ -168,3 +169,33 @@ def test_the_pool_is_bounded_and_ends_with_its_event_loop(echo: Echo, monkeypatc
     for _ in range(2):
         asyncio.run(main())
         wait_until("all connections are closed", lambda: not echo.open_connections())
+
+
+@pytest.mark.parametrize("iterations", range(1, 12))
+def test_a_cancellation_while_connecting_is_not_lost(echo: Echo, iterations: int) -> None:
+    async def main() -> None:
+        async with AsyncClient(echo.url, discover=False) as client:
+            task = asyncio.create_task(client.acquire("stall"))
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            task.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await task
+            await asyncio.to_thread(wait_until, "the connection is closed", lambda: not echo.open_connections())
+
+    asyncio.run(main())
+
+
+def test_a_silent_address_leaves_time_for_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+    timeouts: list[float] = []
+
+    def time_out(_: object, timeout: float) -> None:
+        timeouts.append(timeout)
+        raise TimeoutError
+
+    monkeypatch.setattr("socket.getaddrinfo", lambda *_, **__: [(("127.0.0.1", 80),)] * 3)
+    monkeypatch.setattr("socket.create_connection", time_out)
+    monkeypatch.setattr("tollgate._connection.monotonic", lambda: sum(timeouts))
+    with pytest.raises(TimeoutError):
+        _connect(Origin("http://node.test", {}), 3.0)
+    assert timeouts == [1.0, 1.0, 1.0]

@@ -46,19 +46,24 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if is_name(origin.host) and isinstance(loop, asyncio.BaseEventLoop):
             options["happy_eyeballs_delay"] = HAPPY_EYEBALLS_DELAY
 
-        connecting = loop.create_connection(lambda: connection, origin.host, origin.port, **options)
+        connecting = loop.create_task(loop.create_connection(lambda: connection, origin.host, origin.port, **options))
         try:
-            await asyncio.wait_for(connecting, until - monotonic())
-        except asyncio.TimeoutError:
-            raise TimeoutError("timed out") from None
+            # Before Python 3.12, `wait_for` swallows a cancellation that coincides with the result.
+            await asyncio.wait([connecting], timeout=until - monotonic())
+        except asyncio.CancelledError:
+            if not connecting.cancel() and not connecting.cancelled() and connecting.exception() is None:
+                connection.close()
+            raise
+        if connecting.cancel():
+            raise TimeoutError("timed out")
+        connecting.result()
+        if not connection.is_reusable:
+            raise ProtocolError("the server disconnected")
         return connection
 
     def request(self, path: str, content: bytes, until: float) -> asyncio.Future[Union[Reply, Exception]]:
         """Sends a request. The result is its response, `TimeoutError` at the deadline, or the connection's error."""
         waiter = self._waiter = self._loop.create_future()
-        if not self.is_reusable:
-            self._fail(ProtocolError("the server disconnected"))
-            return waiter
         self.is_reusable, self._parser, self._until = False, None, until
         # One timer serves consecutive requests: it moves to the current deadline when it fires.
         if until < self._timer_at:

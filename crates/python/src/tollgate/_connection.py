@@ -101,13 +101,13 @@ def _wait(poll: Callable[[float], object], until: float) -> None:
 
 
 def _connect(origin: Origin, until: float) -> socket.socket:
-    """Connects to the first address of a host that accepts. All addresses share the deadline."""
+    """Connects to the first address of a host that accepts. Each address has an equal share of the time left."""
     *others, last = (
         str(found[-1][0]) for found in socket.getaddrinfo(origin.host, origin.port, type=socket.SOCK_STREAM)
     )
-    for address in others:
+    for tried, address in enumerate(others):
         with contextlib.suppress(OSError):
-            return socket.create_connection((address, origin.port), _left(until))
+            return socket.create_connection((address, origin.port), _left(until) / (len(others) + 1 - tried))
     return socket.create_connection((last, origin.port), _left(until))
 
 

@@ -293,7 +293,7 @@ def _refusal(node: str, reply: Reply) -> TollgateError:
         return _unexpected(node, reply, error)
     retry_after = reply.headers.get("retry-after", "")
     kind = NotServed if reply.status >= 500 else Refused
-    return kind(reply.status, detail, name, float(retry_after) if retry_after.isdigit() else 0.0)
+    return kind(reply.status, detail, name, float(retry_after) if retry_after.isdecimal() else 0.0)
 
 
 def _unexpected(node: str, reply: Reply, problem: Exception) -> TollgateError:
