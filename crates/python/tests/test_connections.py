@@ -10,12 +10,13 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable
+from unittest import mock
 
 import pytest
 from bad_servers import serving
 from processes import PATIENCE, Node, wait_until
 
-from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded
+from tollgate import AsyncClient, Client, ConnectionLost, DeadlineExceeded, NotServed
 from tollgate._connection import _connect
 from tollgate._http_request import Origin
 from tollgate.models import LimitDocument
@@ -46,6 +47,8 @@ class Echo:
                 body, fault = fields % request.get("cost", 1), request["endpoint"]
                 data = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
                 faults = {"drop": b"", "stall": data[:70], "twice": data * 2, "eof": b"HTTP/1.0 200 OK\r\n\r\n" + body}
+                if fault == "busy" and len(self.heads) < 3:
+                    data = b'HTTP/1.1 503 Busy\r\ncontent-length: 13\r\n\r\n{"detail":""}'
                 connection.sendall(faults.get(fault, data))
                 if fault == "stall":
                     self.stalled.set()
@@ -126,6 +129,28 @@ def test_a_request_that_fails_on_a_reused_connection_is_not_resent(
     assert acquire("a", cost=7).remaining == 7
     wait_until("the first connection is closed", lambda: echo.open_connections() == 1)
     assert len(echo.heads) == 3
+
+
+@pytest.mark.parametrize("attempts", [1, 2, 3])
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_the_first_attempt_of_a_routine_acquire_counts_once(echo: Echo, kind: Any, attempts: int) -> None:
+    client = kind(echo.url, discover=False, timeout=PATIENCE, attempts=attempts)
+    with contextlib.ExitStack() as stack:
+        if attempts < 3:
+            stack.enter_context(pytest.raises(NotServed))
+        if kind is Client:
+            assert stack.enter_context(client).acquire("busy")
+        else:
+            assert asyncio.run(client.acquire("busy"))
+    assert len(echo.heads) == attempts
+
+
+def test_a_replaced_send_sees_every_acquire(echo: Echo) -> None:
+    with Client(echo.url, discover=False) as client, mock.patch.object(client, "send") as send:
+        assert client.acquire("e") is send.return_value
+    with mock.patch.object(AsyncClient, "send") as send:
+        assert asyncio.run(AsyncClient(echo.url, discover=False).acquire("e")) is send.return_value
+    assert not echo.heads
 
 
 def test_the_decisions_of_a_node_need_no_general_parser(

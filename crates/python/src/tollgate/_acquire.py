@@ -1,12 +1,13 @@
 """Builds an acquire and reads its response, with the results of the generic code at a fraction of its cost.
 
-Both functions bypass the constructors of frozen dataclasses, which make one call per field.
+It bypasses the constructors of frozen dataclasses, which make one call per field.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import json
+from collections.abc import Mapping
 from typing import Any, Optional, cast
 
 from tollgate import calls
@@ -19,6 +20,7 @@ from tollgate.models import AcquireAnswer, AcquireRequest, LimitAnswer
 #: Headers of a decision that a service can pass on to its client.
 DECISION_HEADERS = frozenset(("ratelimit", "ratelimit-policy", "retry-after"))
 
+ACQUIRE_PATH = calls.acquire("").path
 _CALL = vars(calls.acquire(""))
 _OPTIONS = frozenset(field.name for field in dataclasses.fields(AcquireRequest))
 #: The fields of a plain admission, in a node's order.
@@ -38,12 +40,22 @@ def acquire_call(
     endpoint: str, labels: Any, options: dict[str, Any], fallback: Optional[Policy] = None
 ) -> Call[AcquireAnswer]:
     """The result of `calls.acquire`, with the policy of a middleware."""
+    return call_with_body(acquire_body(endpoint, labels, options), fallback)
+
+
+def acquire_body(endpoint: str, labels: Any, options: dict[str, Any]) -> dict[str, Any]:
+    """The body of `calls.acquire`."""
     body = {"endpoint": endpoint} if labels is None else {"endpoint": endpoint, "labels": text_labels(labels)}
     for name in options:
         if name not in _OPTIONS:
             raise TypeError(f"acquire() got an unexpected keyword argument {name!r}")
         if options[name] is not None:
             body[name] = options[name]
+    return body
+
+
+def call_with_body(body: Mapping[str, Any], fallback: Optional[Policy] = None) -> Call[AcquireAnswer]:
+    """The acquire that sends an `acquire_body`."""
     fields = _CALL.copy()
     fields["body"], fields["fallback"] = body, fallback
     call: Call[AcquireAnswer] = _new(Call)

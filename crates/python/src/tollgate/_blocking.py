@@ -7,7 +7,7 @@ import os
 import ssl
 import time
 import weakref
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from typing import TypeVar, cast
 
 import httpx
@@ -17,7 +17,7 @@ from tollgate._deadline_transport import DeadlineTransport
 from tollgate._exchange import connection_failed, failure, is_event_stream
 from tollgate._http_request import Origin
 from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
-from tollgate._steps import Attempt, DirectAttempt, Outcome, Pause, Reply, Step
+from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE
 
 T = TypeVar("T")
@@ -53,26 +53,27 @@ class BlockingDriver:
             except StopIteration as end:
                 return cast(T, end.value)
             if isinstance(step, DirectAttempt):
-                outcome = self._direct(step)
+                outcome = self.direct(step.node, step.path, step.headers, step.content, step.until)
             elif isinstance(step, Pause):
                 time.sleep(step.seconds)
             else:
                 outcome = self._attempt(step)
 
-    def _direct(self, attempt: DirectAttempt) -> Outcome:
-        route = attempt.node, attempt.path
+    def direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
+        """Carries out a `DirectAttempt`, given by its fields."""
+        route = node, path
         connection = self._idle.take(route)
         if connection is None:
             try:
                 connection = Connection(
-                    Origin(attempt.node, attempt.headers), self._tls, attempt.connect_until(time.monotonic())
+                    Origin(node, headers), self._tls, min(until, time.monotonic() + CONNECT_DEADLINE)
                 )
             except OSError as error:
-                return connection_failed(attempt.node, error)
+                return connection_failed(node, error)
         try:
-            return connection.request(attempt.path, attempt.content, attempt.until)
+            return connection.request(path, content, until)
         except OSError as error:
-            return failure(attempt.node, error)
+            return failure(node, error)
         finally:
             self._idle.put(route, connection)
 

@@ -133,6 +133,10 @@ class ClusterView:
         """Keeps the map until its normal refresh."""
         self._is_suspect = False
 
+    def is_current(self, key: Hashable, shard: int) -> bool:
+        """True if a decision by this shard would not change the view. It needs no lock."""
+        return self._recent.get(key) == shard and not self._avoided and not self._down
+
     def learn_shard(self, key: Hashable, shard: int) -> None:
         """Caches the shard of a request."""
         if len(self._recent) >= GENERATION and key not in self._recent:

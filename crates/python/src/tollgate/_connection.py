@@ -82,7 +82,10 @@ class Connection:
     def _receive(self, until: float) -> bytes:
         poll = self.poll
         while True:
-            _wait(poll, until)
+            # The first wait is inlined, because it is nearly always the only one.
+            left_ms = (until - monotonic()) * 1000
+            if not (0 < left_ms < MAX_POLL_MS and poll(left_ms)):
+                _wait(poll, until)
             try:
                 return self._socket.recv(READ_SIZE)
             except (BlockingIOError, ssl.SSLWantReadError):

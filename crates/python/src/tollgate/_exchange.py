@@ -2,6 +2,9 @@
 
 `Exchange.run` is a generator: it yields the next step, an `Attempt` or a `Pause`, receives its outcome, and returns the
 answer. `Client` and `AsyncClient` only execute these steps, one blocking, the other not.
+
+Most acquires end with their first attempt, and the generator would be a large part of their cost. A client makes that
+attempt between `plan_acquire` and `accept`, and continues with `resume` only if it fails.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ import httpcore
 import httpx
 
 from tollgate import calls
-from tollgate._acquire import read_decision
+from tollgate._acquire import call_with_body, read_decision
 from tollgate._call import Call, Policy
 from tollgate._cluster_view import ClusterView
 from tollgate._decider import Decider
@@ -46,6 +49,9 @@ T = TypeVar("T")
 
 #: Bytes per second at which a body is sent at least: the deadline of a call is later by the time that this takes.
 UPLOAD_RATE = 1 << 20
+
+#: A call that is ready to be sent: the nodes in the order to try, the content, the deadline, and its key in the view.
+Plan = tuple[list[str], Optional[bytes], float, Optional[Hashable]]
 
 
 @dataclass(frozen=True)
@@ -149,6 +155,36 @@ class Exchange:
             return self._decider.settlements.renew(call.body or {}, steps)
         return steps
 
+    def is_routine(self, body: Mapping[str, Any]) -> bool:
+        """True if an acquire can use `plan_acquire`: it has no fallback, does not queue, and no refresh is due."""
+        settings = self._settings
+        return not (settings.fallback or "wait_ms" in body or (settings.discovers and self._view.is_due(self._clock())))
+
+    def plan_acquire(self, body: Mapping[str, Any]) -> Plan:
+        """Starts a routine acquire. The caller sends it to the first node of the plan."""
+        content, key, now = dumps_body(body), _key(body), self._clock()
+        with self._lock:
+            self._budget.earn()
+            return self._view.plan(key, now), content, now + self._settings.timeout + len(content) / UPLOAD_RATE, key
+
+    def accept(self, node: str, key: Optional[Hashable], outcome: Outcome) -> Optional[AcquireAnswer]:
+        """The decision in the outcome of a first attempt. If there is none, nothing is recorded."""
+        if type(outcome) is not Reply or outcome.status not in (200, 429):
+            return None
+        try:
+            answer = read_decision(outcome)
+        except ValueError:
+            return None
+        if answer.limits and self._view.is_current(key, answer.limits[0].shard):
+            self._decider.reached()
+        else:
+            self._learn(node, key, answer)
+        return answer
+
+    def resume(self, body: Mapping[str, Any], plan: Plan, outcome: Outcome) -> Generator[Step, Outcome, AcquireAnswer]:
+        """Continues an acquire after an outcome that `accept` did not take."""
+        return self._attempts(call_with_body(body), plan, outcome)
+
     def refresh(self, call: Call[Any]) -> Generator[Step, Outcome, None]:
         """Makes one of the `due_refreshes`. If it fails, the view stays as it is until a later request tries again."""
         try:
@@ -188,16 +224,20 @@ class Exchange:
         allowance = call.allowance_ms / 1000 + len(content or b"") / UPLOAD_RATE
         now = self._clock()
         until = min(now + self._settings.timeout, began + self._settings.failover_timeout) + allowance
-        key = _key(call) if call.decides else None
+        key = _key(call.body or {}) if call.decides else None
         with self._lock:
             self._budget.earn()
             nodes = self._view.plan(key, now)
+        outcome = yield self._attempt(call, content, nodes[0], until)
+        return (yield from self._attempts(call, (nodes, content, until, key), outcome))
 
+    def _attempts(self, call: Call[T], plan: Plan, outcome: Outcome) -> Generator[Step, Outcome, T]:
+        """Handles the outcome of the first attempt, and makes any further ones."""
+        nodes, content, until, key = plan
+        node = nodes[0]
         attempt = tried = 1
         unserved: Optional[NotServed] = None
         while True:
-            node = nodes[(tried - 1) % len(nodes)]
-            outcome = yield self._attempt(call, content, node, until)
             answer = _understood(call, node, outcome) if isinstance(outcome, Reply) else cast(TollgateError, outcome)
             if not isinstance(answer, TollgateError):
                 self._learn(node, key, answer)
@@ -217,7 +257,9 @@ class Exchange:
                     raise answer
                 yield Pause(pause)
                 attempt += 1
+            node = nodes[tried % len(nodes)]
             tried += 1
+            outcome = yield self._attempt(call, content, node, until)
 
     def _attempt(self, call: Call[Any], content: Optional[bytes], node: str, until: float) -> Send:
         if DIRECT_ROUTES.get(call.path) == call.method and not call.query and call.idempotency_key is None:
@@ -249,9 +291,8 @@ class Exchange:
         return None if pause is None else asked + pause
 
 
-def _key(call: Call[Any]) -> Hashable:
+def _key(body: Mapping[str, Any]) -> Hashable:
     """Key of a request in the view: equal requests are decided by the same shard."""
-    body = call.body or {}
     return body["endpoint"], body.get("prefix"), frozenset((body.get("labels") or {}).items())
 
 

@@ -188,10 +188,14 @@ class Slices:
 
     def run(self, call: Call[T]) -> Generator[Step, Outcome, T]:
         """Makes a call as `Exchange.run` does. An acquire passes out of a slice, or may ask for one."""
+        return self.steps(call) or self._exchange.run(call)
+
+    def steps(self, call: Call[T]) -> Optional[Generator[Step, Outcome, T]]:
+        """The steps of a call that uses or requests a slice; None for any other. It counts the call as demand."""
         request = call.body or {}
         # A peek takes nothing, and a caller that asks for a slice uses it itself.
         if not self._is_on or call.path != "/v1/acquire" or call.may_retry or request.get("slice"):
-            return self._exchange.run(call)
+            return None
         passed = self.take(**request) if self.was_granted else None
         if passed is not None:
             return _done(cast(T, passed))
@@ -200,7 +204,7 @@ class Slices:
         bucket = self._bucket(request, sent)
         requests = bucket.miss(sent) if bucket else 0
         if not bucket or not requests or len(self._open) >= MAX_OPEN or _is_exiting():
-            return self._exchange.run(call)
+            return None
         return self._ask_for_slice(call, bucket, requests, sent)
 
     def _ask_for_slice(self, call: Call[T], bucket: Bucket, requests: int, sent: float) -> Generator[Step, Outcome, T]:

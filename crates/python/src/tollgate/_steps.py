@@ -42,10 +42,6 @@ class DirectAttempt:
     #: Deadline of the complete reply, by the exchange's clock.
     until: float
 
-    def connect_until(self, now: float) -> float:
-        """Deadline of a new connection."""
-        return min(self.until, now + CONNECT_DEADLINE)
-
 
 @dataclass(frozen=True)
 class Pause:

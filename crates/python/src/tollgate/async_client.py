@@ -9,13 +9,13 @@ import os
 import ssl
 import time
 import weakref
-from collections.abc import AsyncGenerator, Generator
+from collections.abc import AsyncGenerator, Generator, Mapping
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar, cast
 
 import httpx
 
 from tollgate import calls
-from tollgate._acquire import acquire_call
+from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._async_connection import AsyncConnection
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
@@ -23,7 +23,7 @@ from tollgate._exchange import connection_failed, deadline_exceeded, failure, is
 from tollgate._http_request import Origin
 from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
 from tollgate._reservation import Reserved, warn_unsettled
-from tollgate._steps import Attempt, DirectAttempt, Outcome, Pause, Reply, Step
+from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
 from tollgate.models import AcquireAnswer, BatchProgress
@@ -120,7 +120,17 @@ def _acquiring(
             passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
             if passed is not None:
                 return passed
-        return await client.send(acquire_call(endpoint, labels, others))
+
+        exchange, body = client._own_exchange(), acquire_body(endpoint, labels, others)
+        if getattr(client.send, "__func__", None) is not _SEND or not exchange.is_routine(body):
+            return await client.send(call_with_body(body))
+        if client._uses_slices and (steps := client._slices.steps(call_with_body(body))):
+            return await client._finish(steps)
+
+        nodes, content, until, key = plan = exchange.plan_acquire(body)
+        outcome = await client._direct(nodes[0], ACQUIRE_PATH, client._settings.headers, content or b"", until)
+        answer = exchange.accept(nodes[0], key, outcome)
+        return await client._finish(exchange.resume(body, plan, outcome)) if answer is None else answer
 
     return method  # type: ignore[return-value] # the same parameters, two of them by name
 
@@ -177,7 +187,7 @@ class AsyncClient(BaseClient):
             await pool.connections.aclose()
 
     async def send(self, call: Call[T]) -> T:
-        """Makes any of the `calls`; the methods below do nothing else."""
+        """Makes any of the `calls`. Each method below is equivalent to sending its call."""
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
@@ -194,28 +204,31 @@ class AsyncClient(BaseClient):
             except StopIteration as end:
                 return cast(T, end.value)
             if isinstance(step, DirectAttempt):
-                outcome = await self._direct(step)
+                outcome = await self._direct(step.node, step.path, step.headers, step.content, step.until)
             elif isinstance(step, Pause):
                 await asyncio.sleep(step.seconds)
             else:
                 outcome = await self._attempt(step)
 
-    async def _direct(self, attempt: DirectAttempt) -> Outcome:
+    async def _direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
+        """Carries out a `DirectAttempt`, given by its fields."""
         idle = (await self._pool()).idle
-        route = attempt.node, attempt.path
+        route = node, path
         connection = idle.take(route)
         if connection is None:
-            origin = Origin(attempt.node, attempt.headers)
+            origin = Origin(node, headers)
             try:
-                connection = await AsyncConnection.open(origin, self._tls, attempt.connect_until(time.monotonic()))
+                connection = await AsyncConnection.open(
+                    origin, self._tls, min(until, time.monotonic() + CONNECT_DEADLINE)
+                )
             except OSError as error:
-                return connection_failed(attempt.node, error)
+                return connection_failed(node, error)
         try:
-            reply = await connection.request(attempt.path, attempt.content, attempt.until)
+            reply = await connection.request(path, content, until)
         finally:
             # After a cancellation the response is still due, so the connection is not reusable and is closed.
             idle.put(route, connection)
-        return reply if isinstance(reply, Reply) else failure(attempt.node, reply)
+        return reply if isinstance(reply, Reply) else failure(node, reply)
 
     async def _attempt(self, attempt: Attempt) -> Outcome:
         transport = (await self._pool()).transport
@@ -404,3 +417,7 @@ class AsyncReservation(Reserved):
                 await self._client.send(settlement)
             except TollgateError as problem:
                 warn_unsettled(problem)
+
+
+# A subclass or mock that replaces `send` sees every call.
+_SEND = AsyncClient.send

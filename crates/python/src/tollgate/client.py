@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 import httpx
 
 from tollgate import calls
-from tollgate._acquire import acquire_call
+from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
 from tollgate._reservation import Reserved, warn_unsettled
@@ -48,7 +48,17 @@ def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
             passed = take(endpoint, labels=labels, **others) if others else take(endpoint, labels=labels)
             if passed is not None:
                 return passed
-        return client.send(acquire_call(endpoint, labels, others))
+
+        exchange, body = client._own_exchange(), acquire_body(endpoint, labels, others)
+        if getattr(client.send, "__func__", None) is not _SEND or not exchange.is_routine(body):
+            return client.send(call_with_body(body))
+        if client._uses_slices and (steps := client._slices.steps(call_with_body(body))):
+            return client._blocking.finish(steps)
+
+        nodes, content, until, key = plan = exchange.plan_acquire(body)
+        outcome = client._blocking.direct(nodes[0], ACQUIRE_PATH, client._settings.headers, content or b"", until)
+        answer = exchange.accept(nodes[0], key, outcome)
+        return client._blocking.finish(exchange.resume(body, plan, outcome)) if answer is None else answer
 
     return method  # type: ignore[return-value] # the same parameters, two of them by name
 
@@ -89,7 +99,7 @@ class Client(BaseClient):
         self._blocking.close()
 
     def send(self, call: Call[T]) -> T:
-        """Makes any of the `calls`; the methods below do nothing else."""
+        """Makes any of the `calls`. Each method below is equivalent to sending its call."""
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             steps = exchange.refresh(refresh)
@@ -247,3 +257,7 @@ class Reservation(Reserved):
                 self._client.send(settlement)
             except TollgateError as problem:
                 warn_unsettled(problem)
+
+
+# A subclass or mock that replaces `send` sees every call.
+_SEND = Client.send
