@@ -35,6 +35,8 @@ pub struct Call {
     /// True if carrying it out twice is the same as once, so that it may be repeated when it is
     /// unknown if it was.
     pub(crate) is_idempotent: bool,
+    /// True for `POST /v1/acquire`, which has connections of its own.
+    pub(crate) is_acquire: bool,
     /// True if the answer describes the cluster.
     pub(crate) is_of_cluster: bool,
     /// True if a 503 is what was asked for, and not a reason to ask again.
@@ -59,6 +61,7 @@ impl Call {
             idempotency_key: None,
             wait_ms: 0,
             is_idempotent: true,
+            is_acquire: false,
             is_of_cluster: false,
             reports_unavailable: false,
         }
@@ -70,7 +73,12 @@ impl Call {
     }
 
     pub(crate) fn acquire(request: &AcquireRequest<'_>) -> Self {
-        Self { wait_ms: request.wait_ms, is_idempotent: request.is_peek(), ..Self::post("acquire", request) }
+        Self {
+            wait_ms: request.wait_ms,
+            is_idempotent: request.is_peek(),
+            is_acquire: true,
+            ..Self::post("acquire", request)
+        }
     }
 
     pub(crate) fn acquire_many(request: &AcquireManyRequest<'_>) -> Self {

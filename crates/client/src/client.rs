@@ -58,7 +58,7 @@ impl Client {
             None => (http, parse_base(base_url)?),
         };
         let (base, uses_slices) = (Arc::new(base), options.slices);
-        let sender = Sender::new(http, std::slice::from_ref(&base), options)?;
+        let sender = Sender::new(http, std::slice::from_ref(&base), None, options)?;
         Ok(Self::of(Node { base, sender }, uses_slices))
     }
 

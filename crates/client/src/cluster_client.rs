@@ -71,9 +71,8 @@ impl ClusterClient {
         if seeds.is_empty() {
             return Err(Error::InvalidUrl { url: String::new(), problem: "a cluster needs one at least".to_owned() });
         }
-        let http = reqwest::Client::builder().connect_timeout(CONNECT_DEADLINE);
         let uses_slices = options.slices;
-        let sender = Sender::new(http, &seeds, options)?;
+        let sender = Sender::new(reqwest::Client::builder(), &seeds, Some(CONNECT_DEADLINE), options)?;
         Ok(Self::of(Cluster { sender, view: SharedView::new(View::new(seeds)) }, uses_slices))
     }
 }

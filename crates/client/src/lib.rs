@@ -20,6 +20,7 @@ mod client;
 mod cluster_client;
 #[cfg(feature = "cli")]
 pub mod command;
+mod direct;
 mod environment;
 mod error;
 mod local_slices;

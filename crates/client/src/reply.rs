@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::StatusCode;
-use reqwest::header::HeaderMap;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use serde::de::DeserializeOwned;
 
 use crate::Error;
@@ -20,6 +20,10 @@ pub struct Reply {
 }
 
 impl Reply {
+    pub(crate) fn new(status: StatusCode, headers: HeaderMap, body: Bytes) -> Self {
+        Self { status, retry_after: retry_after(&headers), headers, body }
+    }
+
     /// The answer of a call that is carried out or refused.
     ///
     /// # Errors
@@ -56,4 +60,10 @@ impl Reply {
         serde_json::from_slice(&self.body)
             .map_err(|error| Error::Garbled { status: self.status.as_u16(), problem: error.to_string() })
     }
+}
+
+/// Seconds only: a node never sends a date.
+fn retry_after(headers: &HeaderMap) -> Duration {
+    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    Duration::from_secs(seconds.unwrap_or(0))
 }

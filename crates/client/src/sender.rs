@@ -6,14 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::Instant;
 use tollgate_api::MAX_WAIT_MS;
 
 use crate::call::Call;
+use crate::direct::Direct;
 use crate::reply::Reply;
 use crate::retries::Retries;
 use crate::route::Route;
@@ -26,6 +28,7 @@ const LONGEST_DEADLINE: Duration = Duration::from_secs(365 * 86_400);
 #[derive(Clone, Debug)]
 pub(crate) struct Sender {
     http: reqwest::Client,
+    direct: Arc<Direct>,
     options: Arc<Options>,
     /// Deadline of a call, in place of that of `options`.
     pub(crate) deadline: Duration,
@@ -37,11 +40,24 @@ impl Sender {
     ///
     /// # Errors
     /// [`Error::Setup`].
-    pub(crate) fn new(http: ClientBuilder, nodes: &[Arc<Url>], options: Options) -> Result<Self, Error> {
+    pub(crate) fn new(
+        http: ClientBuilder,
+        nodes: &[Arc<Url>],
+        connect_timeout: Option<Duration>,
+        options: Options,
+    ) -> Result<Self, Error> {
         // A proxy would look for the node on its own machine, and see the token.
-        let http = if nodes.iter().any(|node| is_on_this_machine(node)) { http.no_proxy() } else { http };
+        let uses_proxies = !nodes.iter().any(|node| is_on_this_machine(node));
+        let headers = credential(&options)?;
+        let direct = Direct::new(headers.clone(), uses_proxies.then(Matcher::from_system), connect_timeout);
+
+        let http = if uses_proxies { http } else { http.no_proxy() };
+        let http = match connect_timeout {
+            Some(timeout) => http.connect_timeout(timeout),
+            None => http,
+        };
         let speaks_tls = nodes.iter().any(|node| node.scheme() == "https");
-        let http = http.default_headers(credential(&options)?).redirect(Policy::none());
+        let http = http.default_headers(headers).redirect(Policy::none());
         let http = match &options.ca_file {
             Some(file) if speaks_tls => http.tls_certs_only(authorities(file)?),
             None if speaks_tls => http,
@@ -51,6 +67,7 @@ impl Sender {
         let http = http.build();
         Ok(Self {
             http: http.map_err(|error| Error::Setup { problem: root_cause(&error) })?,
+            direct: Arc::new(direct),
             deadline: options.deadline,
             options: Arc::new(options),
             retries: Arc::new(Mutex::new(Retries::new(fastrand::Rng::new()))),
@@ -88,7 +105,7 @@ impl Sender {
         let mut attempt = 1;
         let mut unserved = None;
         loop {
-            let outcome = self.attempt(node, call).await;
+            let outcome = self.attempt(node, call, until).await;
             route.observe(node, &outcome);
 
             // Nothing was sent, and to go to another node puts no load on the one that cannot be reached.
@@ -120,7 +137,14 @@ impl Sender {
         self.deadline.min(LONGEST_DEADLINE) + queueing
     }
 
-    async fn attempt(&self, node: &Url, call: &Call) -> Result<Reply, Error> {
+    async fn attempt(&self, node: &Arc<Url>, call: &Call, until: Instant) -> Result<Reply, Error> {
+        match self.direct.attempt(node, call, until).await? {
+            Some(reply) => Ok(reply),
+            None => self.attempt_with_reqwest(node, call).await,
+        }
+    }
+
+    async fn attempt_with_reqwest(&self, node: &Url, call: &Call) -> Result<Reply, Error> {
         let builder = self.http.request(call.method.clone(), url(node, call)?);
         let response = with_body(builder, call).send().await.map_err(|error| failure(node, &error))?;
         read(response).await.map_err(|error| failure(node, &error))
@@ -183,12 +207,12 @@ pub(crate) fn socket_base(socket: &str) -> Result<Url, Error> {
     parse_base(&format!("http://localhost#{socket}"))
 }
 
-fn address(node: &Url) -> String {
+pub(crate) fn address(node: &Url) -> String {
     let socket = node.fragment().filter(|fragment| fragment.starts_with("unix:"));
     socket.unwrap_or(node.as_str().trim_end_matches('/')).to_owned()
 }
 
-fn url(node: &Url, call: &Call) -> Result<Url, Error> {
+pub(crate) fn url(node: &Url, call: &Call) -> Result<Url, Error> {
     let is_lost = |segment: &&String| ["", ".", ".."].contains(&segment.as_str());
     if let Some(name) = call.path.iter().find(is_lost) {
         return Err(Error::InvalidName { name: name.clone() });
@@ -221,13 +245,7 @@ fn with_body(builder: RequestBuilder, call: &Call) -> RequestBuilder {
 
 async fn read(mut response: Response) -> Result<Reply, reqwest::Error> {
     let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
-    Ok(Reply { status, retry_after: retry_after(&headers), headers, body: response.bytes().await? })
-}
-
-/// Seconds only: a node never sends a date.
-fn retry_after(headers: &HeaderMap) -> Duration {
-    let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(0))
+    Ok(Reply::new(status, headers, response.bytes().await?))
 }
 
 /// The pause that the node asks for before `call` is tried again; `None` if it is not to be.
@@ -255,8 +273,8 @@ fn least_pause(call: &Call, outcome: &Result<Reply, Error>) -> Option<Duration> 
 
 /// The innermost reason, which is what the system said; those round it only say that a request
 /// failed.
-fn root_cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn StdError = error;
+pub(crate) fn root_cause(error: &dyn StdError) -> String {
+    let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
     }

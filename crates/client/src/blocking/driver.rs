@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tokio::task::coop;
 
 use crate::Error;
+use crate::direct::allow_blocking;
 
 /// A runtime on a thread of its own, which serves connections and timers. The thread ends when this is dropped.
 #[derive(Debug)]
@@ -54,7 +55,7 @@ impl Driver {
 
         // Sockets and timers of the call belong to the runtime that is entered here.
         let _entered = self.runtime.enter();
-        block_on(call)
+        block_on(allow_blocking(call))
     }
 }
 

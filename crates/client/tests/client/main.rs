@@ -5,3 +5,4 @@ mod client;
 mod cluster_client;
 #[cfg(feature = "cli")]
 mod command;
+mod connections;
