@@ -3,6 +3,7 @@
 mod busy_inline;
 mod busy_quota;
 mod clean_restarts;
+mod lasting_holds;
 mod mixed_limits;
 mod replaced_node;
 mod stage;
@@ -28,6 +29,7 @@ pub(crate) enum Story {
     CleanRestarts,
     BusyQuota,
     BusyInline,
+    LastingHolds,
 }
 
 impl Story {
@@ -41,6 +43,7 @@ impl Story {
             28 => Some(Self::CleanRestarts),
             29 | 39 => Some(Self::BusyQuota),
             38 => Some(Self::BusyInline),
+            48 => Some(Self::LastingHolds),
             _ => None,
         }
     }
@@ -55,6 +58,7 @@ impl Story {
             Self::CleanRestarts => (3, clean_restarts::run),
             Self::BusyQuota => (3, busy_quota::run),
             Self::BusyInline => (3, busy_inline::run),
+            Self::LastingHolds => (3, lasting_holds::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, founders, max_buckets, trace);

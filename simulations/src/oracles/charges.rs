@@ -112,7 +112,7 @@ fn buckets_of<'a>(limit: &'a Limit, history: &'a History, leaders: &Leaders) -> 
         }
     }
     let bucket = |(user, operations): (Option<u64>, Vec<(usize, &'a Operation)>)| {
-        let taken = operations.iter().filter_map(|(index, operation)| charge(*index, operation, leaders));
+        let taken = operations.iter().filter_map(|(index, operation)| charge(*index, operation, limit, leaders));
         let charges = taken.chain(debts(history, &operations).into_values());
         let charges = charges.map(|charge| Charge { units: units(limit, charge.units), ..charge }).collect();
         Bucket { limit, user, operations, charges }
@@ -132,14 +132,17 @@ fn user_of(limit: &Limit, operation: &Operation) -> Option<Option<u64>> {
 }
 
 /// Units that an operation may have taken from a bucket; `None` if nothing.
-fn charge(index: usize, operation: &Operation, leaders: &Leaders) -> Option<Charge> {
+fn charge(index: usize, operation: &Operation, limit: &Limit, leaders: &Leaders) -> Option<Charge> {
     let Ask::Acquire { cost, patience, .. } = operation.ask else { return None };
     let (until, comes_back) = match operation.verdict() {
         Some((received, verdict)) if verdict.allowed && !verdict.degraded => (received, false),
         // Something may have been taken, and given back, or not if a leader changed meanwhile.
         Some((received, verdict)) if !verdict.degraded && verdict.limits.len() > 1 => {
             let back = received + if operation.sent >= CALM { HELD_IN_CALM } else { HELD };
-            (back, !leaders.changed(operation.sent, back))
+
+            // A small cost may have had a lasting hold, whose refund a fault can lose.
+            let may_be_lost = operation.sent < CALM && scenario::units(limit, cost) <= limit.algorithm.capacity() / 10;
+            (back, !may_be_lost && !leaders.changed(operation.sent, back))
         }
         Some((_, verdict)) if !verdict.degraded => return None,
         _ => (operation.sent + patience + LATE, false),
