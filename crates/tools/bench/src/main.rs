@@ -2,6 +2,7 @@
 #![expect(clippy::print_stdout, reason = "a command for people prints")]
 
 mod batching;
+mod binaries;
 mod client;
 mod cluster;
 mod http;
@@ -12,6 +13,7 @@ mod llm;
 mod load;
 mod memory;
 mod nginx;
+mod page;
 mod peers;
 mod plot;
 mod process;
@@ -19,7 +21,9 @@ mod redis;
 mod report;
 mod sizing;
 mod soak;
+mod spread;
 mod tls;
+mod traffic;
 mod upstream;
 
 use anyhow::Result;

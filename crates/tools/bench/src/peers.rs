@@ -3,28 +3,20 @@
 mod chart;
 mod comparison;
 mod contender;
-mod generator;
-mod keys;
 mod publish;
-mod requests;
-mod responses;
-mod rows;
-mod servers;
-mod template;
-mod workload;
+pub(crate) mod rows;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, value_parser};
-use xtask::command::build_release;
-use xtask::prepare::{target, workspace};
+use xtask::prepare::workspace;
 
 use self::comparison::Comparison;
 use self::contender::{Contender, Setup};
 use self::rows::{ROWS, Row};
-use crate::install;
+use crate::binaries::{Binaries, existing};
 
 /// The defaults, and the minimum for a published run.
 const ROUNDS: u32 = 5;
@@ -33,15 +25,8 @@ const SECONDS: u64 = 3;
 /// Options of `cargo xtask bench peers`.
 #[derive(Args)]
 pub(crate) struct PeersArgs {
-    /// Measure this server binary instead of building one.
-    #[arg(long, value_name = "PATH")]
-    binary: Option<PathBuf>,
-    /// Use this build of the baseline commit instead of building one.
-    #[arg(long, value_name = "PATH")]
-    baseline: Option<PathBuf>,
-    /// Skip the baseline.
-    #[arg(long, conflicts_with = "baseline")]
-    no_baseline: bool,
+    #[command(flatten)]
+    binaries: Binaries,
     /// Measure the Python package in this folder instead of crates/python.
     #[arg(long, value_name = "PATH")]
     python_package: Option<PathBuf>,
@@ -85,22 +70,13 @@ impl PeersArgs {
     }
 
     fn is_complete(&self) -> bool {
-        let has_all_cells = self.selected_rows().count() == ROWS.len() && !self.no_baseline;
+        let has_all_cells = self.selected_rows().count() == ROWS.len() && !self.binaries.no_baseline;
         has_all_cells && self.rounds >= ROUNDS && self.seconds >= SECONDS
     }
 
     /// Builds and installs everything first, so that no build runs between two measurements.
     fn setup(&self) -> Result<Setup> {
-        std::fs::create_dir_all(target())?;
-        let binary = match &self.binary {
-            Some(path) => existing(path)?,
-            None => build_release().map(|()| target().join("release/tollgate"))?,
-        };
-        let baseline = match &self.baseline {
-            Some(path) => Some(existing(path)?),
-            None if self.no_baseline => None,
-            None => Some(install::baseline_binary()?),
-        };
+        let (binary, baseline) = self.binaries.prepare()?;
         let package = self.python_package.clone().unwrap_or_else(|| workspace().join("crates/python"));
         let python_sources = existing(&package.join("src"))?;
 
@@ -108,10 +84,6 @@ impl PeersArgs {
         self.selected_rows().try_for_each(|row| setup.install(row.peer))?;
         Ok(setup)
     }
-}
-
-fn existing(path: &Path) -> Result<PathBuf> {
-    path.canonicalize().with_context(|| format!("cannot find {}", path.display()))
 }
 
 fn compare(row: &'static Row, setup: &Setup, rounds: u32) -> Result<Comparison> {

@@ -1,41 +1,12 @@
 //! Reduces the samples of each row to a line of the table.
 
-use std::fmt;
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use tollgate_table::{Column, Style};
 
 use super::rows::Row;
 use crate::install::BASELINE;
-
-/// One measurement of one contender.
-#[derive(Clone, Copy)]
-pub(super) struct Sample {
-    /// Includes the denials.
-    pub(super) decisions: u64,
-    pub(super) denials: u64,
-    pub(super) cpu: Duration,
-    pub(super) elapsed: Duration,
-}
-
-impl Sample {
-    fn cpu_micros_per_decision(&self) -> f64 {
-        self.cpu.as_secs_f64() * 1e6 / self.decisions as f64
-    }
-
-    fn denied_percent(&self) -> f64 {
-        100.0 * self.denials as f64 / self.decisions as f64
-    }
-}
-
-impl fmt::Display for Sample {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (cpu, denied) = (self.cpu_micros_per_decision(), self.denied_percent());
-        let rate = self.decisions as f64 / self.elapsed.as_secs_f64();
-        write!(formatter, "{cpu:.2} µs, {rate:.0} decisions/s, {denied:.1} % denied")
-    }
-}
+use crate::spread::Spread;
+use crate::traffic::sample::Sample;
 
 /// The result of a row.
 pub(super) struct Comparison {
@@ -70,7 +41,7 @@ impl Comparison {
 
     /// Tollgate's median CPU divided by the peer's.
     pub(super) fn ratio(&self) -> f64 {
-        self.tollgate.median / self.peer.median
+        self.tollgate.cpu_micros.median / self.peer.cpu_micros.median
     }
 
     fn cells(&self) -> [String; 8] {
@@ -80,9 +51,9 @@ impl Comparison {
         [
             format!("{} (`{}`)", row.title, row.name),
             row.peer.title().to_owned(),
-            tollgate.to_string(),
-            peer.to_string(),
-            baseline.as_ref().map(Summary::to_string).unwrap_or_default(),
+            tollgate.cpu_micros.to_string(),
+            peer.cpu_micros.to_string(),
+            baseline.as_ref().map(|baseline| baseline.cpu_micros.to_string()).unwrap_or_default(),
             format!("{:.2}", self.ratio()),
             format!("≤ {:.2}, {}", row.target, if self.ratio() <= row.target { "met" } else { "missed" }),
             denied.join(" / "),
@@ -106,35 +77,24 @@ pub(super) fn table(comparisons: &[Comparison]) -> String {
     tollgate_table::render(columns, comparisons.iter().map(Comparison::cells), Style::Markdown)
 }
 
-/// A contender's CPU per decision over all rounds, in microseconds.
+/// A contender's results over all rounds.
 struct Summary {
-    min: f64,
-    median: f64,
-    max: f64,
+    cpu_micros: Spread,
     denied_percent: f64,
 }
 
 impl Summary {
     fn of(samples: &[Sample]) -> Option<Self> {
-        let mut micros: Vec<f64> = samples.iter().map(Sample::cpu_micros_per_decision).collect();
-        micros.sort_by(f64::total_cmp);
-        let (min, max, count) = (*micros.first()?, *micros.last()?, micros.len());
-        let median = f64::midpoint(micros[(count - 1) / 2], micros[count / 2]);
-        let denied_percent = samples.iter().map(Sample::denied_percent).sum::<f64>() / count as f64;
-        Some(Self { min, median, max, denied_percent })
-    }
-}
-
-impl fmt::Display for Summary {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { min, median, max, .. } = *self;
-        let decimals = usize::from(median < 100.0) + usize::from(median < 10.0);
-        write!(formatter, "{median:.decimals$} ({min:.decimals$}–{max:.decimals$})")
+        let cpu_micros = Spread::of(samples.iter().map(Sample::cpu_micros_per_decision))?;
+        let denied_percent = samples.iter().map(Sample::denied_percent).sum::<f64>() / samples.len() as f64;
+        Some(Self { cpu_micros, denied_percent })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::super::rows::ROWS;
     use super::*;
 

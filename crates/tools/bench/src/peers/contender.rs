@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use xtask::prepare::{python_limiters, workspace};
 
-use super::comparison::Sample;
 use super::rows::{Peer, Row};
-use super::workload::{Call, Workload};
-use super::{generator, servers};
 use crate::client::{PYTHON_SCRIPT, figures};
 use crate::install;
 use crate::llm::{example_provider, register_provider};
+use crate::traffic::sample::Sample;
+use crate::traffic::workload::{Call, Workload};
+use crate::traffic::{generator, servers};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Contender {

@@ -1,20 +1,20 @@
 //! The rows of the comparison: each a workload, a peer and a target.
 
-use super::keys::Users;
-use super::workload::{Algorithm, Call, Limit, Topology, Workload};
+use crate::traffic::keys::Users;
+use crate::traffic::workload::{Algorithm, Call, Limit, Topology, Workload};
 
-pub(super) struct Row {
+pub(crate) struct Row {
     /// The name for `--rows`.
-    pub(super) name: &'static str,
-    pub(super) title: &'static str,
-    pub(super) workload: Workload,
-    pub(super) peer: Peer,
+    pub(crate) name: &'static str,
+    pub(crate) title: &'static str,
+    pub(crate) workload: Workload,
+    pub(crate) peer: Peer,
     /// The highest acceptable ratio of Tollgate's CPU to the peer's.
-    pub(super) target: f64,
+    pub(crate) target: f64,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Peer {
+pub(crate) enum Peer {
     /// throttlecrab over HTTP.
     Throttlecrab,
     /// Redis without persistence, running `gcra.lua`.
@@ -32,7 +32,7 @@ pub(super) enum Peer {
 }
 
 impl Peer {
-    pub(super) fn title(self) -> &'static str {
+    pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Throttlecrab => "throttlecrab",
             Self::Lua => "Redis Lua",
@@ -45,7 +45,7 @@ impl Peer {
     }
 }
 
-pub(super) static ROWS: [Row; 16] = [
+pub(crate) static ROWS: [Row; 16] = [
     Row { name: "one", title: "One limit, 10,000 users", workload: ONE, peer: Peer::Throttlecrab, target: 0.75 },
     Row {
         name: "inline",
@@ -142,7 +142,7 @@ pub(super) static ROWS: [Row; 16] = [
     },
 ];
 
-pub(super) const ONE: Workload = Workload {
+pub(crate) const ONE: Workload = Workload {
     limits: &[USER],
     unmatched_limits: 0,
     tier: None,
@@ -150,7 +150,7 @@ pub(super) const ONE: Workload = Workload {
     call: Call::Acquire,
     topology: Topology::OneNode,
 };
-pub(super) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
+pub(crate) const THREE: Workload = Workload { limits: &[GLOBAL, ORG, USER], ..ONE };
 const QUOTA: Workload = Workload { limits: &[DAILY], users: Users::Uniform(200_000), ..ONE };
 
 // Over all its buckets, each of these admits ten million decisions a second. The period is a minute, so that the

@@ -5,33 +5,33 @@ use serde_json::{Value, json};
 use super::keys::Users;
 
 /// The endpoint of all requests. `client.py` uses it too.
-pub(super) const ENDPOINT: &str = "bench";
+pub(crate) const ENDPOINT: &str = "bench";
 
 #[derive(Clone, Copy)]
-pub(super) struct Workload {
+pub(crate) struct Workload {
     /// The limits that every request matches.
-    pub(super) limits: &'static [Limit],
+    pub(crate) limits: &'static [Limit],
     /// Number of further configured limits that no request matches.
-    pub(super) unmatched_limits: usize,
+    pub(crate) unmatched_limits: usize,
     /// The label `tier` of the requests. If set, the limits match on it instead of the endpoint.
-    pub(super) tier: Option<&'static str>,
-    pub(super) users: Users,
-    pub(super) call: Call,
-    pub(super) topology: Topology,
+    pub(crate) tier: Option<&'static str>,
+    pub(crate) users: Users,
+    pub(crate) call: Call,
+    pub(crate) topology: Topology,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Limit {
-    pub(super) name: &'static str,
+pub(crate) struct Limit {
+    pub(crate) name: &'static str,
     /// The label that selects the bucket; `None` for a single bucket.
-    pub(super) by: Option<&'static str>,
-    pub(super) algorithm: Algorithm,
-    pub(super) rate: u64,
-    pub(super) period_seconds: u64,
+    pub(crate) by: Option<&'static str>,
+    pub(crate) algorithm: Algorithm,
+    pub(crate) rate: u64,
+    pub(crate) period_seconds: u64,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Algorithm {
+pub(crate) enum Algorithm {
     TokenBucket { burst: u64 },
     SlidingWindow,
     FixedWindow,
@@ -39,7 +39,7 @@ pub(super) enum Algorithm {
 
 /// How decisions are requested from Tollgate.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Call {
+pub(crate) enum Call {
     /// `POST /v1/acquire`.
     Acquire,
     /// The same, with the limit in the request instead of the configuration.
@@ -55,7 +55,7 @@ pub(super) enum Call {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Topology {
+pub(crate) enum Topology {
     OneNode,
     OneNodeWithTls,
     ThreeNodes,
@@ -63,21 +63,21 @@ pub(super) enum Topology {
 
 impl Workload {
     /// Decisions in one round trip.
-    pub(super) fn batch(&self) -> usize {
+    pub(crate) fn batch(&self) -> usize {
         if matches!(self.call, Call::Many | Call::Frames) { 100 } else { 1 }
     }
 
-    pub(super) fn connections(&self) -> usize {
+    pub(crate) fn connections(&self) -> usize {
         if self.batch() == 1 { 64 } else { 16 }
     }
 
     /// Only the skewed workload is meant to exhaust buckets.
-    pub(super) fn expects_denials(&self) -> bool {
+    pub(crate) fn expects_denials(&self) -> bool {
         matches!(self.users, Users::Zipf(_))
     }
 
     /// The configuration of a node.
-    pub(super) fn config(&self) -> Value {
+    pub(crate) fn config(&self) -> Value {
         let matched = self.limits.iter().filter(|_| self.call != Call::Inline).map(|limit| {
             let mut document = limit.parameters();
             document["name"] = json!(limit.name);
@@ -94,12 +94,12 @@ impl Workload {
 
 impl Limit {
     /// Units that a full bucket holds.
-    pub(super) fn capacity(&self) -> u64 {
+    pub(crate) fn capacity(&self) -> u64 {
         if let Algorithm::TokenBucket { burst } = self.algorithm { burst } else { self.rate }
     }
 
     /// The fields that a configured and an inline limit share.
-    pub(super) fn parameters(&self) -> Value {
+    pub(crate) fn parameters(&self) -> Value {
         let (rate, per) = (self.rate, format!("{}s", self.period_seconds));
         match self.algorithm {
             Algorithm::TokenBucket { burst } => json!({"rate": rate, "per": per, "burst_limit": burst}),

@@ -2,7 +2,7 @@
 
 /// How requests are distributed over users.
 #[derive(Clone, Copy)]
-pub(super) enum Users {
+pub(crate) enum Users {
     /// Each of this many users once, to create their buckets, and then uniformly at random.
     Warm(u32),
     /// Uniformly at random among this many.
@@ -14,7 +14,7 @@ pub(super) enum Users {
 }
 
 /// The users of successive requests. The seed is fixed, so every contender gets the same sequence.
-pub(super) struct Keys {
+pub(crate) struct Keys {
     users: Users,
     drawn: u64,
     random: fastrand::Rng,
@@ -23,7 +23,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn new(users: Users) -> Self {
+    pub(crate) fn new(users: Users) -> Self {
         let ranks = if let Users::Zipf(count) = users { count } else { 0 };
         let sums = (1..=ranks).scan(0.0, |sum, rank| {
             *sum += 1.0 / f64::from(rank);
@@ -32,7 +32,7 @@ impl Keys {
         Self { users, drawn: 0, random: fastrand::Rng::with_seed(1), cumulative_weights: sums.collect() }
     }
 
-    pub(super) fn draw(&mut self) -> u64 {
+    pub(crate) fn draw(&mut self) -> u64 {
         let index = self.drawn;
         self.drawn += 1;
         match self.users {

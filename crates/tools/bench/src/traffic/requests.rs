@@ -10,12 +10,12 @@ use crate::load::{ACQUIRE, ACQUIRE_MANY};
 
 /// A request, and the format of its response.
 #[derive(Clone)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub(super) template: Template,
     pub(super) response: Format,
 }
 
-pub(super) fn tollgate(workload: &Workload) -> Request {
+pub(crate) fn tollgate(workload: &Workload) -> Request {
     let limits = workload.limits.len();
     let mut request = AcquireRequest::new(ENDPOINT);
     for label in workload.limits.iter().filter_map(|limit| limit.by) {
@@ -109,8 +109,8 @@ fn pipeline(command: &str, count: usize) -> Request {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rows::{ONE, ROWS, THREE};
     use super::*;
+    use crate::peers::rows::{ONE, ROWS, THREE};
 
     fn words(mut request: Request) -> String {
         let text = String::from_utf8_lossy(request.template.fill(|| 1_234));

@@ -18,10 +18,10 @@ use crate::process::{Server, free_address};
 use crate::tls::{GOOD_UNTIL, connector};
 
 /// The servers whose CPU is measured, and how to call them. They stop when this is dropped.
-pub(super) struct Deployment {
-    pub(super) servers: Vec<Server>,
-    pub(super) way: Way,
-    pub(super) request: Request,
+pub(crate) struct Deployment {
+    pub(crate) servers: Vec<Server>,
+    pub(crate) way: Way,
+    pub(crate) request: Request,
     _certificates: Option<TempDir>,
 }
 
@@ -31,7 +31,7 @@ impl Deployment {
     }
 }
 
-pub(super) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment> {
+pub(crate) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment> {
     let size = match workload.topology {
         Topology::OneNode => 1,
         Topology::ThreeNodes => 3,
@@ -53,27 +53,27 @@ fn tollgate_with_tls(binary: &Path, workload: &Workload) -> Result<Deployment> {
     Ok(Deployment { servers, way, request: requests::tollgate(workload), _certificates: Some(folder) })
 }
 
-pub(super) fn throttlecrab(workload: &Workload) -> Result<Deployment> {
+pub(crate) fn throttlecrab(workload: &Workload) -> Result<Deployment> {
     let (mut command, address) = (Command::new(install::throttlecrab()?), free_address()?);
     command.args(["--http", "--http-host", "127.0.0.1", "--http-port", &address.port().to_string()]);
     command.args(["--log-level", "error"]);
     Ok(Deployment::plain(vec![Server::start_at(address, command, None)?], requests::throttlecrab(workload)))
 }
 
-pub(super) fn nginx(provider: &Server) -> Result<Deployment> {
+pub(crate) fn nginx(provider: &Server) -> Result<Deployment> {
     Ok(Deployment::plain(vec![crate::nginx::nginx(provider.address())?], requests::completion("/v1/chat/completions")))
 }
 
-pub(super) fn increx(workload: &Workload) -> Result<Deployment> {
+pub(crate) fn increx(workload: &Workload) -> Result<Deployment> {
     Ok(Deployment::plain(vec![redis(&[])?], requests::increx(workload)))
 }
 
-pub(super) fn durable_increx(workload: &Workload) -> Result<Deployment> {
+pub(crate) fn durable_increx(workload: &Workload) -> Result<Deployment> {
     let server = redis(&["--appendonly", "yes", "--appendfsync", "always"])?;
     Ok(Deployment::plain(vec![server], requests::increx(workload)))
 }
 
-pub(super) fn lua(workload: &Workload) -> Result<Deployment> {
+pub(crate) fn lua(workload: &Workload) -> Result<Deployment> {
     let server = redis(&[])?;
     let mut load = Command::new(install::redis()?.with_file_name("redis-cli"));
     load.args(["-e", "-h", "127.0.0.1", "-p", &server.address().port().to_string()]);
@@ -83,7 +83,7 @@ pub(super) fn lua(workload: &Workload) -> Result<Deployment> {
 }
 
 /// Starts Redis without snapshots. Its data is on the same file system as a node's.
-pub(super) fn redis(options: &[&str]) -> Result<Server> {
+pub(crate) fn redis(options: &[&str]) -> Result<Server> {
     let mut command = Command::new(install::redis()?);
     let (data, address) = (tempfile::tempdir_in(target())?, free_address()?);
     command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", "", "--dir"]);

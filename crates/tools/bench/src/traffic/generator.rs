@@ -9,9 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::comparison::Sample;
 use super::keys::{Keys, Users};
 use super::requests::Request;
+use super::sample::Sample;
 use super::servers::Deployment;
 use super::workload::Workload;
 use crate::load::Stream;
@@ -24,7 +24,7 @@ const COUNTED_PER_SECOND: u64 = 25_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Warms the servers up, then measures them over the same connections.
-pub(super) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
+pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
     wait_until_ready(deployment)?;
     let (warm_up, measurement) = phases(workload.users, seconds);
     let traffic = Rc::new(Traffic::new(workload.users));
@@ -45,7 +45,7 @@ pub(super) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64
 }
 
 /// Waits for a valid response from every server. A node can listen before its limits are applied.
-pub(super) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
+pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
     let (traffic, started) = (Traffic::new(Users::Uniform(1)), Instant::now());
     block_on(async {
         for server in &deployment.servers {

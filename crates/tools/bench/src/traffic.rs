@@ -1,0 +1,10 @@
+//! Workloads, the servers that run them, and load generators that validate every response.
+
+pub(crate) mod generator;
+pub(crate) mod keys;
+pub(crate) mod requests;
+mod responses;
+pub(crate) mod sample;
+pub(crate) mod servers;
+mod template;
+pub(crate) mod workload;
