@@ -5,6 +5,7 @@ mod batching;
 mod binaries;
 mod client;
 mod cluster;
+mod floor;
 mod http;
 mod install;
 mod jobs;
@@ -25,6 +26,8 @@ mod spread;
 mod tls;
 mod traffic;
 mod upstream;
+
+use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -77,6 +80,9 @@ enum Bench {
     /// The Rust client that `client` measures.
     #[command(hide = true)]
     RustClient(client::RustClientArgs),
+    /// The server that `peers` measures as the floor.
+    #[command(hide = true)]
+    Floor { config: PathBuf },
 }
 
 fn main() -> Result<()> {
@@ -96,5 +102,6 @@ fn main() -> Result<()> {
         Bench::Limits => limits::limits(),
         Bench::Alerts => print_table_of("alerts", HANGING),
         Bench::RustClient(args) => client::rust_client(&args),
+        Bench::Floor { config } => floor::serve(&config),
     }
 }

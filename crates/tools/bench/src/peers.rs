@@ -14,7 +14,7 @@ use clap::{Args, value_parser};
 use xtask::prepare::workspace;
 
 use self::comparison::Comparison;
-use self::contender::{Contender, Setup};
+use self::contender::{Contender, Samples, Setup};
 use self::rows::{ROWS, Row};
 use crate::binaries::{Binaries, existing};
 
@@ -87,22 +87,22 @@ impl PeersArgs {
 }
 
 fn compare(row: &'static Row, setup: &Setup, rounds: u32) -> Result<Comparison> {
-    let (mut tollgate, mut peer, mut baseline) = (Vec::new(), Vec::new(), Vec::new());
-    let mut order = vec![(Contender::Tollgate, &mut tollgate), (Contender::Peer, &mut peer)];
-    if setup.baseline.is_some() {
-        order.push((Contender::Baseline, &mut baseline));
-    }
+    let mut samples = Samples::default();
+    let mut order = vec![Contender::Tollgate, Contender::Peer];
+    order.extend(row.has_floor().then_some(Contender::Floor));
+    order.extend(setup.baseline.is_some().then_some(Contender::Baseline));
 
     for round in 1..=rounds {
-        for (contender, samples) in &mut order {
-            let sample = setup.measure(row, *contender).with_context(|| format!("{contender:?}, round {round}"))?;
+        for &contender in &order {
+            let sample =
+                setup.measure(row, contender, &samples).with_context(|| format!("{contender:?}, round {round}"))?;
             println!("{} {round}/{rounds} {contender:?}: {sample}", row.name);
-            samples.push(sample);
+            samples.push(contender, sample);
         }
         // A drift of the machine's speed must not always favor the same contender.
         order.rotate_left(1);
     }
-    Comparison::new(row, &tollgate, &peer, &baseline)
+    Comparison::new(row, &samples)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use tollgate_table::{Column, Style};
 
+use super::contender::Samples;
 use super::rows::Row;
 use crate::install::BASELINE;
 use crate::spread::Spread;
@@ -14,14 +15,13 @@ pub(super) struct Comparison {
     tollgate: Summary,
     peer: Summary,
     baseline: Option<Summary>,
+    floor: Option<Summary>,
 }
 
 impl Comparison {
-    /// `baseline` is empty if it was skipped.
-    ///
     /// # Errors
     /// A sample does not measure the row's workload.
-    pub(super) fn new(row: &'static Row, tollgate: &[Sample], peer: &[Sample], baseline: &[Sample]) -> Result<Self> {
+    pub(super) fn new(row: &'static Row, Samples { tollgate, peer, baseline, floor }: &Samples) -> Result<Self> {
         let summary = |name: &str, samples: &[Sample]| {
             for sample in samples {
                 let Sample { decisions, denials, cpu, .. } = *sample;
@@ -36,6 +36,7 @@ impl Comparison {
             tollgate: summary("Tollgate", tollgate)?.context("no samples of Tollgate")?,
             peer: summary("the peer", peer)?.context("no samples of the peer")?,
             baseline: summary("the baseline", baseline)?,
+            floor: summary("the floor", floor)?,
         })
     }
 
@@ -44,8 +45,9 @@ impl Comparison {
         self.tollgate.cpu_micros.median / self.peer.cpu_micros.median
     }
 
-    fn cells(&self) -> [String; 8] {
-        let Self { row, tollgate, peer, baseline } = self;
+    fn cells(&self) -> [String; 9] {
+        let Self { row, tollgate, peer, baseline, floor } = self;
+        let floor = floor.as_ref().map(|floor| floor.cpu_micros.median / peer.cpu_micros.median);
         let contenders = [tollgate, peer].into_iter().chain(baseline);
         let denied: Vec<String> = contenders.map(|summary| format!("{:.0}", summary.denied_percent)).collect();
         [
@@ -55,6 +57,7 @@ impl Comparison {
             peer.cpu_micros.to_string(),
             baseline.as_ref().map(|baseline| baseline.cpu_micros.to_string()).unwrap_or_default(),
             format!("{:.2}", self.ratio()),
+            floor.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
             format!("≤ {:.2}, {}", row.target, if self.ratio() <= row.target { "met" } else { "missed" }),
             denied.join(" / "),
         ]
@@ -71,6 +74,7 @@ pub(super) fn table(comparisons: &[Comparison]) -> String {
         Column::Number("Peer µs"),
         Column::Number(&baseline),
         Column::Number("Ratio"),
+        Column::Number("Floor"),
         Column::Name("Target"),
         Column::Number("Denied %"),
     ];
@@ -103,18 +107,19 @@ mod tests {
             decisions: 1_000,
             denials,
             cpu: Duration::from_millis(*micros),
-            elapsed: Duration::ZERO,
+            ..Sample::default()
         };
         let [tollgate, peer] = [tollgate, peer].map(|micros| micros.iter().map(sample).collect::<Vec<_>>());
+        let samples = Samples { tollgate, peer, baseline: Vec::new(), floor: vec![sample(&3)] };
         let row = ROWS.iter().find(|row| row.name == name).unwrap();
-        Ok(Comparison::new(row, &tollgate, &peer, &[])?.cells()[2..].join("|"))
+        Ok(Comparison::new(row, &samples)?.cells()[2..].join("|"))
     }
 
     #[test]
     fn the_ratio_of_the_medians_is_held_against_the_target() {
-        let met = "6.00 (5.00–9.00)|12.0 (11.0–30.0)||0.50|≤ 0.75, met|0 / 0";
+        let met = "6.00 (5.00–9.00)|12.0 (11.0–30.0)||0.50|0.25|≤ 0.75, met|0 / 0";
         assert_eq!(compare("one", &[9, 5, 6], &[12, 30, 11], 0).unwrap(), met);
-        let missed = "150 (100–200)|50.0 (50.0–50.0)||3.00|≤ 1.00, missed|43 / 43";
+        let missed = "150 (100–200)|50.0 (50.0–50.0)||3.00|0.06|≤ 1.00, missed|43 / 43";
         assert_eq!(compare("zipf", &[200, 100], &[50, 50], 430).unwrap(), missed);
     }
 

@@ -20,6 +20,27 @@ pub(super) enum Contender {
     Tollgate,
     Peer,
     Baseline,
+    Floor,
+}
+
+/// The samples of a row. A skipped contender has none.
+#[derive(Default)]
+pub(super) struct Samples {
+    pub(super) tollgate: Vec<Sample>,
+    pub(super) peer: Vec<Sample>,
+    pub(super) baseline: Vec<Sample>,
+    pub(super) floor: Vec<Sample>,
+}
+
+impl Samples {
+    pub(super) fn push(&mut self, contender: Contender, sample: Sample) {
+        match contender {
+            Contender::Tollgate => self.tollgate.push(sample),
+            Contender::Peer => self.peer.push(sample),
+            Contender::Baseline => self.baseline.push(sample),
+            Contender::Floor => self.floor.push(sample),
+        }
+    }
 }
 
 /// The programs and settings of a run.
@@ -49,9 +70,10 @@ impl Setup {
         }
     }
 
-    pub(super) fn measure(&self, row: &Row, contender: Contender) -> Result<Sample> {
+    pub(super) fn measure(&self, row: &Row, contender: Contender, earlier: &Samples) -> Result<Sample> {
         let (workload, baseline) = (&row.workload, || self.baseline.as_ref().context("the baseline is skipped"));
         match (contender, workload.call) {
+            (Contender::Floor, _) => self.floor(workload, earlier.tollgate.last().context("no responses to replay")?),
             (Contender::Peer, _) => self.peer(row.peer, workload),
             (Contender::Tollgate, Call::Python) => self.python_client(&self.binary, &self.python_sources, workload),
             (Contender::Baseline, Call::Python) => {
@@ -70,6 +92,16 @@ impl Setup {
             register_provider(&deployment.servers[0], provider)?;
         }
         generator::measure(&deployment, workload, self.seconds)
+    }
+
+    fn floor(&self, workload: &Workload, tollgate: &Sample) -> Result<Sample> {
+        let provider = (workload.call == Call::Completion).then(|| example_provider(&self.binary)).transpose()?;
+        let deployment = match &provider {
+            Some(provider) => servers::floor_proxy(provider)?,
+            None => servers::floor(workload, &tollgate.responses)?,
+        };
+        // The floor has no state and no periodic work, so a shorter sample is enough.
+        generator::measure_for(&deployment, workload, Duration::from_secs(self.seconds) / 3)
     }
 
     fn peer(&self, peer: Peer, workload: &Workload) -> Result<Sample> {
@@ -103,6 +135,6 @@ impl Setup {
         command.arg(workspace().join(PYTHON_SCRIPT)).args([limiter, url, &self.seconds.to_string()]);
         let figures = figures(command.env("PYTHONPATH", sources))?;
         let [cpu, elapsed] = [figures.cpu_seconds, figures.seconds].map(Duration::from_secs_f64);
-        Ok(Sample { decisions: figures.decisions as u64, denials: 0, cpu, elapsed })
+        Ok(Sample { decisions: figures.decisions as u64, cpu, elapsed, ..Sample::default() })
     }
 }

@@ -33,6 +33,7 @@ pub(super) fn publish(workspace: &Path, comparisons: &[Comparison], rounds: u32,
 mod tests {
     use std::time::Duration;
 
+    use super::super::contender::Samples;
     use super::super::rows::ROWS;
     use super::*;
     use crate::traffic::sample::Sample;
@@ -44,9 +45,9 @@ mod tests {
         fs::create_dir_all(page.with_file_name("images"))?;
         fs::copy(xtask::prepare::workspace().join(PAGE), &page)?;
 
-        let samples =
-            [Sample { decisions: 1, denials: 0, cpu: Duration::from_micros(777), elapsed: Duration::ZERO }; 2];
-        publish(copy.path(), &[Comparison::new(&ROWS[0], &samples, &samples, &samples)?], 5, 3)?;
+        let rounds = vec![Sample { decisions: 1, cpu: Duration::from_micros(777), ..Sample::default() }; 2];
+        let samples = Samples { tollgate: rounds.clone(), peer: rounds, ..Samples::default() };
+        publish(copy.path(), &[Comparison::new(&ROWS[0], &samples)?], 5, 3)?;
         assert!(fs::read_to_string(&page)?.contains("777 (777–777)"));
         assert!(fs::read_to_string(page.with_file_name(CHART))?.contains(ROWS[0].title));
         Ok(())

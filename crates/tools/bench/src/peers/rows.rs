@@ -13,6 +13,13 @@ pub(crate) struct Row {
     pub(crate) target: f64,
 }
 
+impl Row {
+    /// A floor applies where Tollgate's server is compared with another server.
+    pub(crate) fn has_floor(&self) -> bool {
+        !matches!(self.peer, Peer::PythonLimits | Peer::Tollgate { .. })
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) enum Peer {
     /// throttlecrab over HTTP.

@@ -25,8 +25,21 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Warms the servers up, then measures them over the same connections.
 pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
+    measure_phases(deployment, workload, phases(workload.users, seconds))
+}
+
+/// The same for a fixed time, whatever the distribution of users.
+pub(crate) fn measure_for(deployment: &Deployment, workload: &Workload, duration: Duration) -> Result<Sample> {
+    let timed = |duration| Phase { decisions: 0, duration };
+    measure_phases(deployment, workload, (timed(duration / 5), timed(duration)))
+}
+
+fn measure_phases(
+    deployment: &Deployment,
+    workload: &Workload,
+    (warm_up, measurement): (Phase, Phase),
+) -> Result<Sample> {
     wait_until_ready(deployment)?;
-    let (warm_up, measurement) = phases(workload.users, seconds);
     let traffic = Rc::new(Traffic::new(workload.users));
     let cpu_micros = || deployment.servers.iter().map(Server::cpu_micros).sum::<Result<u64>>();
 
@@ -38,9 +51,10 @@ pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64
         let connections = run(connections, &traffic, warm_up).await.context("warm-up")?;
 
         let (before, started) = (cpu_micros()?, Instant::now());
-        let _still_open = run(connections, &traffic, measurement).await?;
+        let connections = run(connections, &traffic, measurement).await?;
         let (cpu, elapsed) = (Duration::from_micros(cpu_micros()? - before), started.elapsed());
-        Ok(Sample { decisions: traffic.sent.get(), denials: traffic.denials.get(), cpu, elapsed })
+        let responses = connections.into_iter().map(|connection| connection.received).collect();
+        Ok(Sample { decisions: traffic.sent.get(), denials: traffic.denials.get(), cpu, elapsed, responses })
     })
 }
 

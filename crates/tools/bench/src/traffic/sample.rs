@@ -4,13 +4,15 @@ use std::fmt;
 use std::time::Duration;
 
 /// One measurement of one contender.
-#[derive(Clone, Copy)]
+#[derive(Clone, Default)]
 pub(crate) struct Sample {
     /// Includes the denials.
     pub(crate) decisions: u64,
     pub(crate) denials: u64,
     pub(crate) cpu: Duration,
     pub(crate) elapsed: Duration,
+    /// The last response on each connection.
+    pub(crate) responses: Vec<Vec<u8>>,
 }
 
 impl Sample {

@@ -12,6 +12,7 @@ use xtask::prepare::target;
 use super::requests::{self, Request};
 use super::workload::{Topology, Workload};
 use crate::cluster::{Cluster, start_node};
+use crate::floor::{Floor, Replay};
 use crate::install;
 use crate::load::Way;
 use crate::process::{Server, free_address};
@@ -32,12 +33,10 @@ impl Deployment {
 }
 
 pub(crate) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment> {
-    let size = match workload.topology {
-        Topology::OneNode => 1,
-        Topology::ThreeNodes => 3,
-        Topology::OneNodeWithTls => return tollgate_with_tls(binary, workload),
-    };
-    let cluster = Cluster::start_binary(binary, size, &workload.config().to_string())?;
+    if matches!(workload.topology, Topology::OneNodeWithTls) {
+        return tollgate_with_tls(binary, workload);
+    }
+    let cluster = Cluster::start_binary(binary, workload.nodes(), &workload.config().to_string())?;
     Ok(Deployment::plain(cluster.servers, requests::tollgate(workload)))
 }
 
@@ -51,6 +50,21 @@ fn tollgate_with_tls(binary: &Path, workload: &Workload) -> Result<Deployment> {
     let servers = vec![start_node(binary, 1, 1, "", &config.to_string())?.started()?];
     let way = Way { tls: Some(connector(&authority.certificate(), None)?), is_brief: false };
     Ok(Deployment { servers, way, request: requests::tollgate(workload), _certificates: Some(folder) })
+}
+
+/// Starts a floor process for each node of the workload.
+pub(crate) fn floor(workload: &Workload, responses: &[Vec<u8>]) -> Result<Deployment> {
+    let (request, nodes, mut servers) = (requests::tollgate(workload), workload.nodes(), Vec::new());
+    for _ in 0..nodes {
+        let (request_bytes, running) = (request.template.size_bytes(), servers.iter().map(Server::address).collect());
+        servers.push(Floor::Replay(Replay { request_bytes, responses: responses.to_vec(), nodes, running }).start()?);
+    }
+    Ok(Deployment::plain(servers, request))
+}
+
+pub(crate) fn floor_proxy(provider: &Server) -> Result<Deployment> {
+    let server = Floor::Proxy { provider: provider.address() }.start()?;
+    Ok(Deployment::plain(vec![server], requests::completion("/v1/chat/completions")))
 }
 
 pub(crate) fn throttlecrab(workload: &Workload) -> Result<Deployment> {

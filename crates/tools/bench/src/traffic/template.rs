@@ -26,6 +26,11 @@ impl Template {
         self.users.len()
     }
 
+    /// The size of every request.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// The request for the next users.
     pub(super) fn fill(&mut self, mut next_user: impl FnMut() -> u64) -> &[u8] {
         for (index, offset) in self.users.iter().enumerate() {

@@ -71,6 +71,10 @@ impl Workload {
         if self.batch() == 1 { 64 } else { 16 }
     }
 
+    pub(crate) fn nodes(&self) -> usize {
+        if matches!(self.topology, Topology::ThreeNodes) { 3 } else { 1 }
+    }
+
     /// Only the skewed workload is meant to exhaust buckets.
     pub(crate) fn expects_denials(&self) -> bool {
         matches!(self.users, Users::Zipf(_))

@@ -1,0 +1,114 @@
+//! A server that decides nothing. Its CPU per request is the cost of the kernel and the runtime alone.
+#![expect(clippy::disallowed_types, reason = "the floor measures real sockets")]
+
+mod link;
+mod proxy;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use xtask::prepare::target;
+
+use self::link::Link;
+use crate::process::Server;
+
+/// The configuration of a floor process.
+#[derive(Deserialize, Serialize)]
+pub(crate) enum Floor {
+    /// Stands in for a node.
+    Replay(Replay),
+    /// Stands in for the LLM proxy.
+    Proxy { provider: SocketAddr },
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Replay {
+    /// All requests of a workload have this length, so nothing is parsed.
+    pub(crate) request_bytes: usize,
+    /// Complete HTTP responses. Each connection repeats one of them.
+    pub(crate) responses: Vec<Vec<u8>>,
+    /// Processes in the cluster, including this one.
+    pub(crate) nodes: usize,
+    /// The processes that already run. The remaining ones connect to this one before any client does.
+    pub(crate) running: Vec<SocketAddr>,
+}
+
+impl Floor {
+    /// Starts this program as a floor process.
+    pub(crate) fn start(&self) -> Result<Server> {
+        let folder = tempfile::tempdir_in(target())?;
+        let config = folder.path().join("floor.json");
+        std::fs::write(&config, serde_json::to_vec(self)?)?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("floor").arg(config);
+        Server::start(command, Some(folder))
+    }
+}
+
+/// Serves until the process is killed. Like a node, it uses tokio's default runtime and a task for each connection.
+#[tokio::main]
+pub(crate) async fn serve(config: &Path) -> Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    match serde_json::from_slice(&std::fs::read(config)?)? {
+        Floor::Replay(replay) => replay.serve(&listener).await,
+        Floor::Proxy { provider } => {
+            println!("{}", listener.local_addr()?);
+            loop {
+                tokio::spawn(proxy::serve(accept(&listener).await?, connect(provider).await?));
+            }
+        }
+    }
+}
+
+impl Replay {
+    async fn serve(self, listener: &TcpListener) -> Result<()> {
+        let mut links = Vec::new();
+        for address in self.running {
+            links.push(Link::spawn(connect(address).await?));
+        }
+        println!("{}", listener.local_addr()?);
+        while links.len() + 1 < self.nodes {
+            links.push(Link::spawn(accept(listener).await?));
+        }
+
+        for response in self.responses.iter().cycle() {
+            tokio::spawn(respond(accept(listener).await?, self.request_bytes, response.clone(), links.clone()));
+        }
+        Ok(())
+    }
+}
+
+async fn respond(mut client: TcpStream, request_bytes: usize, response: Vec<u8>, links: Vec<Arc<Link>>) -> Result<()> {
+    // After a read that fills the buffer, tokio would make another system call to find the socket empty.
+    let mut received = Vec::with_capacity(2 * request_bytes);
+    while client.read_buf(&mut received).await? > 0 {
+        while received.len() >= request_bytes {
+            received.drain(..request_bytes);
+
+            // Each node leads an equal share of the buckets. The last index stands for this node.
+            if let Some(leader) = links.get(fastrand::usize(..=links.len())) {
+                leader.round_trip().await?;
+            }
+            client.write_all(&response).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn accept(listener: &TcpListener) -> Result<TcpStream> {
+    let (stream, _) = listener.accept().await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+async fn connect(address: SocketAddr) -> Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
