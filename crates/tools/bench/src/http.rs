@@ -29,6 +29,17 @@ pub(crate) fn ask_with(
     media_type: &str,
     body: &str,
 ) -> Result<Value> {
+    Ok(serde_json::from_slice(&response_body(address, (method, path), media_type, body)?).unwrap_or_default())
+}
+
+/// The sum of all series of a node's metric; 0 if it has none yet.
+pub(crate) fn metric(address: SocketAddr, name: &str) -> Result<f64> {
+    let text = String::from_utf8(response_body(address, ("GET", "/metrics"), "text/plain", "")?)?;
+    let series = text.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+    series.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+}
+
+fn response_body(address: SocketAddr, (method, path): (&str, &str), media_type: &str, body: &str) -> Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
     stream.set_read_timeout(Some(DEADLINE))?;
     let length = body.len();
@@ -46,5 +57,5 @@ pub(crate) fn ask_with(
     // 429 is an answer: the limit was reached.
     let is_fine = answer.status().is_some_and(|status| status.starts_with('2') || status == "429");
     ensure!(is_fine, "{method} {path}: {}\n{:.300}", answer.head, String::from_utf8_lossy(answer.body));
-    Ok(serde_json::from_slice(answer.body).unwrap_or_default())
+    Ok(answer.body.to_vec())
 }

@@ -1,5 +1,5 @@
 //! `cargo xtask bench jobs`: what a message of a batch costs on three nodes, beside the flow of the older batch service through Celery, RabbitMQ and
-//! PostgreSQL; what a large batch adds to the memory of a node; and what one that runs adds to the latency of decisions.
+//! PostgreSQL; and what a large batch adds to the memory of a node.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a task waits for processes, in real time")]
 
 use std::net::SocketAddr;
@@ -15,9 +15,8 @@ use tollgate_table::{Column, Style};
 
 use crate::cluster::Cluster;
 use crate::http::{ask, ask_with};
-use crate::load::{ACQUIRE, Load, Measured, Target, bodies_of};
+use crate::llm::example_provider;
 use crate::process::{Server, node_server};
-use crate::report::median;
 use xtask::command::build_release;
 use xtask::prepare::{self, target};
 
@@ -33,9 +32,6 @@ pub(crate) struct JobsArgs {
     /// Leave out the older service, whose parts take a while to install.
     #[arg(long)]
     without_celery: bool,
-    /// Measure only what a batch that runs adds to the latency of decisions.
-    #[arg(long)]
-    latency_only: bool,
 }
 
 /// A round, from the submission to the last result.
@@ -58,20 +54,12 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Deadline of a batch.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Rounds in which latencies with and without a batch are measured.
-const LATENCY_ROUNDS: usize = 7;
-
 /// Measures all of it.
 pub(crate) fn jobs(args: &JobsArgs) -> Result<()> {
     build_release()?;
-    let mut command = Command::new(target().join("release/tollgate"));
-    command.args(["example-provider", "--address", "127.0.0.1:0"]);
-    let provider = Server::start(command, None)?;
-    if !args.latency_only {
-        throughput(args, &provider)?;
-        memory(&provider)?;
-    }
-    latency(&provider)
+    let provider = example_provider(&target().join("release/tollgate"))?;
+    throughput(args, &provider)?;
+    memory(&provider)
 }
 
 fn throughput(args: &JobsArgs, provider: &Server) -> Result<()> {
@@ -108,12 +96,12 @@ fn throughput(args: &JobsArgs, provider: &Server) -> Result<()> {
 }
 
 /// So many messages of a size. Each is another question: an answer that is known already costs next to nothing.
-fn distinct(name: &str, count: usize, bytes: usize) -> Vec<String> {
+pub(crate) fn distinct(name: &str, count: usize, bytes: usize) -> Vec<String> {
     (0..count).map(|number| format!("{:x<bytes$}", format!("{name}, question {number} "))).collect()
 }
 
 /// Adds the provider and a queue whose messages it answers.
-fn prepare_queue(node: SocketAddr, provider: &Server, limits: &Value) -> Result<()> {
+pub(crate) fn prepare_queue(node: SocketAddr, provider: &Server, limits: &Value) -> Result<()> {
     let base_url = format!("http://{}/v1", provider.address());
     let document = json!({"id": "example", "kind": "openai_compatible", "base_url": base_url, "limits": limits});
     ask(node, "POST", "/v1/providers", &document.to_string())?;
@@ -181,46 +169,5 @@ fn memory(provider: &Server) -> Result<()> {
     let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let added = mebibytes(most.saturating_sub(idle));
     println!("\n50,000 messages, 200 MB: {:.0} MiB idle, {added:.0} MiB more at most", mebibytes(idle));
-    Ok(())
-}
-
-/// Measures the latency of decisions while a batch runs at 200 messages a second, and without one.
-fn latency(provider: &Server) -> Result<()> {
-    let node = node_server(&[])?;
-    prepare_queue(node.address(), provider, &json!({"limit": 200, "time_window": 1}))?;
-    ask(node.address(), "PUT", "/v1/limits/users", r#"{"by": ["user"], "rate": 1000, "per": "1s"}"#)?;
-    let load = Load { connections: 16, duration: Duration::from_secs(5), pace: Duration::from_millis(8) };
-    let measure = || -> Result<Measured> {
-        let body = bodies_of("users", (0..1_000).collect());
-        let targets = [Target { address: node.address(), path: ACQUIRE, batch: 1, body }];
-        load.run(&targets, &[&node])
-    };
-    measure()?;
-    // Both are measured in each round, since disks have their moods.
-    let (mut alone, mut beside, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-    for round in 0..LATENCY_ROUNDS {
-        let before = measure()?;
-        // The provider's limit has it run for longer than the load.
-        let messages = json!({"messages": distinct(&format!("round {round}"), 1_400, 100)}).to_string();
-        let batch = ask(node.address(), "POST", "/v1/queues/bulk/batches", &messages)?;
-        let during = measure()?;
-        wait(node.address(), &batch, || Ok(()))?;
-        ratios.push(during.micros(0.99) as f64 / before.micros(0.99).max(1) as f64);
-        alone.push(before);
-        beside.push(during);
-    }
-    ratios.sort_by(f64::total_cmp);
-    let (alone, beside) = (median(alone), median(beside));
-    println!(
-        "decisions at 2,000 a second: p50 {} µs, p99 {} µs; while a batch runs at 200 messages a second: p50 {} µs, p99 {} µs; {:.2} × in the median \
-         of {LATENCY_ROUNDS} rounds, {:.2} to {:.2}",
-        alone.micros(0.5),
-        alone.micros(0.99),
-        beside.micros(0.5),
-        beside.micros(0.99),
-        ratios[ratios.len() / 2],
-        ratios[0],
-        ratios[ratios.len() - 1],
-    );
     Ok(())
 }

@@ -12,7 +12,6 @@ mod jobs;
 mod limits;
 mod llm;
 mod load;
-mod memory;
 mod nginx;
 mod page;
 mod peers;
@@ -20,6 +19,7 @@ mod plot;
 mod process;
 mod redis;
 mod report;
+mod scale;
 mod sizing;
 mod soak;
 mod spread;
@@ -64,13 +64,15 @@ enum Bench {
     Upstream(upstream::UpstreamArgs),
     /// Latency, throughput and CPU of calls to an AI provider through a node, beside LiteLLM's proxy in the same run.
     Llm(llm::LlmArgs),
-    /// Messages of batches a second and their CPU on three nodes, beside Celery, RabbitMQ and PostgreSQL in the same run; memory and latencies while
+    /// Messages of batches a second and their CPU on three nodes, beside Celery, RabbitMQ and PostgreSQL in the same run; memory while
     /// a batch runs.
     Jobs(jobs::JobsArgs),
     /// Decisions a second of the clients with and without slices, beside Python's limiters on Redis in the same run.
     Client(client::ClientArgs),
-    /// Bytes a bucket, at a million buckets.
-    Memory(memory::MemoryArgs),
+    /// CPU at ten million buckets, p99 during background work, and memory. A complete run updates docs/reference/benchmarks.md.
+    Scale(scale::ScaleArgs),
+    /// Memory, disk, descriptors and threads of three nodes under a steady load.
+    Soak(soak::SoakArgs),
     /// Time and disk writes of a change of one limit among 10 and among 10,000.
     Limits,
     /// CPU time at fixed rates, and memory and disk for buckets, of three nodes: the figures for capacity planning.
@@ -97,7 +99,8 @@ fn main() -> Result<()> {
         Bench::Llm(args) => llm::llm(&args),
         Bench::Jobs(args) => jobs::jobs(&args),
         Bench::Client(args) => client::client(&args),
-        Bench::Memory(args) => memory::memory(&args),
+        Bench::Scale(args) => scale::scale(&args),
+        Bench::Soak(args) => soak::soak(&args),
         Bench::Sizing(args) => sizing::sizing(&args),
         Bench::Limits => limits::limits(),
         Bench::Alerts => print_table_of("alerts", HANGING),

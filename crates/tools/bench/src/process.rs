@@ -76,9 +76,14 @@ impl Server {
 
     /// Memory that it holds, in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        let pages =
-            stat(&self.child)?.get(21).and_then(|field| field.parse::<u64>().ok()).context("no resident size")?;
-        Ok(pages * rustix::param::page_size() as u64)
+        self.memory_bytes("VmRSS")
+    }
+
+    /// A size from `/proc/<pid>/status`, such as `RssAnon`, in bytes.
+    pub(crate) fn memory_bytes(&self, field: &str) -> Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let size = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.strip_suffix("kB"));
+        Ok(size.with_context(|| format!("no {field} in the process status"))?.trim().parse::<u64>()? << 10)
     }
 }
 

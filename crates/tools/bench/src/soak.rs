@@ -1,9 +1,11 @@
-//! `cargo xtask bench memory --soak`: memory, disk, descriptors and threads of three nodes under a steady load.
+//! `cargo xtask bench soak`: memory, disk, descriptors and threads of three nodes under a steady load.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::{Args, value_parser};
+use xtask::command::build_release;
 
 use crate::cluster::{Cluster, LIMITS};
 use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bodies_of_strangers};
@@ -34,8 +36,20 @@ const FIGURES: [Figure; 4] = [
     ("threads", Server::threads, 1),
 ];
 
+/// Options of `cargo xtask bench soak`.
+#[derive(Args)]
+pub(crate) struct SoakArgs {
+    /// Length of the run.
+    #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(1..))]
+    minutes: u64,
+    /// Write a plot to this SVG file.
+    #[arg(long)]
+    svg: Option<PathBuf>,
+}
+
 /// Prints the largest of each figure among the nodes once a minute.
-pub(crate) fn soak(minutes: u64, svg: Option<&Path>) -> Result<()> {
+pub(crate) fn soak(SoakArgs { minutes, svg }: &SoakArgs) -> Result<()> {
+    build_release()?;
     let cluster = Cluster::start(3, &format!("{LIMITS}{MORE_CONFIG}"))?;
     let servers: Vec<&Server> = cluster.servers.iter().collect();
     let targets: Vec<Target> = servers.iter().flat_map(|server| targets(server)).collect();
@@ -56,7 +70,7 @@ pub(crate) fn soak(minutes: u64, svg: Option<&Path>) -> Result<()> {
     }
 
     let title = format!("{minutes} minutes of steady load, the largest of three nodes");
-    Ok(svg.map_or(Ok(()), |file| std::fs::write(file, plot::lines(&title, &lines)))?)
+    Ok(svg.as_ref().map_or(Ok(()), |file| std::fs::write(file, plot::lines(&title, &lines)))?)
 }
 
 /// Warm keys in batches, keys that are soon denied, and new keys.

@@ -2,6 +2,7 @@
 
 pub(crate) mod generator;
 pub(crate) mod keys;
+pub(crate) mod open_loop;
 pub(crate) mod requests;
 mod responses;
 pub(crate) mod sample;

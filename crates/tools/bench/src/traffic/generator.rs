@@ -21,7 +21,7 @@ use crate::process::Server;
 const COUNTED_PER_SECOND: u64 = 25_000;
 
 /// A server that makes no progress for this long has failed.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Warms the servers up, then measures them over the same connections.
 pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64) -> Result<Sample> {
@@ -32,6 +32,12 @@ pub(crate) fn measure(deployment: &Deployment, workload: &Workload, seconds: u64
 pub(crate) fn measure_for(deployment: &Deployment, workload: &Workload, duration: Duration) -> Result<Sample> {
     let timed = |duration| Phase { decisions: 0, duration };
     measure_phases(deployment, workload, (timed(duration / 5), timed(duration)))
+}
+
+/// Sends a number of decisions as fast as possible.
+pub(crate) fn send(deployment: &Deployment, workload: &Workload, decisions: u64) -> Result<()> {
+    let counted = |decisions| Phase { decisions, duration: Duration::ZERO };
+    measure_phases(deployment, workload, (counted(0), counted(decisions))).map(drop)
 }
 
 fn measure_phases(
@@ -74,7 +80,7 @@ pub(crate) fn wait_until_ready(deployment: &Deployment) -> Result<()> {
     })
 }
 
-fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, future)
 }

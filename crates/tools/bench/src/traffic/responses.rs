@@ -45,7 +45,7 @@ impl Format {
         })
     }
 
-    fn http_denials(self, message: &Message<'_>, decisions: usize) -> Result<usize> {
+    pub(super) fn http_denials(self, message: &Message<'_>, decisions: usize) -> Result<usize> {
         let body = message.body;
         match (self, message.status().unwrap_or_default()) {
             (Self::Json { limits }, "200" | "429") => json_denials(body, decisions, limits),

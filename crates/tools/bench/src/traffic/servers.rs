@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_test_support::Authority;
 use xtask::prepare::target;
@@ -36,7 +36,11 @@ pub(crate) fn tollgate(binary: &Path, workload: &Workload) -> Result<Deployment>
     if matches!(workload.topology, Topology::OneNodeWithTls) {
         return tollgate_with_tls(binary, workload);
     }
-    let cluster = Cluster::start_binary(binary, workload.nodes(), &workload.config().to_string())?;
+    tollgate_with_config(binary, workload, &workload.config())
+}
+
+pub(crate) fn tollgate_with_config(binary: &Path, workload: &Workload, config: &Value) -> Result<Deployment> {
+    let cluster = Cluster::start_binary(binary, workload.nodes(), &config.to_string())?;
     Ok(Deployment::plain(cluster.servers, requests::tollgate(workload)))
 }
 
