@@ -238,11 +238,11 @@ fn spread_leaders(servers: &[Server]) -> Result<BTreeMap<u64, SocketAddr>> {
 
         let status = http::ask(servers[0].address(), "GET", "/v1/cluster", "");
 
-        // Measured only when each node leads some shards, as a cluster at rest does.
+        // Until each node leads its share, handovers would run during the measurement.
         if ready
             && let Ok(status) = status
             && let Some(leaders) = leaders(&status)
-            && leaders.values().collect::<std::collections::BTreeSet<_>>().len() == servers.len()
+            && servers.iter().all(|server| shards_led(&leaders, server) >= leaders.len() / servers.len())
         {
             return Ok(leaders);
         }
@@ -253,6 +253,10 @@ fn spread_leaders(servers: &[Server]) -> Result<BTreeMap<u64, SocketAddr>> {
 
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+fn shards_led(leaders: &BTreeMap<u64, SocketAddr>, server: &Server) -> usize {
+    leaders.values().filter(|leader| **leader == server.address()).count()
 }
 
 /// Leader of each shard; `None` while some shard has no leader.

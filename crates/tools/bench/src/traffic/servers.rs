@@ -87,7 +87,8 @@ pub(crate) fn increx(workload: &Workload) -> Result<Deployment> {
 }
 
 pub(crate) fn durable_increx(workload: &Workload) -> Result<Deployment> {
-    let server = redis(&["--appendonly", "yes", "--appendfsync", "always"])?;
+    // A rewrite would fall into some samples only, and run in a child process whose CPU is not counted.
+    let server = redis(&["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"])?;
     Ok(Deployment::plain(vec![server], requests::increx(workload)))
 }
 
