@@ -43,7 +43,7 @@ const LITELLM: &str = "litellm[proxy]";
 const CELERY: [&str; 4] = ["celery==5.*", "psycopg2-binary", "redis", "requests"];
 
 /// Rate limiters that count in Redis, which the clients are compared with.
-const LIMITERS: [&str; 4] = ["limits==5.8.0", "redis==7.4.1", "slowapi==0.1.10", "starlette==1.11.2"];
+const LIMITERS: [&str; 5] = ["hiredis==3.5.0", "limits==5.8.0", "redis==7.4.1", "slowapi==0.1.10", "starlette==1.11.2"];
 
 /// The mail server of the tests, the client by which older limiters count in Redis, and those of AI providers: modules, and their packages.
 const TEST_MODULES: [(&str, &str); 4] = [
