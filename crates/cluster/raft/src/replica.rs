@@ -432,6 +432,8 @@ fn config() -> Config {
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
         enable_leader_restore: Some(Planted::LeaderRestored.is_made()),
         enable_pre_vote: Some(true),
+        // Statistics that are never read. The default takes 800 KiB for each group.
+        log_stage_capacity: Some(1),
         ..Config::default()
     }
 }
