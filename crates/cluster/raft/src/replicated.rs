@@ -10,6 +10,7 @@ use openraft::EntryPayload;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tollgate_storage::SnapshotEncoder;
 
 use crate::arrivals::{Arrival, Arrivals};
 use crate::codec::{self, DecodeError, decode, decode_state, encode, encode_into};
@@ -181,7 +182,7 @@ impl<M: Machine> Replicated<M> {
 /// A snapshot that is not encoded yet.
 pub(crate) struct Unencoded {
     pub(crate) meta: SnapshotMeta,
-    pub(crate) encode: Box<dyn FnOnce() -> Bytes + Send>,
+    pub(crate) encode: SnapshotEncoder,
 }
 
 /// Replaces the state by that of a decoded snapshot.

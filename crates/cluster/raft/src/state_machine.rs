@@ -64,7 +64,8 @@ impl SnapshottedState {
     async fn build(&self, group: GroupId) -> io::Result<(SnapshotMeta, Bytes)> {
         let _saving = self.saving.lock().await;
         let unencoded = self.state.snapshot();
-        let (meta, data) = (unencoded.meta, (unencoded.encode)());
+        let (meta, data) =
+            (unencoded.meta, self.storage.encode_snapshot(unencoded.encode).await.map_err(io::Error::other)?);
         self.save(group, &meta, data.clone()).await?;
         Ok((meta, data))
     }

@@ -10,3 +10,6 @@ pub struct Snapshot {
     /// The state itself.
     pub data: Bytes,
 }
+
+/// Produces the data of a snapshot from a copy of the state.
+pub type SnapshotEncoder = Box<dyn FnOnce() -> Bytes + Send>;

@@ -2,9 +2,11 @@
 
 use std::ops::{Range, RangeInclusive};
 
+use bytes::Bytes;
+
 #[cfg(doc)]
 use crate::StorageError;
-use crate::{Completion, GroupId, LogBatch, MetadataKey, Snapshot, StorageHealth};
+use crate::{Completion, GroupId, LogBatch, MetadataKey, Snapshot, SnapshotEncoder, StorageHealth};
 
 /// Data of a node: for each Raft group a log, some metadata and one snapshot.
 ///
@@ -50,6 +52,11 @@ pub trait Storage: Send + Sync + 'static {
 
     /// The value kept for `key`, or `None` when none was ever put.
     fn metadata(&self, group: GroupId, key: MetadataKey) -> Option<Vec<u8>>;
+
+    /// Runs the encoder of a snapshot. A storage with its own threads keeps that work off the threads that serve requests.
+    fn encode_snapshot(&self, encode: SnapshotEncoder) -> Completion<Bytes> {
+        Completion::ready(Ok(encode()))
+    }
 
     /// Replaces the snapshot of the group. The new one is durable when the completion resolves; until then, and after a
     /// crash before then, the old one is whole. On a full disk it waits.

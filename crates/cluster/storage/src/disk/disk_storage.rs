@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
@@ -23,8 +24,8 @@ use super::worker::Worker;
 use super::{DiskOptions, Notice, OpenError};
 use crate::log_view::{GroupView, LogView};
 use crate::{
-    Completion, GroupId, LogBatch, MetadataKey, RecordStorage, RecordStorages, Snapshot, Storage, StorageError,
-    StorageHealth,
+    Completion, GroupId, LogBatch, MetadataKey, RecordStorage, RecordStorages, Snapshot, SnapshotEncoder, Storage,
+    StorageError, StorageHealth,
 };
 
 /// A [`Storage`] in a directory.
@@ -161,7 +162,13 @@ fn start_keeper(
     let log = Arc::clone(log);
     // The note is not waited for: without it a lost snapshot would go unnoticed, and no more.
     let note_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation)));
-    let keeper = SnapshotKeeper { store: opened.store, shared: Arc::clone(shared), retry_interval, note_saved };
+    let keeper = SnapshotKeeper {
+        store: opened.store,
+        shared: Arc::clone(shared),
+        retry_interval,
+        sizes: BTreeMap::new(),
+        note_saved,
+    };
     let serve = move |requests, stop_signal| keeper.serve(&requests, &stop_signal);
     Worker::start("tollgate-snap", snapshot_keeper::QUEUE_LIMIT, Part::Snapshots, Arc::clone(shared), serve)
 }
@@ -226,6 +233,12 @@ impl Storage for DiskStorage {
 
     fn metadata(&self, group: GroupId, key: MetadataKey) -> Option<Vec<u8>> {
         self.shared.view().metadata(group, key)
+    }
+
+    fn encode_snapshot(&self, encode: SnapshotEncoder) -> Completion<Bytes> {
+        let (promise, completion) = Completion::pending();
+        self.send_snapshot(SnapshotRequest::Encode { encode, promise });
+        completion
     }
 
     fn save_snapshot(&self, group: GroupId, snapshot: Snapshot) -> Completion {

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 
 use super::DiskOptions;
@@ -114,8 +115,17 @@ impl LogWriter {
         let written = self.shared.view().all_bounds();
         let accepted = written.clone();
         let _end = EndOfBacklog(Arc::clone(&self.backlog));
-        Writing { writer: self, requests, stop_signal, written, accepted, lingering: Vec::new(), unreclaimed_bytes: 0 }
-            .run();
+        Writing {
+            writer: self,
+            requests,
+            stop_signal,
+            written,
+            accepted,
+            lingering: Vec::new(),
+            unreclaimed_bytes: 0,
+            has_reclaimed: false,
+        }
+        .run();
     }
 }
 
@@ -141,6 +151,7 @@ struct Writing {
     lingering: Vec<LogBatch>,
     /// Bytes written since files were last given up.
     unreclaimed_bytes: u64,
+    has_reclaimed: bool,
 }
 
 impl Writing {
@@ -273,9 +284,14 @@ impl Writing {
             return Ok(());
         }
 
+        // Reclaiming asks for snapshots. Restarts must not postpone it indefinitely.
+        if self.has_reclaimed && self.unreclaimed_bytes < self.writer.shared.log_slack_bytes.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+
         match self.writer.engine.reclaim() {
             Ok(groups) => {
-                self.unreclaimed_bytes = 0;
+                (self.unreclaimed_bytes, self.has_reclaimed) = (0, true);
                 *self.writer.shared.groups_to_purge() = groups.into_iter().collect();
                 Ok(())
             }

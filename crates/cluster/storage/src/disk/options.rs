@@ -12,7 +12,8 @@ pub struct DiskOptions {
     /// advance, so that a synced append overwrites blocks that exist rather than growing a file.
     ///
     /// With the defaults the log takes at most 24 MiB in files of its own, and up to 4 MiB and the entries that groups
-    /// do not purge in files of copies.
+    /// do not purge in files of copies. Beside large snapshots, it can grow to six times their size, within
+    /// about a third of the free space.
     pub log_reclaim_bytes: u64,
 
     /// Memory for reading snapshots, in bytes. Snapshots are read whole and rarely, so a cache has little to win.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::mem::discriminant;
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
@@ -15,6 +16,8 @@ use crate::{GroupId, StorageError, StorageHealth};
 pub(super) struct Shared {
     view: Mutex<LogView>,
     groups_to_purge: Mutex<BTreeSet<GroupId>>,
+    /// The log is reclaimed only after it has grown by this much.
+    pub(super) log_slack_bytes: AtomicU64,
     health: Mutex<Health>,
 }
 
@@ -39,7 +42,12 @@ impl Shared {
     pub(super) fn new(view: LogView) -> Self {
         let [log, snapshots, records, directory] = [const { StorageHealth::Healthy }; 4];
         let health = Health { log, snapshots, records, directory };
-        Self { view: Mutex::new(view), groups_to_purge: Mutex::default(), health: Mutex::new(health) }
+        Self {
+            view: Mutex::new(view),
+            groups_to_purge: Mutex::default(),
+            log_slack_bytes: AtomicU64::new(0),
+            health: Mutex::new(health),
+        }
     }
 
     pub(super) fn view(&self) -> MutexGuard<'_, LogView> {

@@ -5,26 +5,28 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::data_directory::DataDirectory;
 use super::shared::{Part, Shared};
 use super::snapshot_store::{SnapshotStore, StoreError};
 use super::worker::StopSignal;
 use super::{DiskOptions, Notice, OpenError, durable};
-use crate::{GroupId, Promise, Snapshot, StorageError, StorageHealth};
+use crate::{GroupId, Promise, Snapshot, SnapshotEncoder, StorageError, StorageHealth};
 
-/// Requests that may wait: one to load and one to save for each of the 257 groups with snapshots that a node may have, twice. Of more than a few nobody
-/// asks at once, so this is never met in health. Beyond it callers get [`StorageError::Overloaded`].
+/// Requests that may wait: about four for each of the 257 groups that a node may have. Beyond it callers get [`StorageError::Overloaded`].
 pub(super) const QUEUE_LIMIT: usize = 1_024;
 
 /// Idle time after which the store is closed: what sled holds in memory for it exceeds its cache by far.
 const IDLE: Duration = Duration::from_millis(100);
 
 /// Requests to the keeper.
-#[derive(Debug)]
 pub(super) enum SnapshotRequest {
+    Encode { encode: SnapshotEncoder, promise: Promise<Bytes> },
     Save { group: GroupId, snapshot: Snapshot, promise: Promise },
     Load { group: GroupId, promise: Promise<Option<Snapshot>> },
 }
@@ -32,6 +34,7 @@ pub(super) enum SnapshotRequest {
 impl SnapshotRequest {
     pub(super) fn reject(self, error: StorageError) {
         match self {
+            Self::Encode { promise, .. } => promise.resolve(Err(error)),
             Self::Save { promise, .. } => promise.resolve(Err(error)),
             Self::Load { promise, .. } => promise.resolve(Err(error)),
         }
@@ -85,6 +88,8 @@ pub(super) struct SnapshotKeeper<NoteSaved> {
     pub(super) store: SnapshotStore,
     pub(super) shared: Arc<Shared>,
     pub(super) retry_interval: Duration,
+    /// The bytes of each group's last snapshot.
+    pub(super) sizes: BTreeMap<GroupId, u64>,
     /// Tells the log which generation was saved, so that its loss would be noticed.
     pub(super) note_saved: NoteSaved,
 }
@@ -101,6 +106,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
             };
 
             match request {
+                Ok(SnapshotRequest::Encode { encode, promise }) => promise.resolve(Ok(encode())),
                 Ok(SnapshotRequest::Save { group, snapshot, promise }) => {
                     promise.resolve(self.save(group, &snapshot, stop_signal));
                 }
@@ -118,10 +124,13 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
                 Ok(generation) => {
                     self.shared.set_health(Part::Snapshots, StorageHealth::Healthy);
                     (self.note_saved)(group, generation);
+                    self.note_size(group, snapshot);
+                    self.shared.groups_to_purge().remove(&group);
                     return Ok(());
                 }
                 // A full disk is waited out: the log keeps everything that the snapshot would hold.
                 Err(error @ StoreError::Full) => {
+                    self.shared.log_slack_bytes.store(0, Ordering::Relaxed);
                     self.shared.set_health(Part::Snapshots, StorageHealth::Full { reason: error.to_string() });
                 }
                 Err(error @ (StoreError::Damaged(_) | StoreError::Io(_))) => return Err(self.fail(group, &error)),
@@ -132,10 +141,21 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
     }
 
     fn load(&mut self, group: GroupId) -> Result<Option<Snapshot>, StorageError> {
-        self.store.load(group).map_err(|error| match error {
+        let loaded = self.store.load(group);
+        if let Ok(Some(snapshot)) = &loaded {
+            self.note_size(group, snapshot);
+        }
+        loaded.map_err(|error| match error {
             StoreError::Damaged(reason) => StorageError::Damaged { group, reason },
             StoreError::Full | StoreError::Io(_) => self.fail(group, &error),
         })
+    }
+
+    /// Lets the log grow with the snapshots, which keeps their cost per entry constant. The log can take ten times its slack.
+    fn note_size(&mut self, group: GroupId, snapshot: &Snapshot) {
+        self.sizes.insert(group, snapshot.data.len() as u64);
+        let slack = (self.sizes.values().sum::<u64>() / 2).min(self.store.free_bytes().unwrap_or(0) / 32);
+        self.shared.log_slack_bytes.store(slack, Ordering::Relaxed);
     }
 
     fn close(&mut self) {

@@ -64,6 +64,12 @@ impl SnapshotStore {
         Ok(Self { path: path.to_owned(), cache_bytes, database, failure: None })
     }
 
+    /// The free space of its disk.
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     /// True if the files are open.
     pub(super) fn is_open(&self) -> bool {
         self.database.is_some()
@@ -92,7 +98,7 @@ impl SnapshotStore {
 
     /// Replaces the group's snapshot and returns the generation of the new one. When it returns, the snapshot is durable.
     pub(super) fn save(&mut self, group: GroupId, snapshot: &Snapshot) -> Result<u64, StoreError> {
-        check_space(&self.path, snapshot)?;
+        check_space(self.free_bytes()?, snapshot)?;
         let path = self.path.clone();
         self.with_database(|database| {
             let generation = pointer(database, group)?.map_or(1, |old| old.generation + 1);
@@ -213,11 +219,10 @@ fn remove_unfinished(path: &Path) -> Result<(), StoreError> {
 }
 
 /// Refuses a snapshot for which there is no space, before sled is asked: once sled has met a full disk, it may hang.
-fn check_space(path: &Path, snapshot: &Snapshot) -> Result<(), StoreError> {
+fn check_space(free: u64, snapshot: &Snapshot) -> Result<(), StoreError> {
     /// sled writes whole segments, and into several at once.
     const SPARE_BYTES: u64 = 4 << 20;
-    let disk = rustix::fs::statvfs(path).map_err(io::Error::from)?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+
     let content = (snapshot.meta.len() + snapshot.data.len()) as u64;
     if free < content * 2 + SPARE_BYTES { Err(StoreError::Full) } else { Ok(()) }
 }

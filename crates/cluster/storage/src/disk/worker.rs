@@ -17,7 +17,6 @@ use crate::{StorageError, StorageHealth};
 const END_DEADLINE: Duration = Duration::from_secs(4);
 
 /// The sending side of a thread. Dropping it lets the thread serve what is queued, and waits for it.
-#[derive(Debug)]
 pub(super) struct Worker<Request> {
     queue: Option<SyncSender<Request>>,
     /// Dropped when the storage closes, which ends the wait for a full disk.
@@ -96,6 +95,12 @@ impl Refusal {
             Self::Full => StorageError::Overloaded { waiting_bytes },
             Self::Ended => shared.refusal(part),
         }
+    }
+}
+
+impl<Request> std::fmt::Debug for Worker<Request> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Worker").finish_non_exhaustive()
     }
 }
 
