@@ -74,6 +74,17 @@ impl From<BTreeMap<String, u64>> for UnitCosts<'_> {
     }
 }
 
+/// Of a unit that is named twice, the first cost counts.
+impl<'a> FromIterator<(Cow<'a, str>, u64)> for UnitCosts<'a> {
+    fn from_iter<I: IntoIterator<Item = (Cow<'a, str>, u64)>>(costs: I) -> Self {
+        let mut others = Vec::from_iter(costs);
+        others.sort_by(|left, right| left.0.cmp(&right.0));
+        others.dedup_by(|later, first| later.0 == first.0);
+        let requests = others.iter().position(|(unit, _)| unit == REQUESTS).map(|place| others.remove(place).1);
+        Self { requests, others }
+    }
+}
+
 impl Serialize for UnitCosts<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let requests = self.requests.map(|cost| (REQUESTS, cost));

@@ -159,12 +159,14 @@ fn texts(json: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         loop {
             let begin = rest.iter().position(|byte| *byte == b'"')? + 1;
-            let mut is_escaped = false;
-            let end = rest[begin..].iter().position(|byte| {
-                let is_end = *byte == b'"' && !is_escaped;
-                is_escaped = *byte == b'\\' && !is_escaped;
-                is_end
-            })?;
+            let mut end = 0;
+            loop {
+                end += memchr::memchr2(b'"', b'\\', rest.get(begin + end..)?)?;
+                if rest[begin + end] == b'"' {
+                    break;
+                }
+                end += 2;
+            }
             let text = &rest[begin..begin + end];
             rest = &rest[begin + end + 1..];
             if rest.trim_ascii_start().first() != Some(&b':') {
@@ -175,6 +177,9 @@ fn texts(json: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn text_bytes(body: &[u8]) -> usize {
+    if body.len() <= BYTES_FOR_ATTACHMENT {
+        return body.len();
+    }
     let (mut counted, mut run) = (0, 0);
     let mut end_run =
         |run: usize| counted += if run >= MIN_ATTACHMENT_BYTES { BYTES_FOR_ATTACHMENT.min(run) } else { run };

@@ -100,40 +100,40 @@ pub fn call_identity(sharers: Sharers<'_>, control: &CacheControl, operation: Op
     tags.iter().for_each(|tag| add(tag));
     add(&epoch.to_string());
 
-    let mut text = String::new();
+    let mut text = Vec::with_capacity(body.text_bytes() + 256);
     for (name, value) in body.parsed_fields().filter(|(name, _)| *name != "model" && !OF_CALLER.contains(name)) {
         add(name);
         text.clear();
         write_canonical(&value, &mut text);
-        add(&text);
+        add(str::from_utf8(&text).expect("JSON is text"));
     }
     u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
 /// Writes a value with the fields of its objects in the order of their names.
-fn write_canonical(value: &Value, text: &mut String) {
+fn write_canonical(value: &Value, text: &mut Vec<u8>) {
     match value {
         Value::Object(fields) => {
             let mut fields: Vec<_> = fields.iter().collect();
             fields.sort_unstable_by_key(|(name, _)| *name);
-            text.push('{');
+            text.push(b'{');
             for (name, value) in fields {
-                text.push_str(&Value::from(name.as_str()).to_string());
-                text.push(':');
+                serde_json::to_writer(&mut *text, name).expect("a name is JSON");
+                text.push(b':');
                 write_canonical(value, text);
-                text.push(',');
+                text.push(b',');
             }
-            text.push('}');
+            text.push(b'}');
         }
         Value::Array(values) => {
-            text.push('[');
+            text.push(b'[');
             for value in values {
                 write_canonical(value, text);
-                text.push(',');
+                text.push(b',');
             }
-            text.push(']');
+            text.push(b']');
         }
-        scalar => text.push_str(&scalar.to_string()),
+        scalar => serde_json::to_writer(text, scalar).expect("a value is JSON"),
     }
 }
 

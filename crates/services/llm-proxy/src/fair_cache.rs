@@ -65,6 +65,13 @@ impl<V: Clone> FairCache<V> {
         Some(entry.value.clone())
     }
 
+    /// Like [`FairCache::get`], and restarts the lifetime of the entry.
+    pub(crate) fn renew(&mut self, key: u128, lifetime: Duration, now: Instant) -> Option<V> {
+        let value = self.get(key, now)?;
+        self.entries.get_mut(&key)?.expires = now + lifetime;
+        Some(value)
+    }
+
     pub(crate) fn insert(&mut self, key: u128, value: V, weight: u64, lifetime: Duration, now: Instant) {
         if self.swept.is_none_or(|swept| now >= swept + SWEEP_INTERVAL) {
             self.sweep(now);
@@ -100,8 +107,11 @@ impl<V: Clone> FairCache<V> {
         let Some(entry) = self.entries.remove(&key) else { return };
         self.by_use.remove(&(owner(key), entry.last_use));
         self.weight -= entry.weight;
-        let rest = self.weights.remove(&owner(key)).filter(|weight| *weight > entry.weight);
-        self.weights.extend(rest.map(|weight| (owner(key), weight - entry.weight)));
+        if let Some(weight) = self.weights.get_mut(&owner(key)).filter(|weight| **weight > entry.weight) {
+            *weight -= entry.weight;
+        } else {
+            self.weights.remove(&owner(key));
+        }
     }
 }
 

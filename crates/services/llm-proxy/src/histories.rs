@@ -14,6 +14,9 @@ use crate::fair_cache::{FairCache, tenant_key};
 const MAX_FUNCTIONS: u64 = 10_000;
 const MEMORY: Duration = Duration::from_secs(3_600);
 
+/// No text has this byte.
+const SEPARATOR: u8 = 0xff;
+
 /// Histories by function: the caller, its context and the model.
 pub(crate) struct Histories(Mutex<FairCache<Arc<Mutex<FunctionHistory>>>>);
 
@@ -26,12 +29,15 @@ impl Default for Histories {
 impl Histories {
     /// History of the function that makes this call to a model.
     pub(crate) fn of(&self, call: &Call<'_>, model: &str) -> Arc<Mutex<FunctionHistory>> {
-        let function = blake3::hash(&tollgate_node::encode(&(call.entitled(), &call.context, model)));
+        let function =
+            blake3::hash(&[&call.tenant, &call.owner, &call.context, model].map(str::as_bytes).join(&SEPARATOR));
         let function = u128::from_le_bytes(*function.as_bytes().first_chunk().expect("a hash has 32 bytes"));
         let (key, now) = (tenant_key(call.tenant_id(), function), Instant::now());
         let mut cache = self.0.lock();
-        let history = cache.get(key, now).unwrap_or_default();
-        cache.insert(key, Arc::clone(&history), 1, MEMORY, now);
-        history
+        cache.renew(key, MEMORY, now).unwrap_or_else(|| {
+            let history = Arc::default();
+            cache.insert(key, Arc::clone(&history), 1, MEMORY, now);
+            history
+        })
     }
 }

@@ -51,6 +51,9 @@ impl Drop for Permitted {
         }
         let Ok(runtime) = Handle::try_current() else { return };
         let (gateway, lane, kind) = (Arc::clone(&self.gateway), self.lane.clone(), self.kind);
-        runtime.spawn(async move { gateway.lanes().observe_call(&lane, kind, report).await });
+        let mut observing = Box::pin(async move { gateway.lanes().observe_call(&lane, kind, report).await });
+        if futures::FutureExt::now_or_never(&mut observing).is_none() {
+            runtime.spawn(observing);
+        }
     }
 }

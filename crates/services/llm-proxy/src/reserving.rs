@@ -1,6 +1,5 @@
 //! Units that a call reserves of all limits that it meets, before it is made.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,8 +74,7 @@ impl Caller {
         let verdict = loop {
             let usage = Usage { input: estimate.input, cached_input: 0, output: estimate.output };
             unit_costs = costs(usage, model.prices);
-            let owned = unit_costs.iter().map(|(unit, cost)| (unit.to_string(), *cost));
-            request.costs = owned.collect::<BTreeMap<_, _>>().into();
+            request.costs = unit_costs.iter().cloned().collect();
             let error = match self
                 .gateway
                 .acquire_for(
