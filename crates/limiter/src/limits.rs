@@ -17,6 +17,9 @@ const REMEMBERED_CHANGES: usize = 1_024;
 /// Requests that a version of the limits matches without an index. While limits change rapidly, none is worth building.
 const UNINDEXED_REQUESTS: u32 = 64;
 
+/// The places of a list so short that checking each limit is faster than an index.
+const UNINDEXED: [u32; 4] = [0, 1, 2, 3];
+
 /// All limits, at one version.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Limits {
@@ -188,8 +191,12 @@ impl Limits {
         })
     }
 
+    #[inline]
     fn candidates<'a>(&self, prefix: &'a str, label: &dyn Fn(&str) -> Option<&'a str>) -> Candidates {
         let Compiled { requests, index, .. } = &*self.compiled;
+        if self.len() <= UNINDEXED.len() {
+            return Candidates::from_slice(&UNINDEXED[..self.len()]);
+        }
         if let Some(index) = index.get() {
             return index.candidates(prefix, label);
         }

@@ -61,7 +61,7 @@ pub(super) enum Received {
 }
 
 /// Head of a call.
-#[derive(Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Head {
     pub(super) call: Call,
     /// The body is at these places, and may not all have come.
@@ -106,6 +106,36 @@ impl Received {
             }
             None => Self::Other,
         }
+    }
+}
+
+/// The last head of a connection. Most clients repeat theirs, byte for byte.
+#[derive(Default)]
+pub(super) struct HeadCache {
+    bytes: Vec<u8>,
+    /// With [`Rules::is_open`] at the time.
+    parsed: Option<(Head, bool)>,
+}
+
+impl HeadCache {
+    const MAX_BYTES: usize = 1 << 10;
+
+    /// Like [`Received::parse`].
+    pub(super) fn parse(&mut self, bytes: &[u8], rules: Rules<'_>) -> Received {
+        if let Some((head, was_open)) = &self.parsed
+            && *was_open == rules.is_open
+            && bytes.starts_with(&self.bytes)
+        {
+            return Received::Call(head.clone());
+        }
+        let received = Received::parse(bytes, rules);
+        if let Received::Call(head) = &received
+            && head.body.start <= Self::MAX_BYTES
+        {
+            bytes[..head.body.start].clone_into(&mut self.bytes);
+            self.parsed = Some((head.clone(), rules.is_open));
+        }
+        received
     }
 }
 
@@ -223,5 +253,15 @@ mod tests {
         assert_eq!(parse_bytes(b"POST /v1/acquire HTTP/1.1\r\na: "), Received::Partial);
         assert_eq!(parse_bytes(format!("POST /{}", "a".repeat(MAX_HEAD_BYTES)).as_bytes()), Received::Other);
         assert_eq!(parse_bytes(b""), Received::Partial);
+    }
+
+    #[test]
+    fn the_cache_changes_no_result() {
+        let (mut cache, pages) = (HeadCache::default(), Pages::default());
+        for (length, is_open) in [(2, false), (2, false), (2, true), (20, false), (2, false)] {
+            let head = format!("POST /v1/acquire HTTP/1.1\r\nhost: elsewhere\r\ncontent-length: {length}\r\n\r\n");
+            let rules = Rules { pages: &pages, is_open };
+            assert_eq!(cache.parse(head.as_bytes(), rules), Received::parse(head.as_bytes(), rules));
+        }
     }
 }

@@ -20,7 +20,7 @@ use tollgate_llm_proxy::LlmProxy;
 use crate::access::refusal;
 use crate::conn::attended::{attend, given_up};
 use crate::conn::fast_calls::FastCall;
-use crate::conn::fast_head::{Call, Head, Received, Rules};
+use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
 use crate::conn::interrupt::unless;
 use crate::conn::output::{Events, Output, Wire};
 use crate::conn::shared_stream::SharedStream;
@@ -69,7 +69,7 @@ impl<'a> FastPath<'a> {
 
     /// Returns whether these bytes begin with the head of a call.
     pub(crate) fn takes(&self, received: &[u8]) -> bool {
-        matches!(self.parse(received), Received::Call(_))
+        matches!(Received::parse(received, self.rules()), Received::Call(_))
     }
 
     async fn idle_at_stop(&self) {
@@ -80,11 +80,11 @@ impl<'a> FastPath<'a> {
     }
 
     async fn serve_calls(&self, mut output: Output<'_>, mut received: BytesMut) -> io::Result<Option<Unserved<'a>>> {
-        let mut renderer = Renderer::default();
+        let (mut renderer, mut heads) = (Renderer::default(), HeadCache::default());
         let (mut body_until, mut in_use, mut is_answering) = (None, None, false);
         let mut held = self.gateway.in_flight().nothing();
         loop {
-            let next = self.parse(&received);
+            let next = if received.is_empty() { Received::Partial } else { heads.parse(&received, self.rules()) };
             if let Received::Call(head) = &next
                 && head.body.end <= received.len()
                 && held.grow_to(head.body.len()).is_ok()
@@ -146,11 +146,8 @@ impl<'a> FastPath<'a> {
         }
     }
 
-    fn parse(&self, received: &[u8]) -> Received {
-        if received.is_empty() {
-            return Received::Partial;
-        }
-        Received::parse(received, Rules { pages: self.pages, is_open: !self.gateway.open_scopes().is_empty() })
+    fn rules(&self) -> Rules<'_> {
+        Rules { pages: self.pages, is_open: !self.gateway.open_scopes().is_empty() }
     }
 
     /// Leaves the response to a complete call in the renderer, and returns its body if that is a stream.

@@ -72,9 +72,22 @@ impl<'a> PlainRequests<'a> {
     pub(super) fn read_frame(&mut self, body: &'a [u8]) -> Option<()> {
         self.reserve(body);
         let mut rest = body.strip_prefix(&[frames::VERSION])?;
+
+        // The encoded prefix and endpoint of the last request, which the next usually repeats.
+        let mut target: &[u8] = &[];
         while !rest.is_empty() {
             rest = rest.strip_prefix(&[0])?;
-            let (prefix, endpoint) = (frame_text(&mut rest)?, frame_text(&mut rest)?);
+            let (prefix, endpoint) = match self.items.last().zip(rest.strip_prefix(target)) {
+                Some((last, after)) => {
+                    rest = after;
+                    (last.prefix, last.endpoint)
+                }
+                None => {
+                    let (before, texts) = (rest, (frame_text(&mut rest)?, frame_text(&mut rest)?));
+                    target = &before[..before.len() - rest.len()];
+                    texts
+                }
+            };
             let cost = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
             let first = self.labels.len();
             for _ in 0..*rest.split_off_first()? {
