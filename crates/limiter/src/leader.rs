@@ -564,12 +564,16 @@ impl Leader {
             return None;
         }
 
-        let horizon = self.due_horizon(state, stamp.at);
+        let mut horizon = if self.is_horizon_due(state, stamp.at) { self.next_horizon(state, stamp.at) } else { None };
         let is_early = self.next_early_proposal().is_some_and(|next| stamp.at < next);
         if is_early && horizon.is_none() && !self.wanted.is_urgent() && !self.allowances.is_closing_due() {
             return None;
         }
 
+        // Under load every entry renews the horizon, so fewer buckets outrun it and wait for an entry of their own.
+        if self.active && self.allowances.is_any_busy() && self.wanted.patience_ns().is_some() {
+            horizon = self.next_horizon(state, stamp.at);
+        }
         debug_assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "a horizon lies ahead");
 
         // What the horizon covers needs no ceiling.
@@ -649,10 +653,7 @@ impl Leader {
         released
     }
 
-    fn due_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {
-        if !self.is_horizon_due(state, now) {
-            return None;
-        }
+    fn next_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {
         self.active = false;
         let spends_ahead = state.limits().any(|(id, limit)| !id.is_inline() && limit.algorithm.pace().is_some());
         spends_ahead.then(|| now.plus(self.options.horizon_lead_ns))

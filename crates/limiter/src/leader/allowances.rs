@@ -107,6 +107,10 @@ impl Allowances {
         self.is_closing_due()
     }
 
+    pub(super) fn is_any_busy(&self) -> bool {
+        self.is_permitted && self.loads.values().any(|load| load.is_busy)
+    }
+
     pub(super) fn is_closing_due(&self) -> bool {
         self.loads.values().any(|load| load.open.is_some() && !(self.is_permitted && load.is_busy))
     }

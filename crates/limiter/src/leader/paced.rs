@@ -201,11 +201,11 @@ pub(super) fn is_spare(arrival: ShardTime, start: ShardTime, now: ShardTime) -> 
     arrival.max(start) <= now || arrival == start
 }
 
-/// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers half of the grant of a bucket
-/// that spends as fast as it refills.
+/// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers its next unit, and half of the
+/// grant of a bucket that spends as fast as it refills.
 #[inline]
 pub(super) fn is_far_within(horizon: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64) -> bool {
-    horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT).max(pace.interval_ns()) / 2
+    horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT / 2).max(pace.interval_ns())
 }
 
 /// Number of units that a single grant holds: what the bucket earns in 20 commits, at least one, at most a tenth of its burst.
