@@ -1,5 +1,6 @@
 //! Identity of a bucket.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ impl LimitId {
 /// Each part is hashed with its length in front, so `a_b` + `c` and `a` + `b_c` differ, and a label that is absent differs
 /// from one that is empty. BLAKE3 is collision-resistant: two buckets share a key by chance with probability `n² / 2¹²⁹`
 /// (10⁻²⁰ at a billion buckets), and a hostile client needs about 2⁶⁴ hashes to find one such pair.
-#[derive(Clone, Copy, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(Clone, Copy, Default, Deserialize, Eq, Hash, PartialEq, Serialize)]
 pub struct Key([u64; 2]);
 
 /// Identity of a bucket within a shard: the limit that it is of, and its key. A key alone names no limit.
@@ -157,6 +158,22 @@ fn scale(hash: u64, buckets: usize) -> usize {
     let index = ((u128::from(hash) * buckets as u128) >> 64) as usize;
     debug_assert!(index < buckets || buckets == 0, "{index} of {buckets}");
     index
+}
+
+/// The order of its words. The derived comparison is a loop, which takes most of a snapshot's time.
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let number = |Self([first, second]): &Self| u128::from(*first) << 64 | u128::from(*second);
+        number(self).cmp(&number(other))
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl fmt::Debug for Key {

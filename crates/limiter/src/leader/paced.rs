@@ -34,7 +34,9 @@ impl DecisionContext<'_> {
     ) -> Decision {
         let (key, now) = (self.ask.bucket.key, pace.ticks(self.now));
         let known = arrivals.get(pace, key);
-        let arrival = known.unwrap_or_else(|| pace.ticks(self.granted.start(key)));
+        let ceiling = self.granted.ceiling(key);
+        let start = ceiling.unwrap_or(ShardTime::MIN).max(self.granted.floor());
+        let arrival = known.unwrap_or_else(|| pace.ticks(start));
 
         // A denial needs no grant, and neither does a look.
         let wait_ns = self.paced_wait_ns(pace, passing, arrival, self.units_to_fit());
@@ -48,15 +50,15 @@ impl DecisionContext<'_> {
 
         // What is spent must have been granted before.
         let end = pace.end(arrival, self.last_use(pace), self.ask.cost);
-        let is_new = known.is_none() && self.granted.ceiling(key).is_none();
+        let is_new = known.is_none() && ceiling.is_none();
         if self.ask.inline.is_some() {
-            self.use_inline_horizon();
+            self.use_inline_horizon(ceiling);
         }
         if !self.has_room(is_new) {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        if !self.draw_on_grant(pace, pace.at(end), is_new) {
+        if !self.draw_on_grant(pace, pace.at(end), ceiling, is_new) {
             let last_use = self.last_use(pace);
             let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
             return self.wait_for_grant(is_new, fits);
@@ -69,7 +71,7 @@ impl DecisionContext<'_> {
             self.claim_room();
         }
 
-        if self.needs_no_entry(pace, end) {
+        if self.needs_no_entry(pace, end, start) {
             arrivals.remove(key);
         } else {
             arrivals.set(pace, key, end);
@@ -85,9 +87,9 @@ impl DecisionContext<'_> {
     }
 
     /// Has the horizon of an inline limit cover the bucket, if its ceiling stays in the state until then. Renews both in time.
-    fn use_inline_horizon(&mut self) {
+    fn use_inline_horizon(&mut self, ceiling: Option<ShardTime>) {
         let bucket = self.ask.bucket;
-        let (Some(horizon), Some(ceiling)) = (self.granted.inline_horizon(), self.granted.ceiling(bucket.key)) else {
+        let (Some(horizon), Some(ceiling)) = (self.granted.inline_horizon(), ceiling) else {
             return;
         };
         let ceiling = self.wanted.untrimmed(bucket, ceiling);
@@ -102,11 +104,11 @@ impl DecisionContext<'_> {
 
     /// True if a bucket that has spent up to `end` stands where a missing one starts, because it has spent all that was granted.
     /// While a grant is under way it needs its entry, which says what that is worth.
-    fn needs_no_entry(&self, pace: Pace, end: Ticks) -> bool {
+    fn needs_no_entry(&self, pace: Pace, end: Ticks, start: ShardTime) -> bool {
         let bucket = self.ask.bucket;
         let whole = pace.at(end);
         let is_asked = || self.wanted.is_wanted(bucket) || self.wanted.is_in_flight(bucket);
-        let is_start = self.horizon < whole && self.granted.start(bucket.key) == whole;
+        let is_start = self.horizon < whole && start == whole;
         is_start && Arrivals::is_whole(pace, end) && !is_asked()
     }
 
@@ -130,7 +132,7 @@ impl DecisionContext<'_> {
 
     /// True if the leader has the right to spend up to `end`; asks for more before that runs out. A bucket that earns no
     /// unit within a horizon is asked for only when a request waits: it is used so rarely that its memory counts more.
-    fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, is_new: bool) -> bool {
+    fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, ceiling: Option<ShardTime>, is_new: bool) -> bool {
         // Most are far within the horizon, and nothing else is looked at.
         let bucket = self.ask.bucket;
         if is_far_within(self.horizon, pace, end, self.options.commit_ns) {
@@ -139,7 +141,7 @@ impl DecisionContext<'_> {
 
         // A ceiling that is being lowered counts as the lower one.
 
-        let ceiling = self.granted.ceiling(bucket.key).map(|ceiling| self.wanted.untrimmed(bucket, ceiling));
+        let ceiling = ceiling.map(|ceiling| self.wanted.untrimmed(bucket, ceiling));
         let right = ceiling.unwrap_or(ShardTime::MIN).max(self.horizon);
         let allowance =
             if self.now <= self.horizon { pace.span(self.allowances.units(bucket.limit, self.now)) } else { 0 };
