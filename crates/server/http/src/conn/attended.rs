@@ -25,7 +25,7 @@ use crate::respond::{ProblemResponse, problem};
 
 /// Grace period of a request whose client has closed its side: a client may do so and still read an answer that is nearly there. One
 /// that waits for its turn is given up then, and is noticed to have gone within 100 ms.
-const GRACE: Duration = Duration::from_millis(50);
+pub(super) const GRACE: Duration = Duration::from_millis(50);
 
 /// The router, and the connection whose requests it answers.
 pub(crate) struct Attended {

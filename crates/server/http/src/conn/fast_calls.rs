@@ -8,12 +8,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tollgate_gateway::{Caller, Grant};
 use tollgate_llm::Operation;
-use tollgate_llm_proxy::{AnswerBody, LlmProxy};
+use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::acting_for;
 
 use crate::body::Raw;
 use crate::conn::fast_head::{Call, Head, MAX_HEADERS};
-use crate::conn::output::Events;
+use crate::conn::output::OtherBody;
 use crate::limits::deciding::Exchange;
 use crate::limits::{acquire, batches, settle};
 use crate::llm::calls;
@@ -30,8 +30,8 @@ pub(super) struct FastCall<'a> {
 }
 
 impl FastCall<'_> {
-    /// Leaves the response in the renderer, and returns its body if that is a stream.
-    pub(super) async fn respond(&self, renderer: &mut Renderer) -> Option<Events> {
+    /// Leaves the response in the renderer.
+    pub(super) async fn respond(&self, renderer: &mut Renderer) -> OtherBody {
         let (gateway, grant, body) = (self.llm.gateway(), self.grant, &self.received[self.head.body.clone()]);
         let (state, extension, raw) =
             (|| State(Arc::clone(gateway)), || Extension(grant.clone()), || Raw(Bytes::copy_from_slice(body)));
@@ -57,7 +57,7 @@ impl FastCall<'_> {
         None
     }
 
-    async fn call_provider(&self, operation: Operation, body: &[u8], response: &mut FullResponse) -> Option<Events> {
+    async fn call_provider(&self, operation: Operation, body: &[u8], response: &mut FullResponse) -> OtherBody {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         httparse::Request::new(&mut headers).parse(self.received).expect("the head was parsed before");
         let header = |name: &str| Some(headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?.value);
@@ -72,10 +72,6 @@ impl FastCall<'_> {
 
         response.reset(StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY), answer.content_type);
         calls::response_headers(&answer.headers).for_each(|(name, value)| response.header(name).push_str(value));
-        match answer.body {
-            AnswerBody::Whole(body) => response.body = body.into(),
-            AnswerBody::Events(events) => return Some(events),
-        }
-        None
+        Some(answer.body)
     }
 }

@@ -120,11 +120,17 @@ pub(super) struct HeadCache {
 impl HeadCache {
     const MAX_BYTES: usize = 1 << 10;
 
+    /// Takes constant time: behind a proxy, the last head holds another client's token.
+    fn begins(&self, bytes: &[u8]) -> bool {
+        bytes.len() >= self.bytes.len()
+            && self.bytes.iter().zip(bytes).fold(0, |differing, (own, other)| differing | (own ^ other)) == 0
+    }
+
     /// Like [`Received::parse`].
     pub(super) fn parse(&mut self, bytes: &[u8], rules: Rules<'_>) -> Received {
         if let Some((head, was_open)) = &self.parsed
             && *was_open == rules.is_open
-            && bytes.starts_with(&self.bytes)
+            && self.begins(bytes)
         {
             return Received::Call(head.clone());
         }

@@ -15,14 +15,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tollgate_auth::Scope;
 use tollgate_gateway::{Caller, Gateway, HeldBytes};
-use tollgate_llm_proxy::LlmProxy;
+use tollgate_llm_proxy::{AnswerBody, LlmProxy};
 
 use crate::access::refusal;
 use crate::conn::attended::{attend, given_up};
 use crate::conn::fast_calls::FastCall;
 use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
 use crate::conn::interrupt::unless;
-use crate::conn::output::{Events, Output, Wire};
+use crate::conn::output::{OtherBody, Output, Wire};
 use crate::conn::shared_stream::SharedStream;
 use crate::llm::calls::translate_error;
 use crate::pages::Pages;
@@ -91,7 +91,7 @@ impl<'a> FastPath<'a> {
             {
                 self.socket.begin_answer();
                 (in_use, is_answering) = (None, true);
-                let events = self.decide(head, &received, &mut renderer, &mut output).await?;
+                let body = self.decide(head, &received, &mut renderer, &mut output).await?;
 
                 received.advance(head.body.end);
                 (body_until, held) = (None, self.gateway.in_flight().nothing());
@@ -100,9 +100,10 @@ impl<'a> FastPath<'a> {
                 }
 
                 let is_last = self.stopping.has_changed().unwrap_or(true);
-                output.push_head(&renderer.response, events.is_some(), is_last);
-                match events {
-                    Some(events) => Box::pin(attend(self.socket, output.push_events(events)))
+                output.push_head(&renderer.response, &body, is_last);
+                match body {
+                    Some(AnswerBody::Whole(body)) => output.push(&body).await?,
+                    Some(AnswerBody::Events(events)) => Box::pin(attend(self.socket, output.push_events(events)))
                         .await
                         .ok_or(io::ErrorKind::ConnectionAborted)??,
                     None => output.push_body(&mut renderer).await?,
@@ -110,6 +111,7 @@ impl<'a> FastPath<'a> {
                 if is_last {
                     return output.linger().await.map(|()| None);
                 }
+                received.extend_from_slice(&std::mem::take(&mut output.read_ahead));
                 continue;
             }
 
@@ -150,14 +152,14 @@ impl<'a> FastPath<'a> {
         Rules { pages: self.pages, is_open: !self.gateway.open_scopes().is_empty() }
     }
 
-    /// Leaves the response to a complete call in the renderer, and returns its body if that is a stream.
+    /// Leaves the response to a complete call in the renderer.
     async fn decide(
         &self,
         head: &Head,
         received: &[u8],
         renderer: &mut Renderer,
         output: &mut Output<'_>,
-    ) -> io::Result<Option<Events>> {
+    ) -> io::Result<OtherBody> {
         let address = self.proxies.client(self.socket.client_address(), text(received, head.forwarded.clone()));
         let caller = Caller::Client { credential: text(received, head.credential.clone()), address };
         let scope = head.call.scope();
@@ -166,16 +168,21 @@ impl<'a> FastPath<'a> {
             Ok(grant) => {
                 let call = FastCall { llm: self.llm, grant: &grant, caller, head, received };
                 let mut deciding = pin!(call.respond(renderer));
-                if let Some(events) = poll_immediate(&mut deciding).await {
-                    return Ok(events);
+                if let Some(body) = poll_immediate(&mut deciding).await {
+                    return Ok(body);
                 }
 
-                // Earlier responses do not wait with it, and its token may be revoked meanwhile. An LLM call is paid for by then.
-                output.flush().await?;
-                let awaited = attend(self.socket, deciding).await;
+                // Earlier responses do not wait for it, and its holds do not wait for a client that reads slowly.
+                let awaited = tokio::select! {
+                    biased;
+                    awaited = attend(self.socket, deciding) => awaited,
+                    closed = output.flush_and_watch() => closed.map(|()| None)?,
+                };
+
+                // Its token may have been revoked meanwhile. An LLM call is paid for by now.
                 let confirmed = if scope == Scope::Llm { Ok(()) } else { self.gateway.confirm(&grant, caller, scope) };
                 match (confirmed, awaited) {
-                    (Ok(()), Some(events)) => return Ok(events),
+                    (Ok(()), Some(body)) => return Ok(body),
                     (Ok(()), None) => given_up().into(),
                     (Err(error), _) => refusal(&error),
                 }

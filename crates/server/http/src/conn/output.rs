@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
-use futures::future::poll_immediate;
 use futures::stream::BoxStream;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
+use tollgate_llm_proxy::AnswerBody;
 
+use crate::conn::attended::GRACE;
 use crate::conn::protocol::HSTS;
 use crate::render::Renderer;
 use crate::respond::FullResponse;
@@ -26,23 +27,25 @@ pub(crate) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// A streamed body. An error is its last event.
-pub(super) type Events = BoxStream<'static, Result<Bytes, Bytes>>;
+/// The body of a response, if it is not the one in the renderer.
+pub(super) type OtherBody = Option<AnswerBody>;
 
 /// A connection, and the responses that wait for its next write.
 pub(super) struct Output<'a> {
     is_secure: bool,
     pub(super) wire: &'a mut dyn Wire,
     unsent: Vec<u8>,
+    /// What [`Output::flush_and_watch`] has read of later requests.
+    pub(super) read_ahead: Vec<u8>,
     date: Date,
 }
 
 impl<'a> Output<'a> {
     pub(super) fn new(wire: &'a mut dyn Wire, is_secure: bool) -> Self {
-        Self { is_secure, wire, unsent: Vec::new(), date: Date::default() }
+        Self { is_secure, wire, unsent: Vec::new(), read_ahead: Vec::new(), date: Date::default() }
     }
 
-    pub(super) fn push_head(&mut self, response: &FullResponse, is_chunked: bool, is_last: bool) {
+    pub(super) fn push_head(&mut self, response: &FullResponse, other: &OtherBody, is_last: bool) {
         let FullResponse { status, media_type, headers, body } = response;
         let mut write = |text: &str| self.unsent.extend_from_slice(text.as_bytes());
         if *status == 200 {
@@ -54,11 +57,12 @@ impl<'a> Output<'a> {
         }
         write("\r\ncontent-type: ");
         write(media_type);
-        if is_chunked {
+        if let Some(AnswerBody::Events(_)) = other {
             write("\r\ntransfer-encoding: chunked");
         } else {
+            let length = if let Some(AnswerBody::Whole(other)) = other { other.len() } else { body.len() };
             write("\r\ncontent-length: ");
-            write(itoa::Buffer::new().format(body.len()));
+            write(itoa::Buffer::new().format(length));
         }
         write(headers);
         if self.is_secure {
@@ -74,14 +78,12 @@ impl<'a> Output<'a> {
     }
 
     /// Writes a chunked body. Events that are ready together share a write.
-    pub(super) async fn push_events(&mut self, mut events: Events) -> io::Result<()> {
+    pub(super) async fn push_events(&mut self, mut events: BoxStream<'_, Result<Bytes, Bytes>>) -> io::Result<()> {
         loop {
-            let next = match poll_immediate(events.next()).await {
-                Some(next) => next,
-                None => {
-                    self.flush().await?;
-                    events.next().await
-                }
+            let next = tokio::select! {
+                biased;
+                next = events.next() => next,
+                closed = self.flush_and_watch() => return closed.and(Err(io::ErrorKind::ConnectionAborted.into())),
             };
             let Some(Ok(chunk) | Err(chunk)) = next else { break };
 
@@ -106,7 +108,7 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    async fn push(&mut self, body: &[u8]) -> io::Result<()> {
+    pub(super) async fn push(&mut self, body: &[u8]) -> io::Result<()> {
         if self.unsent.len() + body.len() <= MAX_COPIED_BYTES {
             self.unsent.extend_from_slice(body);
         } else {
@@ -117,9 +119,26 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
+    /// Flushes, and then waits until the client ends its TLS session, which the socket does not show. It is cancel-safe.
+    pub(super) async fn flush_and_watch(&mut self) -> io::Result<()> {
+        self.flush().await?;
+        while self.is_secure && self.read_ahead.len() < MAX_COPIED_BYTES {
+            if (&mut self.wire).read_buf(&mut self.read_ahead).await.unwrap_or(0) == 0 {
+                Box::pin(tokio::time::sleep(GRACE)).await;
+                return Ok(());
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// It is cancel-safe.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
-        self.wire.write_all(&self.unsent).await?;
-        self.unsent.clear();
+        while !self.unsent.is_empty() {
+            match self.wire.write(&self.unsent).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => drop(self.unsent.drain(..written)),
+            }
+        }
         self.wire.flush().await
     }
 

@@ -74,7 +74,9 @@ fn form_of(path: &str) -> Option<WireForm> {
 /// The calls, and the lists of models.
 pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
     let router = OPERATIONS.into_iter().fold(Router::new(), |router, (path, operation)| {
-        let handler = move |State(proxy): State<Arc<LlmProxy>>, Extension(grant), headers: HeaderMap, Raw(body)| async move { call(&proxy, &grant, operation, &|name| Some(headers.get(name)?.as_bytes()), &body).await.map(response)
+        let handler = async move |State(proxy): State<Arc<_>>, Extension(grant), headers: HeaderMap, Raw(body)| {
+            let header = |name: &str| Some(headers.get(name)?.as_bytes());
+            call(&proxy, &grant, operation, &header, &body).await.map(response)
         };
         router.route(path, post(handler))
     });
