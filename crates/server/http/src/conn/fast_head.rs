@@ -109,6 +109,13 @@ impl Received {
     }
 }
 
+/// Returns whether a request may hold units or a place in a queue while it waits, whichever loop serves it.
+pub(super) fn may_wait(head: &[u8]) -> bool {
+    let path = head.strip_prefix(b"POST ").and_then(|rest| rest.split(|byte| matches!(byte, b' ' | b'?')).next());
+    path.and_then(|path| str::from_utf8(path).ok())
+        .is_some_and(|path| path == "/v1/llm/call" || Call::of(path).is_some())
+}
+
 /// The last head of a connection. Most clients repeat theirs, byte for byte.
 #[derive(Default)]
 pub(super) struct HeadCache {
@@ -269,5 +276,12 @@ mod tests {
             let rules = Rules { pages: &pages, is_open };
             assert_eq!(cache.parse(head.as_bytes(), rules), Received::parse(head.as_bytes(), rules));
         }
+    }
+
+    #[test]
+    fn a_call_may_wait_whatever_its_query() {
+        let heads =
+            ["POST /v1/reserve HTTP/1.0", "POST /anthropic/v1/messages?beta=true HTTP/1.1", "GET /v1/limits HTTP/1.1"];
+        assert_eq!(heads.map(|head| may_wait(head.as_bytes())), [true, true, false]);
     }
 }

@@ -12,6 +12,7 @@ use crate::Api;
 use crate::conn::attended::Attended;
 use crate::conn::checked_heads::{BUFFER_BYTES, CheckedHeads};
 use crate::conn::connection_table::Admission;
+use crate::conn::fast_head::may_wait;
 use crate::conn::fast_path::FastPath;
 use crate::conn::interrupt::unless;
 use crate::conn::output::Wire;
@@ -39,12 +40,19 @@ impl Http1<'_> {
     async fn alternate(&self, wire: &mut dyn Wire) -> io::Result<()> {
         let mut received = BytesMut::new();
         let Some(fast_path) = self.fast_path() else {
-            return Box::pin(self.serve_by_hyper(&mut CheckedHeads::new(received, None, wire))).await;
+            return Box::pin(self.serve_by_hyper(&mut CheckedHeads::new(received, None, wire), true)).await;
         };
-        let is_fast = |head: &[u8]| fast_path.takes(head);
+
+        // Hyper sees a TLS `close_notify` only by reading during a request, and then it cannot return the connection.
+        let must_watch = |head: &[u8]| self.is_secure && may_wait(head);
+        let ends_hyper = |head: &[u8]| fast_path.takes(head) || must_watch(head);
         while let Some((unserved, held)) = fast_path.serve(wire, received).await? {
-            let mut heads = CheckedHeads::new(unserved, Some(held), &mut *wire).until(&is_fast);
-            Box::pin(self.serve_by_hyper(&mut heads)).await?;
+            let may_return = !must_watch(&unserved);
+            let mut heads = CheckedHeads::new(unserved, Some(held), &mut *wire);
+            if may_return {
+                heads = heads.until(&ends_hyper);
+            }
+            Box::pin(self.serve_by_hyper(&mut heads, may_return)).await?;
             let Some(rest) = heads.into_rest() else { break };
             received = rest;
         }
@@ -58,14 +66,18 @@ impl Http1<'_> {
         Some(FastPath { gateway: llm.gateway(), llm, pages, proxies, socket, stopping, is_secure })
     }
 
-    async fn serve_by_hyper<W: Wire + ?Sized>(&self, heads: &mut CheckedHeads<'_, &mut W>) -> io::Result<()> {
+    async fn serve_by_hyper<W: Wire + ?Sized>(
+        &self,
+        heads: &mut CheckedHeads<'_, &mut W>,
+        half_close: bool,
+    ) -> io::Result<()> {
         let service = Attended::new(&self.api.router, self.socket.clone(), self.admission, self.is_secure);
 
         // With `half_close`, hyper reads nothing while a request is in flight. `Attended` notices a client that leaves.
         let mut connection = pin!(
             http1::Builder::new()
                 .max_buf_size(BUFFER_BYTES)
-                .half_close(true)
+                .half_close(half_close)
                 .serve_connection(TokioIo::new(heads), service)
         );
         let mut stopping = self.stopping.clone();
