@@ -395,7 +395,7 @@ mod tests {
                 assert_eq!(found, expected, "{prefix} {labels:?}");
                 matches += found.len();
             }
-            assert!(limits.compiled.index.get().is_some());
+            assert_eq!(limits.compiled.index.get().is_some(), limits.len() > UNINDEXED.len());
         }
         assert!(matches > 10_000, "{matches}");
     }
