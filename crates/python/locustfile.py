@@ -1,8 +1,8 @@
-"""Load of the kinds that a limiter has to bear: sustained traffic, and bursts.
+"""Locust load test with sustained traffic and bursts.
 
     locust --headless --users 50 --spawn-rate 50 --run-time 10s
 
-It asks the node at TOLLGATE_URL, or `--host`. A denial is an answer, so only errors count as failures.
+It targets the node at TOLLGATE_URL or `--host`. A 429 response does not count as a failure.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ TIERS = ("basic", "pro", "enterprise")
 
 
 class Client(FastHttpUser):
-    """A service that asks whether requests of its users may pass."""
+    """A service that checks the rate limits of its users."""
 
     abstract = True
     host = os.environ.get("TOLLGATE_URL", "http://127.0.0.1:8080")
@@ -26,7 +26,7 @@ class Client(FastHttpUser):
     )
 
     def acquire(self, user: int) -> None:
-        """Asks for one request of a user."""
+        """Sends one acquire request for a user."""
         labels = {"user": str(user), "tier": TIERS[user % len(TIERS)]}
         request = {"endpoint": "users", "labels": labels}
         with self.client.post("/v1/acquire", json=request, catch_response=True) as answer:
@@ -35,25 +35,25 @@ class Client(FastHttpUser):
 
 
 class SustainedTraffic(Client):
-    """Many users, each now and then."""
+    """Steady traffic spread across many users."""
 
     weight = 9
     wait_time = constant(0.01)
 
     @task
     def request(self) -> None:
-        """A request of any user."""
+        """Sends a request for a random user."""
         self.acquire(random.randrange(USERS))
 
 
 class Bursts(Client):
-    """One user that sends a hundred requests at once."""
+    """Bursts of 100 requests from a single user."""
 
     wait_time = constant(1)
 
     @task
     def burst(self) -> None:
-        """More than any tier but the highest lets through."""
+        """Sends a burst that exceeds every tier except the highest."""
         user = random.randrange(USERS)
         for _ in range(100):
             self.acquire(user)

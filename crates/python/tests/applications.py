@@ -1,7 +1,7 @@
-"""The same small application in each framework, really served.
+"""The same small test application in each framework, served over HTTP.
 
-`GET /users/{number}` is limited, `GET /health` is not. The header `x-user` says who asks; `nobody` is not limited, and
-for `error` the application's function raises.
+`GET /users/{number}` is rate limited, and `GET /health` is not. The `x-user` header identifies the caller. The user
+`nobody` is exempt, and the user `error` makes `identify` raise.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Servers that answer as no node does: a few lines of sockets each."""
+"""Minimal socket servers that send invalid or slow responses."""
 
 from __future__ import annotations
 

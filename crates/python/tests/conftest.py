@@ -1,4 +1,4 @@
-"""Fixtures: nodes that really run."""
+"""Fixtures that start real nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real servers on free ports of this machine, for the tests."""
+"""Starts server processes for tests on free local ports."""
 
 from __future__ import annotations
 

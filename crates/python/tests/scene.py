@@ -1,4 +1,4 @@
-"""A client with a simulated clock, and responses for it."""
+"""A test client with a simulated clock and scripted responses."""
 
 from __future__ import annotations
 

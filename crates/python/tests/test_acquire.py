@@ -1,4 +1,4 @@
-"""The specialised code of `acquire` has the results of the generic code."""
+"""Tests that the `acquire` fast path matches the generic code."""
 
 from __future__ import annotations
 

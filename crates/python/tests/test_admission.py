@@ -1,4 +1,4 @@
-"""The one-pass reader of admissions agrees with the HTTP and JSON parsers, or leaves the response to them."""
+"""Tests that the single-pass response parser matches the HTTP and JSON parsers, or defers to them."""
 
 import json
 import socket

@@ -1,4 +1,4 @@
-"""The generated part of the package."""
+"""Tests that the generated calls and models match the node's OpenAPI document."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_calls_and_models_are_those_of_the_node(node: Node) -> None:
         generated = generate_api.generate(json.load(answer))
     for name, text in generated.items():
         is_current = without_docs((PACKAGE / name).read_text()) == without_docs(text)
-        assert is_current, f"the API has changed: write {name} anew by tools/generate_api.py, as its first lines say"
+        assert is_current, f"the API has changed: regenerate {name} with tools/generate_api.py"
 
 
 def test_both_clients_have_a_method_for_every_call() -> None:

@@ -1,4 +1,4 @@
-"""What only ASGI applications have: routers within routers, streams, websockets, and dependencies."""
+"""Tests ASGI-specific behaviour: nested routers, streaming, WebSockets and dependencies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Batches of messages: submitted as JSON Lines, run by a provider, and followed by their events."""
+"""Tests batch jobs: JSON Lines submission, execution by a provider, and progress events."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def test_the_parameters_for_lines_are_those_of_the_node(node: Node) -> None:
 
 
 def test_the_name_of_a_file_is_not_taken_for_its_text(client: Client) -> None:
-    with pytest.raises(ValueError, match=r"lines: 'prompts\.jsonl' is no JSON; a file is given as pathlib\.Path"):
+    with pytest.raises(ValueError, match=r"lines: 'prompts\.jsonl' is not JSON; .* pass a pathlib\.Path"):
         client.submit_jsonl("letters", "prompts.jsonl")
 
 

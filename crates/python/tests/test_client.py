@@ -1,4 +1,4 @@
-"""The calls, blocking and not, against a node."""
+"""Tests the blocking and asyncio clients against a real node."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_names_are_encoded_and_never_lead_elsewhere(client: Client) -> None:
         client.limit("a/b?c#d")
     assert unknown.value.status == 404
     for name in ("", ".", ".."):
-        with pytest.raises(ValueError, match="cannot be a name"):
+        with pytest.raises(ValueError, match="is not a valid name"):
             client.limit(name)
 
 

@@ -1,4 +1,4 @@
-"""Three nodes, of which one is killed while in use."""
+"""Tests failover when one of three nodes is killed under load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes that are away, slow, or no nodes at all: the caller has an answer before its deadline, and a clear one."""
+"""Tests that calls to unreachable, slow or non-Tollgate servers end by the deadline with a clear result."""
 
 from __future__ import annotations
 

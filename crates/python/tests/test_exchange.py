@@ -1,4 +1,4 @@
-"""Decisions of the client that need neither clock nor network."""
+"""Tests the client's routing, retry and validation logic without I/O."""
 
 from __future__ import annotations
 
@@ -217,16 +217,16 @@ def test_a_limit_of_the_request_itself_counts_by_its_labels() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"url": "127.0.0.1:8080"}, "url: .* is not the address of a node"),
-        ({"url": "ftp://127.0.0.1"}, "url: .* is not the address of a node"),
-        ({"url": "http://"}, "url: .* is not the address of a node"),
-        ({"url": "http://host:port"}, "url: .* is not the address of a node"),
-        ({"url": ["http://a", ""]}, "url: .* is not the address of a node"),
+        ({"url": "127.0.0.1:8080"}, "url: .* is not a valid node URL"),
+        ({"url": "ftp://127.0.0.1"}, "url: .* is not a valid node URL"),
+        ({"url": "http://"}, "url: .* is not a valid node URL"),
+        ({"url": "http://host:port"}, "url: .* is not a valid node URL"),
+        ({"url": ["http://a", ""]}, "url: .* is not a valid node URL"),
         ({"timeout": 0}, "timeout: must be more than 0"),
         ({"timeout": float("nan")}, "timeout: must be more than 0"),
         ({"attempts": 0}, "attempts: must be 1 or more"),
         ({"fallback": "open"}, "fallback: must be None, 'local', 'allow' or 'deny'"),
-        ({"token": "two\nlines"}, "token: has characters"),
+        ({"token": "two\nlines"}, "token: must contain only printable ASCII"),
     ],
 )
 def test_a_wrong_argument_is_named(arguments: dict[str, object], message: str) -> None:

@@ -1,4 +1,4 @@
-"""Framing of HTTP responses, however the network splits them."""
+"""Tests HTTP response framing across arbitrary read boundaries."""
 
 from __future__ import annotations
 

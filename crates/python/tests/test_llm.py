@@ -1,4 +1,4 @@
-"""The optimiser of calls to AI models, with the limits and the mode of a node."""
+"""Tests the LLM call optimiser against a real node's limits and mode."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The middleware of all frameworks, in applications that are really served."""
+"""Tests each framework's middleware in a running application."""
 
 from __future__ import annotations
 

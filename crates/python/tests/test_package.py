@@ -1,4 +1,4 @@
-"""What surrounds the package: imports of the older systems, the load test, the documented examples."""
+"""Tests the legacy import paths, the load test and the documentation examples."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that live through forks, threads, signals, and event loops that change."""
+"""Tests clients across forks, threads, signals and multiple event loops."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The older limiters: consumption, refill, and what they have to do with Redis."""
+"""Tests the legacy limiter interfaces: consumption, refill and Redis integration."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_the_nested_dictionary_of_the_older_system_is_read(kind: type[BaseRateLi
     limiter = kind.from_config(CONFIG, requests_per_minute=7)
     assert limiter.redis_url == "redis://localhost:6379/0"
     assert asyncio.run(limiter.acquire(endpoint, 7))
-    with pytest.raises(ValueError, match="config: has unknown parts: que"):
+    with pytest.raises(ValueError, match="config: unknown sections: que"):
         kind.from_config({"que": {}}, requests_per_minute=7)
 
 
@@ -127,10 +127,10 @@ def test_requests_beyond_the_queue_are_denied_at_once(endpoint: str) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"requests_per_minute": 0}, "requests_per_minute: must be a whole number of 1 or more, not 0"),
-        ({"batch_size": 0}, "batch_size: must be a whole number of 1 or more, not 0"),
+        ({"requests_per_minute": 0}, "requests_per_minute: must be a positive integer, not 0"),
+        ({"batch_size": 0}, "batch_size: must be a positive integer, not 0"),
         ({"key_prefix": "a:b"}, "key_prefix: must be 1 to 32 letters"),
-        ({"nodes": "nowhere"}, "url: 'nowhere' is not the address of a node"),
+        ({"nodes": "nowhere"}, "url: 'nowhere' is not a valid node URL"),
     ],
 )
 def test_a_wrong_argument_is_named(arguments: dict[str, object], message: str) -> None:

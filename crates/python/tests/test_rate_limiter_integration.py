@@ -1,4 +1,4 @@
-"""The older limiters over restarts: what was consumed stays so."""
+"""Tests that usage recorded through the legacy limiter interfaces survives restarts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No skipped test goes unnoticed."""
+"""Tests that skipped tests fail in CI and are logged elsewhere."""
 
 from __future__ import annotations
 

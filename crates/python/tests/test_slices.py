@@ -1,4 +1,4 @@
-"""Clients that decide out of slices."""
+"""Tests clients that serve requests locally from slices."""
 
 from __future__ import annotations
 

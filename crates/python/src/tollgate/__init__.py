@@ -1,8 +1,7 @@
-"""Client of Tollgate, a clustered rate limiter.
+"""Python client for Tollgate, a clustered rate limiter.
 
-`Client` and `AsyncClient` make the calls of the HTTP API, `RateLimiter` is as the older Redis limiter was. Middleware
-is in `tollgate.asgi`, `.fastapi`, `.flask`, `.wsgi` and `.django`, and the optimiser of calls to AI models in
-`tollgate.llm`.
+`Client` and `AsyncClient` wrap the HTTP API. `RateLimiter` has the interface of the legacy Redis limiter. Middleware is
+in `tollgate.asgi`, `.fastapi`, `.flask`, `.wsgi` and `.django`. The LLM call optimiser is in `tollgate.llm`.
 """
 
 from tollgate.async_client import AsyncClient, AsyncReservation

@@ -1,4 +1,4 @@
-"""Builds an acquire and reads its response, with the results of the generic code at a fraction of its cost.
+"""Fast path for building acquire requests and parsing their responses. Results match the generic code.
 
 It bypasses the constructors of frozen dataclasses, which make one call per field.
 """
@@ -17,13 +17,13 @@ from tollgate._labels import text_labels
 from tollgate._steps import Reply
 from tollgate.models import AcquireAnswer, AcquireRequest, LimitAnswer
 
-#: Headers of a decision that a service can pass on to its client.
+#: Rate limit headers that a service can forward to its client.
 DECISION_HEADERS = frozenset(("ratelimit", "ratelimit-policy", "retry-after"))
 
 ACQUIRE_PATH = calls.acquire("").path
 _CALL = vars(calls.acquire(""))
 _OPTIONS = frozenset(field.name for field in dataclasses.fields(AcquireRequest))
-#: The fields of a plain admission, in a node's order.
+#: Fields of a typical response to an allowed request, in the order that a node sends them.
 _USUAL_ANSWER = ("allowed", "remaining", "retry_after_ms", "reset_after_ms", "degraded", "limits")
 _USUAL_LIMIT = ("name", "allowed", "limit", "remaining", "retry_after_ms", "reset_after_ms", "shard")
 _ANSWER_DEFAULTS, _LIMIT_DEFAULTS = (
@@ -39,12 +39,12 @@ _new, _set = object.__new__, object.__setattr__
 def acquire_call(
     endpoint: str, labels: Any, options: dict[str, Any], fallback: Optional[Policy] = None
 ) -> Call[AcquireAnswer]:
-    """The result of `calls.acquire`, with the policy of a middleware."""
+    """Equivalent to `calls.acquire`, plus the middleware's fallback policy."""
     return call_with_body(acquire_body(endpoint, labels, options), fallback)
 
 
 def acquire_body(endpoint: str, labels: Any, options: dict[str, Any]) -> dict[str, Any]:
-    """The body of `calls.acquire`."""
+    """Builds the same request body as `calls.acquire`."""
     body = {"endpoint": endpoint} if labels is None else {"endpoint": endpoint, "labels": text_labels(labels)}
     for name in options:
         if name not in _OPTIONS:
@@ -55,7 +55,7 @@ def acquire_body(endpoint: str, labels: Any, options: dict[str, Any]) -> dict[st
 
 
 def call_with_body(body: Mapping[str, Any], fallback: Optional[Policy] = None) -> Call[AcquireAnswer]:
-    """The acquire that sends an `acquire_body`."""
+    """Builds an acquire call from the result of `acquire_body`."""
     fields = _CALL.copy()
     fields["body"], fields["fallback"] = body, fallback
     call: Call[AcquireAnswer] = _new(Call)
@@ -91,7 +91,7 @@ def read_decision(reply: Reply) -> AcquireAnswer:
                 limit = read_model(LimitAnswer, state)
             limits.append(limit)
     except (ValueError, TypeError, KeyError, AttributeError):
-        # The generic reader accepts other encodings, and names the problem.
+        # The generic parser accepts other encodings and raises a descriptive error.
         return loads(AcquireAnswer, reply.body, headers=headers)
 
     fields |= _ANSWER_DEFAULTS

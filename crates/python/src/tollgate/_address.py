@@ -1,4 +1,4 @@
-"""Addresses of nodes."""
+"""Parses and validates node URLs."""
 
 from __future__ import annotations
 
@@ -8,43 +8,43 @@ from typing import Optional, Union
 from urllib.parse import urlsplit
 
 DEFAULT_URL = "http://127.0.0.1:8080"
-_EXPECTED = f"expected something like {DEFAULT_URL}"
+_EXPECTED = f"expected a URL such as {DEFAULT_URL}"
 
 
 def parse_urls(urls: Union[str, Sequence[str], None]) -> tuple[str, ...]:
-    """The addresses that a person gave: one, several with commas between them, or a list.
+    """Parses a single URL, a comma-separated string of URLs, or a list of URLs.
 
     Raises:
-        TypeError: It is neither text nor a list of texts.
-        ValueError: One of them is not the address of a node, or there is none.
+        TypeError: `urls` is not a string or a list of strings.
+        ValueError: A URL is invalid, or there are no URLs.
     """
     given: Iterable[str] = urls.split(",") if isinstance(urls, str) else urls or (DEFAULT_URL,)
     parsed = tuple(dict.fromkeys(_parse_url(url) for url in given))
     if not parsed:
-        raise ValueError(f"url: is empty; {_EXPECTED}")
+        raise ValueError(f"url: must not be empty; {_EXPECTED}")
     return parsed
 
 
 def _parse_url(url: str) -> str:
     if not isinstance(url, str):
-        raise TypeError(f"url: expected text, not {type(url).__name__}")
+        raise TypeError(f"url: must be a string, not {type(url).__name__}")
     try:
         parts = urlsplit(url.strip())
         has_address = parts.scheme in ("http", "https") and parts.hostname and (parts.port or 1)
     except ValueError as error:
-        raise ValueError(f"url: {url!r} is not the address of a node: {error}; {_EXPECTED}") from None
+        raise ValueError(f"url: {url!r} is not a valid node URL: {error}; {_EXPECTED}") from None
     if parts.username is not None or parts.password is not None:
-        raise ValueError("url: holds a user or password; a token belongs into `token` or TOLLGATE_TOKEN")
+        raise ValueError("url: must not contain a username or password; use `token` or TOLLGATE_TOKEN")
     if not has_address or parts.query or parts.fragment:
-        raise ValueError(f"url: {url!r} is not the address of a node; {_EXPECTED}")
+        raise ValueError(f"url: {url!r} is not a valid node URL; {_EXPECTED}")
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
 
 
 def reachable(http: Optional[str], seeds: Sequence[str]) -> Optional[str]:
-    """The address of a node that another one tells of; None if it leads to the client's own machine by mistake.
+    """Returns the URL of a discovered node, or None if it is invalid or wrongly points to the client's host.
 
-    A node in a container or behind a balancer may know itself as `127.0.0.1:8080` or `0.0.0.0:8080`. Whatever answers
-    there on another machine is not that node, and must not be sent the token.
+    A node in a container or behind a load balancer may advertise `127.0.0.1:8080` or `0.0.0.0:8080`. On another host,
+    that address belongs to a different service, which must not receive the token.
     """
     seed = urlsplit(seeds[0])
     try:
@@ -57,7 +57,7 @@ def reachable(http: Optional[str], seeds: Sequence[str]) -> Optional[str]:
 
 
 def is_name(host: str) -> bool:
-    """True if a host is a name, which may have several addresses."""
+    """True if `host` is a DNS name, which may resolve to several addresses."""
     return _ip(host) is None
 
 

@@ -1,4 +1,4 @@
-"""Reads the most frequent response, a plain admission in a node's own layout, in one pass over its head and body.
+"""Single-pass parser for the most common response: an allowed request, exactly as a node formats it.
 
 It bypasses the JSON parser, and the constructors of frozen dataclasses, which make one call per field.
 """
@@ -32,7 +32,7 @@ _DEFAULT_ANSWER = {
 
 
 def read_admission(data: bytes) -> Optional[Reply]:
-    """Returns the response with its decision, or None if `data` is not exactly one plain admission."""
+    """Returns the parsed response, or None unless `data` is exactly one response in the expected format."""
     match = _match_start(data.decode("latin-1"))
     if match is None:
         return None

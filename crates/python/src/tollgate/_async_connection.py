@@ -20,7 +20,7 @@ HAPPY_EYEBALLS_DELAY = 0.25
 
 
 class AsyncConnection(asyncio.BufferedProtocol):
-    """Carries one request at a time, on the event loop that opened it."""
+    """A connection that handles one request at a time, on the event loop that opened it."""
 
     poll: Callable[[float], object]
     _transport: asyncio.Transport

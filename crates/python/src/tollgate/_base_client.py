@@ -41,32 +41,31 @@ class BaseClient:
         ca_file: Optional[str] = None,
         ssl_context: Optional[ssl.SSLContext] = None,
     ) -> None:
-        """Checks and keeps the settings. Nothing is sent yet.
+        """Validates and stores the settings without connecting.
 
         Args:
-            url: Address of a node, or of several, such as `http://127.0.0.1:8080`. One is enough to find the others;
-                with several, any of them may be away. Default: TOLLGATE_URL, with commas between several, or a node on
-                this machine.
-            token: Token by which the nodes let the client in. Default: TOLLGATE_TOKEN.
-            timeout: Deadline of a call in seconds, retries included. Queueing time that the call asks for (`wait_ms`)
-                is added. No call takes longer, whatever the nodes do.
-            attempts: Maximum number of attempts of a call. It is retried only if it surely was not carried out, or if
-                it is idempotent. Skipping a node that cannot be reached is not an attempt, and neither is waiting for
-                an election.
-            fallback: What decides during an outage: `"local"` continues in this process from the last known limits and
-                usage, `"allow"` allows all requests, `"deny"` none. Such responses are `degraded`. Default: none, and
-                `Unavailable` is raised.
-            failover_timeout: Replaces `timeout` for a decision with a fallback while the cluster elects a leader.
-            breaker_threshold: Number of consecutive calls without an answer after which the fallback decides without
-                waiting for the nodes.
-            breaker_interval: Seconds between the calls that probe the nodes while the circuit breaker is open.
-            discover: False to use no other addresses than `url`, for nodes behind a load balancer.
-            slices: False to have a node decide every request, also where a limit has `slices`.
-            ca_file: Certificates of the authorities by which those of the nodes are checked, in PEM. Default:
-                TOLLGATE_CA_FILE, or the system's.
-            ssl_context: TLS context to use instead, for example with a client certificate.
+            url: One or more node URLs, such as `http://127.0.0.1:8080`. One is enough to discover the cluster. List
+                several so that the client can start while a node is down. Default: TOLLGATE_URL (comma-separated), or a
+                node on localhost.
+            token: API token. Default: TOLLGATE_TOKEN.
+            timeout: Total timeout per call in seconds, including retries. The requested queueing time (`wait_ms`) is
+                added. The timeout applies even if a node hangs or responds slowly.
+            attempts: Maximum number of attempts per call. A call is retried only if it is idempotent or is known not to
+                have been executed. Skipping an unreachable node or waiting for an election does not count.
+            fallback: Policy during an outage. `"local"` enforces the last known limits and usage in this process,
+                `"allow"` allows all requests, and `"deny"` denies them. Fallback responses are marked `degraded`.
+                Default: raise `Unavailable`.
+            failover_timeout: Replaces `timeout` during a leader election, for decisions that have a fallback.
+            breaker_threshold: Number of consecutive calls without a response that opens the circuit breaker. While it
+                is open, the fallback decides immediately.
+            breaker_interval: Seconds between probe requests while the circuit breaker is open.
+            discover: False to disable node discovery and use only `url`, for example behind a load balancer.
+            slices: False to send every request to a node, even if a limit enables `slices`.
+            ca_file: PEM file with the CA certificates used to verify nodes. Default: TOLLGATE_CA_FILE, or the system
+                trust store.
+            ssl_context: Custom TLS context, for example with a client certificate. Overrides `ca_file`.
 
-        Nodes are reached directly: variables such as HTTP_PROXY are not looked at.
+        The client connects directly to nodes and ignores proxy variables such as HTTP_PROXY.
         """
         breaker = breaker_threshold, breaker_interval
         self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover, failover_timeout)
@@ -80,18 +79,18 @@ class BaseClient:
     def _start(self) -> None:
         """Initialises the state, in a new client and after a fork."""
         self._exchange = Exchange(self._settings, time.monotonic, Random())  # noqa: S311 - jitter
-        # Both kinds of client settle slices in a thread: an event loop may end before they do.
+        # Both clients settle slices in a thread, because a slice may outlive the event loop.
         self._blocking = BlockingDriver(self._tls)
         settle = functools.partial(settle_slices, self._exchange, self._blocking)
         self._slices = Slices(self._exchange, settle, boot_time, is_on=self._uses_slices)
-        # Last, so that no other thread of a forked child takes the slices of the parent for its own.
+        # Set last, so that no other thread in a forked child uses the parent's slices.
         self._pid = os.getpid()
 
     def _own_exchange(self) -> Exchange:
-        """State of this process.
+        """Returns the client state for this process, resetting it after a fork.
 
-        A forked child shares the sockets and slices of its parent, and inherits locks that may be held by threads that
-        it does not have. So it starts with a new state. Closing its copies of the sockets does not affect the parent.
+        A forked child inherits the parent's sockets and slices, and locks that the parent's threads may hold. It
+        therefore needs fresh state. Closing its copies of the sockets does not affect the parent.
         """
         if self._pid != os.getpid():
             self._start()
@@ -99,13 +98,13 @@ class BaseClient:
 
 
 def settle_slices(exchange: Exchange, driver: BlockingDriver, settlements: Sequence[Call[SettleAnswer]]) -> None:
-    """Gives back the unused units of slices. Those that cannot be given back refill in their own time."""
+    """Refunds the unused units of slices. If a refund fails, the units refill at the normal rate."""
     until = time.monotonic() + exchange.timeout
     for settlement in settlements:
-        # Otherwise each would wait for its own timeout while the nodes hang.
+        # Share one deadline, so that unresponsive nodes do not cost one timeout per settlement.
         if time.monotonic() >= until:
             return
         try:
             driver.finish(exchange.run(settlement))
         except TollgateError as error:
-            logger.debug("cannot settle a slice, which now counts in full: %s", error)
+            logger.debug("failed to settle slice; unused units are not refunded: %s", error)

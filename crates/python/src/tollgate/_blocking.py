@@ -1,4 +1,4 @@
-"""Blocking execution of the steps of a call."""
+"""Executes the steps of a call with blocking I/O."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ T = TypeVar("T")
 
 
 def _close(transport: DeadlineTransport, pid: int) -> None:
-    """Closes the connections of a client that is gone, unless they are those of the parent process."""
+    """Closes the connections of a garbage-collected client, unless they belong to the parent process."""
     if pid == os.getpid():
         transport.close()
 
 
 class BlockingDriver:
-    """Connections of one process, over which the calling thread carries out steps."""
+    """Executes steps on the calling thread, using this process's connections."""
 
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
@@ -45,7 +45,7 @@ class BlockingDriver:
         self._idle.close()
 
     def finish(self, steps: Generator[Step, Outcome, T]) -> T:
-        """Carries out one step after the other."""
+        """Runs the steps to completion and returns the result."""
         outcome: Outcome = None
         while True:
             try:
@@ -60,7 +60,7 @@ class BlockingDriver:
                 outcome = self._attempt(step)
 
     def direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
-        """Carries out a `DirectAttempt`, given by its fields."""
+        """Executes a `DirectAttempt`, passed as separate fields."""
         route = node, path
         connection = self._idle.take(route)
         if connection is None:
@@ -95,9 +95,9 @@ class BlockingDriver:
         return Reply(response.status_code, response.headers, response.content)
 
     def _open(self, request: httpx.Request, connect_timeout: float) -> Reply:
-        """Sends a request for a stream, which has no end to set a deadline for: here each read has one."""
+        """Opens a stream. A stream has no overall deadline, so each read has its own timeout."""
         request.extensions = {"timeout": {"connect": max(connect_timeout, 0), "write": SILENCE, "read": SILENCE}}
-        # Keeps no connection, so there is nothing to close but the response.
+        # Keep-alive is disabled, so only the response needs to be closed.
         transport = httpx.HTTPTransport(self._tls, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
         response = transport.handle_request(request)
         if is_event_stream(response):

@@ -1,4 +1,4 @@
-"""One call of the HTTP API, as a value."""
+"""Describes an HTTP API call independently of the client that sends it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tollgate._labels import with_text_labels
 
 T = TypeVar("T")
 
-#: How requests are decided during an outage: by the last known limits and usage, or all allowed, or all denied.
+#: Fallback policy during an outage: enforce the last known limits and usage, allow all requests, or deny all.
 Policy = Literal["local", "allow", "deny"]
 
 #: Maximum queueing time of a request, in milliseconds.
@@ -20,30 +20,30 @@ MAX_WAIT_MS = 600_000
 
 @dataclass(frozen=True)
 class Call(Generic[T]):
-    """Request, type of its answer, and properties that decide on retries."""
+    """An API request, its response type and its retry settings."""
 
     method: str
-    #: Path with its parameters, encoded.
+    #: URL-encoded path, with its parameters filled in.
     path: str
-    #: Type of the answer; `httpx.Response` for a stream, which the caller closes.
+    #: Response type. Streams use `httpx.Response`, which the caller must close.
     answer: type[T]
-    #: Texts are sent as they are, and other values as JSON.
+    #: Query parameters. Strings are sent unchanged, and other values as JSON.
     query: Mapping[str, Any] = field(default_factory=dict)
     #: None for a call without a body.
     body: Optional[Mapping[str, Any]] = None
-    #: Body of JSON Lines, instead of `body`.
+    #: JSON Lines body, sent instead of `body`.
     lines: Optional[bytes] = field(default=None, repr=False)
-    #: Key by which a node recognises a retry.
+    #: Key that lets the server deduplicate retries.
     idempotency_key: Optional[str] = None
-    #: True if the call may be retried although the first attempt may have been carried out.
+    #: True if a retry is safe even when the first attempt may have been executed.
     idempotent: bool = False
-    #: True for an acquire or a reserve: one node decides it, and a 429 is an answer.
+    #: True for acquire and reserve calls: one node decides them, and a 429 is not an error.
     decides: bool = False
-    #: Time in milliseconds that the node may need for requests of its own, such as to a provider.
+    #: Extra time in milliseconds for the node's upstream requests, such as calls to a provider.
     takes_ms: int = 0
     #: Maximum number of attempts; None for the default of the client.
     attempts: Optional[int] = None
-    #: Status other than 2xx whose body is an answer, too.
+    #: A non-2xx status that is parsed as a normal response.
     also: Optional[int] = None
     #: Policy of the middleware that makes the call. It covers rejections, and outages if the client has no fallback.
     fallback: Optional[Policy] = None
@@ -53,7 +53,7 @@ class Call(Generic[T]):
 
     @property
     def allowance_ms(self) -> int:
-        """Time in milliseconds that is added to the timeout: for queueing, and for requests of the node itself."""
+        """Milliseconds added to the timeout for queueing and for the node's upstream requests."""
         body = self.body or {}
         if self.decides and not self.takes_ms and "wait_ms" not in body:
             return 0
@@ -63,7 +63,7 @@ class Call(Generic[T]):
 
     @property
     def may_retry(self) -> bool:
-        """True if it is safe to retry when the answer was lost. A peek (`cost: 0`) takes nothing."""
+        """True if a retry is safe after a lost response. A peek (`cost: 0`) is safe because it consumes no units."""
         body = self.body or {}
         return self.idempotent or (self.decides and body.get("cost") == 0 and not body.get("costs"))
 
@@ -77,7 +77,7 @@ def path(template: str, *segments: object) -> str:
     texts = [str(segment) for segment in segments]
     for text in texts:
         if text in ("", ".", ".."):
-            raise ValueError(f"{text!r} cannot be a name or an id")
+            raise ValueError(f"{text!r} is not a valid name or ID")
     return template.format(*(quote(text, safe="") for text in texts))
 
 

@@ -1,4 +1,4 @@
-"""View of the cluster, and choice of the node for a request: decisions without clock or network."""
+"""Tracks the cluster topology and routes requests to nodes. No I/O."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from tollgate._failover import ELECTION
 from tollgate.errors import ConnectionFailed, ConnectionLost, DeadlineExceeded, NotServed, TollgateError
 from tollgate.models import ClusterAnswer
 
-#: Age in seconds at which the map is refreshed. Leaderships move silently, and a request to a former leader only takes
-#: one more hop.
+#: Seconds between refreshes of the shard map. Clients are not notified of leader changes, but a stale map only costs
+#: one extra hop.
 MAX_AGE = 10.0
-#: Interval between refreshes while the map is known to be wrong: less than an election takes.
+#: Seconds between refreshes while the map is known to be stale. Shorter than an election.
 SUSPECT_AGE = 0.5
-#: Time for which an unreachable node is avoided: about as long as a restart takes.
+#: Seconds to avoid an unreachable node: roughly the duration of a restart.
 UNREACHABLE = 5.0
-#: Time for which a node is avoided after a timeout or a 503, unless its Retry-After is longer.
+#: Seconds to avoid a node after a timeout or a 503, unless its Retry-After is longer.
 UNSERVED = 1.0
 #: Maximum number of entries in one generation of the shard cache. Two generations are kept.
 GENERATION = 32_768
@@ -26,7 +26,7 @@ GENERATION = 32_768
 
 @dataclass(frozen=True)
 class ShardMap:
-    """Addresses of the nodes and shard leaders, from the answer of one node."""
+    """Addresses of the nodes and shard leaders, as reported by one node."""
 
     #: Nodes that are alive and not leaving. Any of them can take any request.
     nodes: tuple[str, ...]
@@ -55,19 +55,19 @@ class ClusterView:
     def __init__(self, seeds: Sequence[str]) -> None:
         self._seeds = tuple(seeds)
         self._map = ShardMap(self._seeds)
-        # Shards by request. When the recent generation is full, it replaces the older one, so that requests that recur
-        # stay in the cache.
+        # Shard cache, keyed by request. When the recent generation is full, it replaces the older one, so frequent
+        # requests stay cached.
         self._recent: dict[Hashable, int] = {}
         self._older: dict[Hashable, int] = {}
         self._asked: Optional[float] = None
         self._is_suspect = True
         self._avoided: dict[str, float] = {}
-        #: Time since which each unreachable node is down; bounded by the addresses in recent maps.
+        #: When each unreachable node went down. Holds only addresses from recent maps.
         self._down: dict[str, float] = {}
         self._turn = 0
         #: False while only one address is known, so that the shard of a request does not matter.
         self.has_choice = len(self._seeds) > 1
-        #: The plan of every request, while the map has one node and no failure is on record.
+        #: Node order for all requests while the map has one node and no recorded failures. Empty otherwise.
         self.fixed_plan: tuple[str, ...] = ()
 
     def has_several_nodes(self) -> bool:
@@ -79,9 +79,9 @@ class ClusterView:
         return any(now - since < ELECTION for since in self._down.values())
 
     def plan(self, key: Optional[Hashable], now: float) -> list[str]:
-        """All nodes in the order in which to try them.
+        """Returns all nodes in the order to try them.
 
-        The leader of the request's shard comes first if it is known, then the others by turns. Nodes that failed
+        The shard leader comes first if it is known, then the other nodes in round-robin order. Nodes that failed
         recently come last.
         """
         leader = None if key is None else self._leader(key, now)
@@ -106,7 +106,7 @@ class ClusterView:
         return now < self._avoided.get(node, now)
 
     def take_refresh(self, now: float) -> bool:
-        """True if the map is due for a refresh, which the caller then has to make.
+        """Claims a map refresh if one is due. If this returns True, the caller must perform the refresh.
 
         It is never due before the first request: a program with a single request needs no map.
         """
@@ -116,7 +116,7 @@ class ClusterView:
         return is_due
 
     def is_due(self, now: float) -> bool:
-        """True if `take_refresh` would be. It changes nothing, so it needs no lock."""
+        """True if a map refresh is due. Read-only, so it needs no lock."""
         pause = SUSPECT_AGE if self._is_suspect else MAX_AGE
         return self._turn > 0 and (self._asked is None or now - self._asked >= pause)
 
@@ -149,7 +149,7 @@ class ClusterView:
         self._recent[key] = shard
 
     def observe(self, node: str, error: Optional[TollgateError], now: float) -> None:
-        """Updates the state of a node by the outcome of an attempt; `error` is None if it answered."""
+        """Records the outcome of an attempt on a node. `error` is None on success."""
         if error is not None:
             self.fixed_plan = ()
         if error is None:
@@ -161,7 +161,7 @@ class ClusterView:
         elif isinstance(error, DeadlineExceeded):
             self._avoid(node, now + UNSERVED)
         elif isinstance(error, NotServed):
-            # Retry-After of the node, within bounds.
+            # Honour the node's Retry-After, clamped to a fixed range.
             self._avoid(node, now + min(max(error.retry_after, UNSERVED), UNREACHABLE))
         elif isinstance(error, ConnectionLost):
             # The node may have restarted, so the leaders may have changed.

@@ -19,7 +19,7 @@ MAX_POLL_MS = 3_600_000
 
 
 class Connection:
-    """Carries one request at a time. The socket is non-blocking, so a deadline needs no system call to set."""
+    """Handles one request at a time. The socket is non-blocking, so setting a deadline needs no system call."""
 
     is_reusable: bool
     poll: Callable[[float], object]
@@ -105,7 +105,7 @@ def _wait(poll: Callable[[float], object], until: float) -> None:
 
 
 def _connect(origin: Origin, until: float) -> socket.socket:
-    """Connects to the first address of a host that accepts. Each address has an equal share of the time left."""
+    """Tries each address of the host in order, giving each an equal share of the remaining time."""
     *others, last = (
         str(found[-1][0]) for found in socket.getaddrinfo(origin.host, origin.port, type=socket.SOCK_STREAM)
     )

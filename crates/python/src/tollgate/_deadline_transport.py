@@ -1,8 +1,8 @@
-"""Transport of the blocking client: no node can hold a call up beyond its deadline.
+"""HTTP transport that enforces an overall deadline for the blocking client.
 
-The time-outs of httpx are for one read each, so a node that sends a byte now and then can keep a caller for ever. Here
-the "time-outs" of a request are points in time, by `time.monotonic`, and each operation on a socket gets what is left
-until then. (The other client needs none of this: asyncio can cancel a call.)
+httpx timeouts apply per read, so a server that trickles bytes can block a caller indefinitely. This transport treats a
+request's timeouts as `time.monotonic` deadlines and gives each socket operation the remaining time. The asyncio client
+uses cancellation instead.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ import httpx
 
 
 class DeadlineTransport(httpx.BaseTransport):
-    """Sends requests whose extension `timeout` has deadlines for `connect`, `write` and `read`."""
+    """Sends requests whose `timeout` extension holds `connect`, `write` and `read` deadlines."""
 
     def __init__(self, tls: ssl.SSLContext, kept_connections: int, kept_for: float) -> None:
-        # As many connections as there are threads that call: none has to wait for another's.
+        # The pool is unbounded, so a thread never waits for another thread's connection.
         self._pool = httpcore.ConnectionPool(
             tls,
             max_connections=None,
@@ -32,12 +32,12 @@ class DeadlineTransport(httpx.BaseTransport):
         )
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Sends a request, and answers when the response is complete.
+        """Sends a request and returns the complete response.
 
         Raises:
-            httpx.ConnectError: There was no connection in time.
-            httpx.TimeoutException: The response was not complete in time.
-            httpx.TransportError: The connection broke.
+            httpx.ConnectError: Connecting failed or timed out.
+            httpx.TimeoutException: The response timed out.
+            httpx.TransportError: The connection was lost.
         """
         url = httpcore.URL(str(request.url))
         try:
@@ -58,7 +58,7 @@ class DeadlineTransport(httpx.BaseTransport):
 
 
 class _Backend(httpcore.NetworkBackend):
-    """Makes connections until a deadline."""
+    """Network backend that treats the connect timeout as a deadline."""
 
     def connect_tcp(
         self,
@@ -68,7 +68,7 @@ class _Backend(httpcore.NetworkBackend):
         local_address: Optional[str] = None,
         socket_options: Optional[Iterable[Any]] = None,
     ) -> httpcore.NetworkStream:
-        """Connects to the first address of a host that answers."""
+        """Tries each address of the host until one accepts the connection."""
         try:
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except OSError as error:
@@ -84,7 +84,7 @@ class _Backend(httpcore.NetworkBackend):
 
 
 class _Stream(httpcore.NetworkStream):
-    """A connection whose operations end at a deadline."""
+    """A connection that treats timeouts as deadlines."""
 
     def __init__(self, stream: httpcore.NetworkStream) -> None:
         self._stream = stream
@@ -108,5 +108,5 @@ class _Stream(httpcore.NetworkStream):
 
 
 def _left(until: Optional[float]) -> Optional[float]:
-    """Seconds until a deadline: never 0, which would make a socket not wait at all."""
+    """Seconds until a deadline. It is never 0, which would make a socket non-blocking."""
     return None if until is None else max(until - time.monotonic(), 1e-6)

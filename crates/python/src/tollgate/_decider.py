@@ -31,7 +31,7 @@ class Cluster(Protocol):
     """The nodes that decide requests."""
 
     def ask(self, call: Call[T], began: float) -> Generator[Step, Outcome, T]:
-        """Makes a call that was first sent at the time `began`."""
+        """Sends a call. `began` is the time of its first attempt."""
 
     def has_several_nodes(self) -> bool:
         """True if another node can take over from one that fails."""
@@ -56,7 +56,7 @@ class Decider:
         self.settlements = Settlements(self._fallback.limits, self._lock, clock)
 
     def take_refresh(self) -> bool:
-        """True if the limit definitions are due for a refresh, which the caller then has to make."""
+        """Claims a refresh of the limit definitions if one is due. On True, the caller must perform it."""
         if self._clock() < self._next_refresh:
             return False
         with self._lock:
@@ -66,7 +66,7 @@ class Decider:
             return is_due
 
     def refreshed(self, limits: Optional[LimitList]) -> None:
-        """Records the limit definitions; None if the client may not read them."""
+        """Stores the limit definitions. `limits` is None if the client lacks permission to read them."""
         with self._lock:
             self._next_refresh = self._clock() + REFRESH_INTERVAL
             if limits is not None:
@@ -141,7 +141,7 @@ class Decider:
         return answer if local else cast(T, local)
 
     def _failed(self, error: Unavailable, action: Action, policy: Policy) -> Optional[Mode]:
-        """Records a failure. Returns how to decide the call locally; None to retry it."""
+        """Records a failure. Returns the fallback mode, or None to retry."""
         with self._lock:
             if not self._failures.fail(error, self._clock()) or action is Action.FALL_BACK:
                 self._breaker.observe(False, self._clock())

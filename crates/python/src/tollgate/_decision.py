@@ -1,4 +1,4 @@
-"""Truth of a decision."""
+"""Boolean conversion for rate limit decisions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Optional
 
 
 class Decision:
-    """An answer that is true if the request may pass, so that `if client.acquire("users"):` says what it means."""
+    """A response that is truthy if the request is allowed, as in `if client.acquire("users"):`."""
 
     allowed: Optional[bool]
 

@@ -1,10 +1,10 @@
-"""Logic of a call without I/O.
+"""Routing, retries and response handling for API calls. No I/O.
 
-`Exchange.run` is a generator: it yields the next step, an `Attempt` or a `Pause`, receives its outcome, and returns the
-answer. `Client` and `AsyncClient` only execute these steps, one blocking, the other not.
+`Exchange.run` is a generator. It yields each step (an `Attempt` or a `Pause`), receives the outcome, and returns the
+response. `Client` executes the steps with blocking I/O, and `AsyncClient` with asyncio.
 
-Most acquires end with their first attempt, and the generator would be a large part of their cost. A client makes that
-attempt between `plan_acquire` and `accept`, and continues with `resume` only if it fails.
+Most acquires finish on the first attempt, where the generator would be a large part of the cost. A client therefore
+makes that attempt between `plan_acquire` and `accept`, and calls `resume` only if it fails.
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, Lim
 logger = logging.getLogger("tollgate")
 T = TypeVar("T")
 
-#: Bytes per second at which a body is sent at least: the deadline of a call is later by the time that this takes.
+#: Assumed minimum upload rate in bytes per second. A call's deadline is extended by the upload time at this rate.
 UPLOAD_RATE = 1 << 20
 
-#: A call that is ready to be sent: the nodes in the order to try, the content, the deadline, and its key in the view.
+#: A prepared call: the nodes in the order to try, the body, the deadline and the shard cache key.
 Plan = tuple[list[str], Optional[bytes], float, Optional[Hashable]]
 
 
@@ -59,23 +59,23 @@ class Settings:
     """Settings of a client."""
 
     urls: tuple[str, ...]
-    #: Deadline of a call in seconds, retries included, without its `allowance_ms`.
+    #: Timeout per call in seconds, including retries but excluding `allowance_ms`.
     timeout: float
-    #: Deadline of a decision with a fallback during an election; at least `timeout`.
+    #: Timeout during an election for decisions that have a fallback. At least `timeout`.
     failover_timeout: float
     backoff: Backoff
     fallback: Optional[Policy]
-    #: Consecutive calls without an answer after which the fallback decides at once.
+    #: Number of consecutive calls without a response that opens the circuit breaker.
     breaker_threshold: int
     #: Seconds between probes while the circuit breaker is open.
     breaker_interval: float
-    #: False to use no other addresses than `urls`.
+    #: False to disable node discovery and use only `urls`.
     discovers: bool
     headers: Mapping[str, str] = field(repr=False)
 
 
 def failure(node: str, error: Exception) -> TollgateError:
-    """Outcome of an attempt that raised this error."""
+    """Converts a transport error to a `TollgateError`."""
     if isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout)):
         return connection_failed(node, error)
     if isinstance(error, (httpx.TimeoutException, TimeoutError)):
@@ -84,13 +84,13 @@ def failure(node: str, error: Exception) -> TollgateError:
 
 
 def connection_failed(node: str, error: Exception) -> TollgateError:
-    """Outcome of an attempt that sent nothing."""
+    """Builds the error for an attempt that failed before sending anything."""
     return ConnectionFailed(f"cannot connect to {node}: {_cause(error)}")
 
 
 def _cause(error: BaseException) -> str:
-    """Text of the root cause: the outer exceptions only say that a request failed."""
-    # Of other exceptions the context may be an error that the caller is handling.
+    """Returns the message of the root cause. The outer exceptions only report that a request failed."""
+    # For other exception types, `__context__` may be an unrelated error that the caller is handling.
     while inner := error.__cause__ or (error.__context__ if isinstance(error, httpcore.ConnectError) else None):
         error = inner
     if isinstance(error, ConnectionError) and error.errno:
@@ -99,13 +99,13 @@ def _cause(error: BaseException) -> str:
 
 
 def is_event_stream(response: httpx.Response) -> bool:
-    """True if a response is a stream of server-sent events, and not a refusal, or the page of a proxy."""
+    """True if the response is a server-sent event stream, rather than an error or a proxy's page."""
     return response.status_code == 200 and response.headers.get("content-type", "").startswith("text/event-stream")
 
 
 def deadline_exceeded(node: str) -> TollgateError:
-    """Outcome of an attempt that was not answered in time."""
-    return DeadlineExceeded(f"no answer from {node} before the deadline")
+    """Builds the error for an attempt that timed out."""
+    return DeadlineExceeded(f"request to {node} timed out")
 
 
 class Exchange:
@@ -125,11 +125,11 @@ class Exchange:
 
     @property
     def timeout(self) -> float:
-        """Deadline of a call in seconds."""
+        """Timeout per call in seconds."""
         return self._settings.timeout
 
     def due_refreshes(self, call: Call[Any]) -> list[Call[Any]]:
-        """Calls that refresh the view of the cluster, to be made in the background of this call."""
+        """Returns the cluster and limit refreshes that are due. The caller runs them in the background."""
         refreshes: list[Call[Any]] = []
         if self._settings.discovers and self._view.is_due(self._clock()):
             with self._lock:
@@ -173,7 +173,7 @@ class Exchange:
             return self._view.plan(key, now), content, until, key
 
     def accept(self, node: str, key: Optional[Hashable], outcome: Outcome) -> Optional[AcquireAnswer]:
-        """The decision in the outcome of a first attempt. If there is none, nothing is recorded."""
+        """Returns the decision from a first attempt. If there is none, returns None and records nothing."""
         if type(outcome) is not Reply or outcome.status not in (200, 429):
             return None
         try:
@@ -187,11 +187,11 @@ class Exchange:
         return answer
 
     def resume(self, body: Mapping[str, Any], plan: Plan, outcome: Outcome) -> Generator[Step, Outcome, AcquireAnswer]:
-        """Continues an acquire after an outcome that `accept` did not take."""
+        """Continues an acquire after `accept` returned None."""
         return self._attempts(call_with_body(body), plan, outcome)
 
     def refresh(self, call: Call[Any]) -> Generator[Step, Outcome, None]:
-        """Makes one of the `due_refreshes`. If it fails, the view stays as it is until a later request tries again."""
+        """Runs a call from `due_refreshes`. On failure, the view stays stale until a later request retries."""
         try:
             yield from self.run(call)
         except Unavailable:
@@ -251,7 +251,7 @@ class Exchange:
                 self._view.observe(node, answer, self._clock())
             unserved = answer if isinstance(answer, NotServed) else unserved
 
-            # Nothing was sent, so the next node can be tried at once, without using up an attempt.
+            # Nothing was sent, so try the next node immediately without counting an attempt.
             has_other = tried < len(nodes)
             if not (isinstance(answer, ConnectionFailed) and has_other):
                 # A 503 shows that the cluster is reachable, even if the last node tried is not.
@@ -281,7 +281,7 @@ class Exchange:
         return Attempt(node, call.method, url, headers, content, connect_until, until, is_stream)
 
     def _pause(self, call: Call[Any], error: TollgateError, attempt: int, has_other: bool) -> Optional[float]:
-        """Pause before a retry in seconds; None if the call is not to be retried."""
+        """Returns the backoff in seconds, or None if the call must not be retried."""
         was_sent = not isinstance(error, (ConnectionFailed, NotServed))
         # If the connection broke, the request may have been charged. After a timeout there is no time left.
         if was_sent and not (isinstance(error, ConnectionLost) and call.may_retry):
@@ -297,7 +297,7 @@ class Exchange:
 
 
 def _key(body: Mapping[str, Any]) -> Hashable:
-    """Key of a request in the view: equal requests are decided by the same shard."""
+    """Returns the shard cache key of a request. Identical requests go to the same shard."""
     return body["endpoint"], body.get("prefix"), frozenset((body.get("labels") or {}).items())
 
 
@@ -309,7 +309,7 @@ def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateErro
     if not (200 <= reply.status < 300 or is_denial or reply.status == call.also):
         return _refusal(node, reply)
     if call.answer is httpx.Response:
-        return _unexpected(node, reply, ValueError("there are no events"))
+        return _unexpected(node, reply, ValueError("expected an event stream"))
     try:
         if call.decides:
             return reply.decision or read_decision(reply)  # type: ignore[return-value] # `T` is `AcquireAnswer`
@@ -318,7 +318,7 @@ def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateErro
         # A 429 may also come from a load balancer with limits of its own.
         return _refusal(node, reply) if is_denial else _unexpected(node, reply, error)
     if isinstance(answer, AcquireManyAnswer) and all((result.status or 0) >= 500 for result in answer.results):
-        return NotServed(503, f"{node} decided none of the requests")
+        return NotServed(503, f"{node} failed to decide any of the requests")
     return answer
 
 
@@ -344,4 +344,4 @@ def _refusal(node: str, reply: Reply) -> TollgateError:
 
 def _unexpected(node: str, reply: Reply, problem: Exception) -> TollgateError:
     kind = BadGateway if reply.status in (502, 503, 504) else UnexpectedAnswer
-    return kind(f"the answer of {node}, with status {reply.status}, is not one of Tollgate's: {problem}")
+    return kind(f"unexpected response from {node} (status {reply.status}): {problem}")

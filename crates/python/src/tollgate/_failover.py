@@ -1,4 +1,4 @@
-"""Distinguishes a leader election from an outage, without clock or network."""
+"""Distinguishes a leader election from an outage. No I/O."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ import math
 
 from tollgate.errors import ConnectionLost, DeadlineExceeded, NotServed, Unavailable, UnexpectedAnswer
 
-#: Seconds for which failures may be due to an election. One takes 1 to 3 s.
+#: Seconds during which failures are attributed to an election. Elections take 1 to 3 s.
 ELECTION = 4.0
-#: Seconds without a failure that end a series. A success alone does not: other shards serve during an election.
+#: A failure series ends after this many seconds without a failure. One success is not enough, because other shards keep
+#: serving during an election.
 QUIET = 2.0
 #: Maximum delay between retries during an election, in seconds.
 RETRY_DELAY = 0.25
@@ -24,16 +25,16 @@ class BadGateway(UnexpectedAnswer):
 class Action(enum.Enum):
     """Next step for a request that the cluster failed to decide."""
 
-    #: Send it again.
+    #: Retry the request.
     RETRY = enum.auto()
-    #: It cannot wait for the election to end, and must not be admitted uncounted.
+    #: The request cannot wait for the election, and must not be allowed without being counted.
     GIVE_UP = enum.auto()
     #: The cluster is unavailable.
     FALL_BACK = enum.auto()
 
 
 class FailureSeries:
-    """The current series of failures of a client. Only its first seconds can be an election."""
+    """Tracks a client's current series of failures. Only its first seconds are attributed to an election."""
 
     def __init__(self) -> None:
         self._first = self._last = self._last_success = -math.inf

@@ -1,4 +1,4 @@
-"""Decides calls that the cluster did not decide."""
+"""Applies the fallback policy to calls that the cluster failed to decide."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def is_decision(call: Call[Any]) -> bool:
 
 
 class Fallback:
-    """Follows the decisions of the cluster, and continues them as `degraded` ones."""
+    """Tracks the cluster's decisions and makes `degraded` decisions from that state during an outage."""
 
     def __init__(self) -> None:
         #: The last known limits and usage.

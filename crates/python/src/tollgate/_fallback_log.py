@@ -29,6 +29,6 @@ class FallbackLog:
     def recovered(self, now: float) -> None:
         """Records a decision of the cluster."""
         if self._decisions and not (self._is_flapping and now - self._last_used < QUIET):
-            # The same level as the start, so that no log shows one without the other.
+            # Use the same level as the start message, so that logs show both or neither.
             logger.warning("Tollgate fallback ended after %d decisions", self._decisions)
             self._decisions = 0

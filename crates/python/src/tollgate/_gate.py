@@ -36,9 +36,9 @@ class _DefaultTimeout(float):
     """Marks the default timeout, which an election extends. A timeout that the application sets is never exceeded."""
 
 
-#: Default deadline of a decision, in seconds.
+#: Default timeout per decision, in seconds.
 TIMEOUT: float = _DefaultTimeout(1.0)
-#: Endpoint of requests without a matching route. They share one, so that a scanner cannot create one per path.
+#: Endpoint shared by all requests that match no route, so that a scanner cannot create an endpoint per path.
 UNMATCHED = "unmatched"
 #: Valid characters of a label value.
 VALUE = re.compile(r"[^\x00-\x1f\x7f-\x9f]*")
@@ -61,7 +61,7 @@ class Denial:
 
 
 class Gate:
-    """Options of a middleware, applied to requests."""
+    """Applies the middleware options to requests."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Gate:
         fallback: Policy = "local",
     ) -> None:
         if isinstance(excluded, str):
-            raise TypeError("excluded: must be a list of paths, not a text")
+            raise TypeError("excluded: must be a list of paths, not a string")
         self._excluded = tuple(excluded)
         self._limits = {name: _limit(figures) for name, figures in (limits or {}).items()}
         self._prefix = prefix
@@ -86,7 +86,7 @@ class Gate:
         return any(fnmatchcase(path, pattern) for pattern in self._excluded)
 
     def call(self, method: str, endpoint: str, labels: Mapping[str, object]) -> Call[AcquireAnswer]:
-        """Builds the call that asks for a decision."""
+        """Builds the acquire call for a request."""
         names = (f"{method} {endpoint}", endpoint, method, "*")
         limit = next((self._limits[name] for name in names if name in self._limits), None) if self._limits else None
         texts = {"method": method, **{name: _value(value) for name, value in labels.items()}}
@@ -98,7 +98,7 @@ class Gate:
         return {"timeout": timeout, "failover_timeout": failover_timeout, "fallback": self._fallback}
 
     def failed(self, error: Exception, *, is_identified: bool) -> AcquireAnswer:
-        """Handles an error. One in `identify` follows the policy; a rejected call is denied, as a ban may apply."""
+        """Handles an error. `identify` errors follow the policy. A rejected call is denied, as a ban may apply."""
         is_allowed = not is_identified and self._fallback != "deny"
         if type(error) not in self._logged:
             self._logged.add(type(error))
@@ -109,7 +109,7 @@ class Gate:
         return undecided(is_allowed=is_allowed)
 
     def denial(self, answer: Optional[AcquireAnswer]) -> Optional[Denial]:
-        """The response to a denied request; None if it may pass or is not limited."""
+        """Returns the response for a denied request, or None if the request is allowed or exempt."""
         if answer is None or answer or self._shadow:
             return None
         headers = dict(answer.headers)
@@ -124,7 +124,7 @@ class Gate:
 
 
 class AsyncGate(Gate, Generic[R]):
-    """Gate for event loops."""
+    """Rate limit check for asyncio middleware."""
 
     def __init__(
         self,
@@ -139,7 +139,7 @@ class AsyncGate(Gate, Generic[R]):
         self._client = client or AsyncClient(url, **self.client_options(timeout))
 
     async def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
-        """The decision; None for a request that is not limited."""
+        """Returns the decision, or None if the request is exempt."""
         call = None
         try:
             labels = self._identify(request)
@@ -149,12 +149,12 @@ class AsyncGate(Gate, Generic[R]):
                 return None
             call = self.call(method, endpoint(request), labels)
             return await self._client.send(call)
-        except Exception as error:  # noqa: BLE001 - the application must go on
+        except Exception as error:  # noqa: BLE001 - must not crash the application
             return self.failed(error, is_identified=call is not None)
 
 
 class BlockingGate(Gate, Generic[R]):
-    """Gate for threads."""
+    """Rate limit check for blocking middleware."""
 
     def __init__(
         self,
@@ -169,7 +169,7 @@ class BlockingGate(Gate, Generic[R]):
         self._client = client or Client(url, **self.client_options(timeout))
 
     def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
-        """The decision; None for a request that is not limited."""
+        """Returns the decision, or None if the request is exempt."""
         call = None
         try:
             labels = self._identify(request)
@@ -177,7 +177,7 @@ class BlockingGate(Gate, Generic[R]):
                 return None
             call = self.call(method, endpoint(request), labels)
             return self._client.send(call)
-        except Exception as error:  # noqa: BLE001 - the application must go on
+        except Exception as error:  # noqa: BLE001 - must not crash the application
             return self.failed(error, is_identified=call is not None)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import httpx
 
-#: Methods by path of the calls that an application makes for each request, and of the refreshes that they start.
+#: HTTP method by path for the routes that bypass httpx: the hot-path calls and the refreshes that they trigger.
 DIRECT_ROUTES = {
     "/v1/acquire": "POST",
     "/v1/reserve": "POST",

@@ -38,7 +38,7 @@ class ProtocolError(OSError):
 
 
 def usual_reply(data: bytes) -> Optional[Reply]:
-    """Parses one complete decision in a node's own layout. Returns None for anything that needs `ResponseParser`."""
+    """Parses one complete decision, exactly as a node formats it. Returns None if `ResponseParser` is needed."""
     head = _NODE_HEAD.match(data.decode("latin-1"))
     if head is None:
         return None

@@ -9,17 +9,18 @@ from typing import Callable, Generic, Optional, Protocol, TypeVar
 
 #: Maximum number of idle connections per route.
 KEPT_CONNECTIONS = 100
-#: Seconds after which an idle connection is closed: earlier than a node closes it.
+#: Idle timeout in seconds. Shorter than the server's, so the client closes first.
 KEPT_FOR = 5.0
 
-#: A node and a path. Paths do not share connections, because version 0.2.0 never returns one to its fast path.
+#: A node and a path. Each path has its own connections, because a 0.2.0 node never moves a connection back to its fast
+#: path.
 Route = tuple[str, str]
 
 
 class Pooled(Protocol):
     """A connection that can be pooled."""
 
-    #: False once it is closed, or must be.
+    #: False if the connection is closed or must be closed.
     is_reusable: bool
     #: See `poller`.
     poll: Callable[[float], object]

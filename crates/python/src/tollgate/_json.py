@@ -17,17 +17,17 @@ Reader = Callable[[Any], Any]
 
 
 def dumps(value: Any) -> bytes:
-    """JSON of a value that may hold models.
+    """Serialises a value, which may contain models, to JSON.
 
     Raises:
-        TypeError: It holds something that JSON has no form for.
-        ValueError: It holds a number that is none (NaN) or has no end.
+        TypeError: The value contains an unsupported type.
+        ValueError: The value contains NaN or infinity.
     """
     return _encode(value).encode()
 
 
 def dumps_body(body: Mapping[str, Any]) -> bytes:
-    """The result of `dumps`. Setting up its encoder takes longer than writing an endpoint and labels directly."""
+    """Equivalent to `dumps`, but skips the encoder setup for a body with only an endpoint and labels."""
     if len(body) != 2 or "labels" not in body:
         return dumps(body)
     try:
@@ -54,10 +54,10 @@ _encode = json.JSONEncoder(default=_plain, allow_nan=False, separators=(",", ":"
 
 
 def loads(kind: type[T], text: bytes, **extra: Any) -> T:
-    """Reads a model from JSON. Fields that it does not know are left out: newer nodes say more.
+    """Parses a model from JSON. Unknown fields are ignored for compatibility with newer nodes.
 
     Raises:
-        ValueError: It is no JSON, or not what was asked for.
+        ValueError: The input is not valid JSON or does not match the model.
     """
     try:
         value = json.loads(text)
@@ -65,7 +65,7 @@ def loads(kind: type[T], text: bytes, **extra: Any) -> T:
             return typing.cast(T, read_model(kind, value, **extra))
         return typing.cast(T, value)
     except (TypeError, KeyError, AttributeError) as error:
-        raise ValueError(f"it is no {kind.__name__}: {error!r}") from error
+        raise ValueError(f"invalid {kind.__name__}: {error!r}") from error
 
 
 def read_model(kind: type, value: Mapping[str, Any], **extra: Any) -> Any:
@@ -76,7 +76,7 @@ def read_model(kind: type, value: Mapping[str, Any], **extra: Any) -> Any:
 
 @functools.cache
 def _plan(kind: type) -> list[tuple[str, str, Reader]]:
-    """Fields of a model: attribute, name in JSON, and function that converts the value."""
+    """Returns the attribute name, JSON name and converter of each field of a model."""
     hints = typing.get_type_hints(kind, vars(models))
     return [(field.name, _json_name(field), _reader(hints[field.name])) for field in dataclasses.fields(kind)]
 
@@ -91,7 +91,7 @@ def _json_name(field: dataclasses.Field[Any]) -> str:
 
 
 def _reader(hint: Any) -> Reader:
-    """Function that converts a JSON value to a type. Only models need conversion, also within lists and objects."""
+    """Returns the JSON converter for a type. Only models need conversion, including those in lists and dicts."""
     model = _model_within(hint)
     if model is None:
         return _as_it_is

@@ -11,12 +11,12 @@ from tollgate._matching import Request
 
 #: Maximum number of reservations, about 1 kB each. Beyond it, the oldest one is evicted with its permits.
 MAX_RESERVATIONS = 10_000
-#: Start of the ids that the fallback issues. Those of a node are base64url, which has no colon.
+#: Prefix of reservation IDs issued by the fallback. IDs issued by nodes are base64url and never contain a colon.
 LOCAL = "local:"
 
 
 def local_id() -> str:
-    """A reservation id that no node and no other process issues."""
+    """Generates a reservation ID that is unique across nodes and processes."""
     return LOCAL + uuid.uuid4().hex
 
 
@@ -28,7 +28,7 @@ class Permit:
     #: Lifetime in seconds, which a renewal restarts.
     ttl: float
     expires: float
-    #: Time from which the cluster certainly counts it; infinite if the fallback granted it.
+    #: Time from which the cluster is known to count the permit. Infinite if the fallback granted it.
     counted_from: float
 
 

@@ -21,7 +21,7 @@ class Refill(NamedTuple):
 
     @classmethod
     def of(cls, limit: LimitDocument) -> Refill:
-        """The refill of a limit."""
+        """Derives the refill schedule from a limit definition."""
         rate = limit.rate if limit.requests_per_minute is None else limit.requests_per_minute
         if limit.algorithm == "concurrency" and rate is None:
             rate = limit.burst_limit
@@ -35,7 +35,7 @@ class Refill(NamedTuple):
 
     @classmethod
     def inferred(cls, state: LimitAnswer) -> Refill:
-        """The refill of a limit without a known definition: the reported usage returns at the reported reset."""
+        """Infers the schedule of an unknown limit: all reported usage refills at the reported reset time."""
         wait_ms = max(state.reset_after_ms, state.retry_after_ms or 0, 1)
         return cls(state.limit, max(state.limit - state.remaining, 1), wait_ms / 1000)
 
@@ -45,7 +45,7 @@ class Refill(NamedTuple):
 
 
 class Bucket(NamedTuple):
-    """Usage of one bucket. The default is a full one."""
+    """Usage of one bucket. The default value is a full bucket."""
 
     used: int = 0
     #: Time of the next refill; infinite under a ban.

@@ -22,7 +22,7 @@ MAX_BUCKETS = 100_000
 MAX_UNLISTED = 10_000
 #: Seconds between refreshes of the limit definitions.
 REFRESH_INTERVAL = 10.0
-#: Start of the names of inline limits in responses.
+#: Name prefix of inline limits in responses.
 INLINE = "request/"
 #: Default of `max_debt` for a token bucket, in bursts. It also bounds the default for a window.
 MAX_DEBT_BURSTS = 10
@@ -50,7 +50,7 @@ class _Match(NamedTuple):
 
 
 class LocalLimits:
-    """The last known limits and usage, which each process continues to count by itself.
+    """Enforces the last known limits in this process, starting from the last known usage.
 
     A sliding window counts as a fixed one. The bucket of a concurrency limit stores the permits of other clients, and
     the ledger stores those of this one.
@@ -100,7 +100,7 @@ class LocalLimits:
         request, unlisted = seen.request, []
         inline = list(self._inline(request)) if "limit" in request or "limits" in request else []
         if len(inline) > 1:
-            # A node lists inline limits of one name by the time in which they refill.
+            # A node orders inline limits with the same name by refill time.
             inline.sort(key=lambda match: match.refill.delay(match.refill.capacity))
         for state in [state for state in seen.states if not state.shadow]:
             match = (
@@ -125,7 +125,7 @@ class LocalLimits:
             self._unlisted.pop(request_key(request), None)
 
     def _own_share(self, match: _Match, seen: Observation) -> int:
-        """Units of this client's permits that a response certainly includes."""
+        """Returns the units of this client's permits that a response is known to include."""
         held = self.ledger.permits(match.key, seen.received)
         return sum(each.units for name, each in held if name == seen.reservation or each.counted_from <= seen.sent)
 
@@ -161,7 +161,7 @@ class LocalLimits:
         debt = min(debts.get(limit.unit or "requests", 0), most)
         if not debt or limit.algorithm == "concurrency":
             return Bucket()
-        # A response to a request that was sent up to now must not lower the usage.
+        # Responses to requests that are already in flight must not lower the usage.
         bucket = self._bucket(match, now).take(refill, debt if is_due else 0, now)
         _store(self._buckets, key, bucket._replace(observed_at=math.nextafter(now, math.inf)), MAX_BUCKETS)
         return bucket
@@ -169,7 +169,8 @@ class LocalLimits:
     def observe_batch(self, request: Request, retry_after_ms: Optional[int], now: float) -> None:
         """Charges the total cost of a granted batch, whose response has no bucket states.
 
-        `retry_after_ms` is set if a limit denied further items. The limit with the fewest units left is taken for it.
+        `retry_after_ms` is set if a limit denied further items. The limit with the fewest remaining units is assumed to
+        be the cause.
         """
         states = []
         for match, cost in self._matching(request, is_inline_only=False):
@@ -241,7 +242,7 @@ class LocalLimits:
 
         for match in filter(None, [*found, *self._inline(request)]):
             cost = cost_in(request, match.limit.unit)
-            # As on a node, a ban holds whatever its `on_unavailable` is.
+            # As on a node, a ban applies regardless of `on_unavailable`.
             is_waived = match.limit.on_unavailable == "allow" and match.refill.capacity
             if cost is not None and not match.limit.shadow and not is_waived:
                 yield match, cost

@@ -9,7 +9,7 @@ from typing import NamedTuple, Optional
 from tollgate._local_bucket import Bucket, Refill
 from tollgate.models import AcquireAnswer, LimitAnswer
 
-#: Seconds after which to retry a request that only the cluster can admit, as in a node's 503.
+#: Retry delay in seconds for a request that only the cluster can allow. Matches a node's 503 response.
 UNAVAILABLE_RETRY = 1.0
 
 
@@ -33,7 +33,7 @@ def undecided(*, is_allowed: bool) -> AcquireAnswer:
 
 
 def response(rulings: Sequence[Ruling], now: float) -> AcquireAnswer:
-    """A response with the values of the limit that denies longest, or else has the fewest units left."""
+    """Builds a response from the strictest limit: the longest wait, then the fewest remaining units."""
     if not rulings:
         return undecided(is_allowed=True)
     states = [_state(ruling, now) for ruling in rulings]

@@ -13,7 +13,7 @@ from tollgate.models import LimitDocument
 #: The fields of a request for a decision.
 Request = Mapping[str, Any]
 
-#: Seconds per period unit. A month counts as its longest, so that it never refills early.
+#: Seconds per period unit. A month counts as 31 days, so that a bucket never refills early.
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo": 31 * 86_400}
 #: Maximum number of cached identities of inline limits. Beyond it, the cache is emptied.
 MAX_IDENTITIES = 256
@@ -83,7 +83,7 @@ def request_key(request: Request) -> int:
 
 
 def period(limit: LimitDocument) -> float:
-    """Seconds that the rate of a limit refers to."""
+    """Returns the period of a limit in seconds."""
     return _seconds(limit.per or 60)
 
 
@@ -105,7 +105,7 @@ def _prefix(request: Request) -> str:
 
 def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
     several = [patterns] if isinstance(patterns, str) else patterns
-    # Only `*` is a wildcard here, while `fnmatch` has others, too.
+    # Only `*` is a wildcard, so escape the other `fnmatch` metacharacters.
     escaped = (pattern.replace("[", "[[]").replace("?", "[?]") for pattern in several)
     return value is not None and any(fnmatchcase(value, pattern) for pattern in escaped)
 

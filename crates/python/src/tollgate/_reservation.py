@@ -16,19 +16,19 @@ logger = logging.getLogger("tollgate")
 
 
 class Reserved:
-    """Common part of the reservations of both clients.
+    """Base class of `Reservation` and `AsyncReservation`.
 
-    Units whose actual figure is not set are charged as reserved, also if the block raises: an exception does not tell
-    whether they were spent.
+    If the actual usage of a unit is not set, the reserved amount is charged. This also applies if the block raises,
+    because the units may already have been spent.
     """
 
     #: The decision, with all limits that matched.
     answer: AcquireAnswer
 
     def __init__(self, call: Call[AcquireAnswer]) -> None:
-        #: Requests that were actually spent.
+        #: Actual number of requests used.
         self.actual: Optional[int] = None
-        #: Other units that were actually spent, such as `{"tokens": 950}`.
+        #: Actual usage of other units, such as `{"tokens": 950}`.
         self.actuals: Mapping[str, int] = {}
         body: Mapping[str, Any] = call.body or {}
         self._reserved = {"requests": body.get("cost", 1), **(body.get("costs") or {})}
@@ -41,14 +41,14 @@ class Reserved:
             raise RateLimitExceeded(self.answer)
 
     def _renewal(self) -> Optional[Call[RenewAnswer]]:
-        """The call that renews; None if nothing was reserved, or if a node decided without its group."""
+        """Builds the renew call. Returns None if nothing was reserved or a node decided without a quorum."""
         reservation = self.answer.reservation
         if reservation is None or (self.answer.degraded and not reservation.startswith(LOCAL)):
             return None
         return calls.renew(reservation)
 
     def _settlement(self) -> Optional[Call[SettleAnswer]]:
-        """The call that settles; None if nothing was reserved, because no limit applied."""
+        """Builds the settle call. Returns None if nothing was reserved because no limit applied."""
         if self.answer.reservation is None:
             return None
         requests = {} if self.actual is None else {"requests": self.actual}
@@ -56,5 +56,5 @@ class Reserved:
 
 
 def warn_unsettled(error: TollgateError) -> None:
-    """Logs that a reservation cannot be settled. It is no reason to raise: the work is done."""
-    logger.warning("cannot settle a reservation, which now counts in full: %s", error)
+    """Logs a failed settlement. It does not raise, because the caller's work is already done."""
+    logger.warning("failed to settle reservation; the full reserved amount is charged: %s", error)

@@ -1,4 +1,4 @@
-"""Retries and circuit breaker: decisions without clock or network."""
+"""Backoff, retry budget and circuit breaker. No I/O."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ CREDIT_PER_CALL = 1
 CREDIT_PER_RETRY = 10
 #: Maximum credit: ten retries in a row.
 MAX_CREDIT = 10 * CREDIT_PER_RETRY
-#: Doublings after which the pause no longer grows.
+#: Maximum number of times that the backoff doubles.
 MAX_DOUBLINGS = 6
 
 
 @dataclass(frozen=True)
 class Backoff:
-    """Number of attempts, and the pauses between them."""
+    """Exponential backoff settings."""
 
     #: Maximum number of attempts; 1 disables retries.
     attempts: int
-    #: Upper bound of the pause before the first retry, in seconds; it doubles for each further one.
+    #: Maximum delay before the first retry, in seconds. It doubles with each retry.
     base: float
-    #: Upper bound of all pauses, in seconds.
+    #: Maximum delay before any retry, in seconds.
     cap: float = float("inf")
 
     def longest(self, attempt: int) -> float:
-        """Upper bound of the pause after attempt number `attempt`, the first being 1."""
+        """Returns the maximum delay after the given attempt, counted from 1."""
         return float(min(self.cap, self.base * 2 ** min(attempt - 1, MAX_DOUBLINGS)))
 
 
 class RetryBudget:
-    """Retry budget that all calls of a client share.
+    """Retry budget shared by all calls of a client.
 
-    If each client retried each call while all nodes fail, the load on them would triple. Here retries stop when the
-    budget is spent, and later calls earn it back.
+    Retrying every call during an outage would triple the load on the nodes. Retries stop when the budget is exhausted,
+    and later calls replenish it.
     """
 
     def __init__(self, random: Random) -> None:
@@ -44,15 +44,15 @@ class RetryBudget:
         self._random = random
 
     def earn(self) -> None:
-        """Counts a new call."""
+        """Adds the retry credit for a new call."""
         if self.credit < MAX_CREDIT:
             self.credit = min(self.credit + CREDIT_PER_CALL, MAX_CREDIT)
 
     def pause(self, attempt: int, backoff: Backoff) -> Optional[float]:
-        """Pause before the retry that follows this attempt, in seconds; None if the call is not to be retried.
+        """Returns the backoff after this attempt in seconds, or None if the call must not be retried.
 
-        It is uniformly distributed up to its upper bound ("full jitter"), so that clients that failed at the same time
-        do not return at the same time.
+        The delay is uniformly distributed up to its maximum (full jitter), so that clients that fail together do not
+        retry together.
         """
         if attempt >= backoff.attempts or self.credit < CREDIT_PER_RETRY:
             return None
@@ -61,9 +61,9 @@ class RetryBudget:
 
 
 class CircuitBreaker:
-    """Circuit breaker for calls that would only time out.
+    """Circuit breaker that skips calls to an unresponsive cluster.
 
-    It opens after `threshold` calls in a row without an answer, and then admits one probe per `interval`.
+    It opens after `threshold` consecutive calls without a response, and then allows one probe per `interval`.
     """
 
     def __init__(self, threshold: int, interval: float) -> None:

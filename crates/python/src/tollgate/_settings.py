@@ -12,8 +12,8 @@ from tollgate._call import Policy
 from tollgate._exchange import Settings
 from tollgate._retries import Backoff
 
-#: Longest pause before the first repeat, in seconds. Three attempts with 50 and 100 ms reach across a restart of the
-#: connection, not of the node.
+#: Maximum backoff before the first retry, in seconds. Delays of 50 and 100 ms cover a reconnect, but not a node
+#: restart.
 FIRST_BACKOFF = 0.05
 
 
@@ -27,11 +27,11 @@ def settings(
     discover: bool,
     failover_timeout: Optional[float],
 ) -> Settings:
-    """Checks the arguments of a client, and reads TOLLGATE_URL and TOLLGATE_TOKEN where there are none.
+    """Validates the client arguments, using TOLLGATE_URL and TOLLGATE_TOKEN as defaults.
 
     Raises:
-        TypeError: An argument is of another type.
-        ValueError: An argument cannot be used. The message begins with its name.
+        TypeError: An argument has the wrong type.
+        ValueError: An argument is invalid. The message starts with its name.
     """
     if not timeout > 0:
         raise ValueError(f"timeout: must be more than 0 seconds, not {timeout!r}")
@@ -58,13 +58,13 @@ def _credentials(token: Optional[str]) -> dict[str, str]:
     if not token:
         return {}
     if not token.strip().isascii() or not token.strip().isprintable():
-        raise ValueError("token: has characters that no token has")
+        raise ValueError("token: must contain only printable ASCII characters")
     return {"authorization": f"Bearer {token.strip()}"}
 
 
 def tls_context(urls: Sequence[str], ca_file: Optional[str]) -> ssl.SSLContext:
-    """TLS context that trusts the authorities in `ca_file` or TOLLGATE_CA_FILE, or else those of the system."""
+    """Creates a TLS context that trusts the CAs in `ca_file`, TOLLGATE_CA_FILE or the system trust store."""
     if any(url.startswith("https:") for url in urls):
         return ssl.create_default_context(cafile=ca_file or os.environ.get("TOLLGATE_CA_FILE"))
-    # Without TLS there is no need to load the certificates of the system, which takes longer than a call.
+    # Without TLS, skip loading the system trust store, which takes longer than a call.
     return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -1,10 +1,10 @@
-"""Slices: requests that a node grants ahead, and that the client decides in its own memory.
+"""Slices: units that a node grants in advance and the client spends locally.
 
-A node counts all units of a slice before it grants it. So the limit holds as long as the client uses no more than it
-was granted, only until the slice ends, and never reports less than it used.
+A node charges a whole slice before granting it. The limit holds as long as the client stays within the slice, stops
+using it when it expires, and never under-reports its usage.
 
-A decision out of a slice takes no lock. A race between threads, or with a signal handler, can at worst make the next
-slice larger or smaller than it should be.
+Spending from a slice is lock-free. A race between threads, or with a signal handler, can only affect the size of the
+next slice.
 """
 
 from __future__ import annotations
@@ -25,30 +25,30 @@ from tollgate.models import AcquireAnswer, LimitDocument, SettleAnswer, SliceAns
 
 T = TypeVar("T")
 
-#: Part of a slice's time that is not used, because the client's clock may run slower than that of the nodes.
+#: Fraction of a slice's TTL left unused, because the client's clock may run slower than the nodes' clocks.
 MAX_DRIFT = 0.01
-#: Seconds over which the request rate is measured. After a refusal, no slice is asked for during as long.
+#: Window in seconds for measuring the request rate. Also the backoff after a node declines to grant a slice.
 PERIOD = 0.2
-#: Seconds after which a slice is asked for although the last ones were too short to be of use.
+#: Seconds between slice requests when recent slices expired too quickly to be useful.
 PROBE_INTERVAL = 10 * PERIOD
-#: Number of requests below which a slice saves nothing: it costs a settlement.
+#: Minimum slice size. A smaller slice saves nothing, because it needs a settlement call.
 MIN_REQUESTS = 4
-#: Largest slice that the API takes.
+#: Maximum slice size that the API accepts.
 MAX_REQUESTS = 1_000_000
-#: Maximum number of buckets whose request rate is measured. Nodes decide the requests for others.
+#: Maximum number of buckets whose request rate is tracked. Requests for other buckets go to a node.
 MAX_BUCKETS = 16_384
-#: Maximum number of unsettled slices. No others are asked for beyond it.
+#: Maximum number of unsettled slices. At this number, the client stops requesting slices.
 MAX_OPEN = 256
-#: Seconds between two checks for slices that have ended.
+#: Seconds between checks for expired slices.
 SETTLE_INTERVAL = 0.02
 
-#: A clock that goes on while the machine sleeps. On macOS CLOCK_MONOTONIC does, and on Windows `time.monotonic`.
+#: A clock that advances during system suspend. On macOS that is CLOCK_MONOTONIC, and on Windows `time.monotonic`.
 _CLOCK_ID = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 boot_time = time.monotonic if _CLOCK_ID is None else functools.partial(time.clock_gettime, _CLOCK_ID)
 
 
 class Slice:
-    """Requests that were granted with the answer to a request that was sent at the time `sent`."""
+    """A granted slice. Its TTL starts at `sent`, the time when the client requested it."""
 
     def __init__(self, request: Mapping[str, Any], answer: AcquireAnswer, grant: SliceAnswer, sent: float) -> None:
         self.ends = sent + grant.ttl_ms / 1000 * (1 - MAX_DRIFT)
@@ -62,15 +62,15 @@ class Slice:
         self._remaining = answer.remaining or 0
         unit = next((limit.unit for limit in answer.limits if limit.remaining == answer.remaining), None)
         self._cost = self._costs.get(unit or "requests", 0)
-        # Runs of requests share an answer, whose `remaining` is too low by a thousandth at most.
+        # Consecutive requests share a response object, which understates `remaining` by at most 0.1%.
         self._run = self._remaining // max(self._cost, 1) // 1000
         self._answer, self._answers_until = answer, 0
 
     def take(self, now: float) -> Optional[AcquireAnswer]:
-        """Lets a request pass; None if the slice has ended or is used up."""
+        """Allows one request. Returns None if the slice is expired or exhausted."""
         if now >= self.ends:
             return None
-        # In this order, `end` either counts this number or has closed the slice before it is looked at.
+        # Increment before checking `_is_open`: either `end` counts this request, or the check sees the closed slice.
         number = next(self._numbers)
         if number > self._grant.requests or not self._is_open:
             return None
@@ -87,7 +87,7 @@ class Slice:
         return answer
 
     def end(self) -> Optional[Call[SettleAnswer]]:
-        """Closes the slice. Returns the call that gives back the rest; None if there is no rest."""
+        """Closes the slice. Returns the call that refunds unused units, or None if all were used."""
         self._is_open = False
         used = next(self._numbers) - 1
         if used >= self._grant.requests:
@@ -110,34 +110,34 @@ class Bucket:
         self._asks_from = now
 
     def miss(self, now: float) -> int:
-        """Counts a request that goes to a node. Returns the size of the slice that it asks for; 0 for none."""
+        """Counts a request that goes to a node. Returns the slice size to request, or 0 for no slice."""
         elapsed = now - self._counted_from
         if elapsed >= PERIOD:
             self._count_before, self.count, self._counted_from = self.count * PERIOD / elapsed, 0, now
         self.count += 1
 
-        # A slice is worth its settlement only if enough requests come while it lasts.
+        # A slice only pays off if enough requests arrive before it expires.
         rate = max(self.count, self._count_before)
         expected = rate * self._ttl / PERIOD
         if rate < MIN_REQUESTS or now < self._asks_from + (PROBE_INTERVAL if expected < MIN_REQUESTS else 0):
             return 0
-        # Unless this request is granted a slice, no other asks for a while.
+        # Back off from further slice requests, unless this one is granted.
         self._asks_from = now + PERIOD
         return min(max(int(expected * 1.25), MIN_REQUESTS), MAX_REQUESTS)
 
     def granted(self, granted: Slice, now: float) -> None:
-        """Takes a slice that has arrived."""
+        """Stores a newly granted slice."""
         self.slice, self._asks_from = granted, now
-        # The end of a window cuts single slices short.
+        # Lower the TTL estimate gradually, because a window boundary can shorten a single slice.
         self._ttl = max(granted.ends - now, self._ttl / 2)
 
     def is_idle(self, now: float) -> bool:
-        """True if it has no slice, and no request came lately."""
+        """True if the bucket has no active slice and no recent requests."""
         return now - self._counted_from >= 2 * PERIOD and (self.slice is None or now >= self.slice.ends)
 
 
 class Slices:
-    """The slices of a client in one process, and the thread that settles them while there are any."""
+    """A client's slices in one process. A background thread settles them, and exits when none are open."""
 
     def __init__(
         self,
@@ -156,7 +156,7 @@ class Slices:
         #: False until the first slice arrives. Callers can skip `take` until then.
         self.was_granted = False
         self._open: set[Slice] = set()
-        #: Held for as long as the thread runs.
+        #: Held while the settlement thread runs.
         self._settling = threading.Lock()
 
     def take(
@@ -170,9 +170,9 @@ class Slices:
         limits: Optional[Sequence[LimitDocument]] = None,
         prefix: Optional[str] = None,
         slice: Optional[int] = None,  # noqa: A002 - as in `calls.acquire`
-        wait_ms: Optional[int] = None,  # noqa: ARG002 - nobody waits for units that are here
+        wait_ms: Optional[int] = None,  # noqa: ARG002 - local units need no queueing
     ) -> Optional[AcquireAnswer]:
-        """Lets a request pass out of a slice; None if a node has to decide. Takes the arguments of `calls.acquire`."""
+        """Serves a request from a slice, or returns None if a node must decide. Arguments match `calls.acquire`."""
         try:
             bucket = self._buckets.get(_key(endpoint, prefix, labels, cost, costs))
         except (TypeError, AttributeError):
@@ -187,13 +187,13 @@ class Slices:
         return answer
 
     def run(self, call: Call[T]) -> Generator[Step, Outcome, T]:
-        """Makes a call as `Exchange.run` does. An acquire passes out of a slice, or may ask for one."""
+        """Like `Exchange.run`, but an acquire may use or request a slice."""
         return self.steps(call) or self._exchange.run(call)
 
     def steps(self, call: Call[T]) -> Optional[Generator[Step, Outcome, T]]:
-        """The steps of a call that uses or requests a slice; None for any other. It counts the call as demand."""
+        """Counts the call as demand. Returns its steps if it uses or requests a slice, otherwise None."""
         request = call.body or {}
-        # A peek takes nothing, and a caller that asks for a slice uses it itself.
+        # A peek consumes no units, and a caller that requests a slice explicitly manages it.
         if not self._is_on or call.path != "/v1/acquire" or call.may_retry or request.get("slice"):
             return None
         passed = self.take(**request) if self.was_granted else None
@@ -221,7 +221,7 @@ class Slices:
         return cast(T, answer)
 
     def end(self, until: float = float("inf")) -> list[Call[SettleAnswer]]:
-        """Closes the slices that end up to this time, or all. Returns their settlements."""
+        """Closes the slices that expire by `until` (default: all) and returns their settlement calls."""
         settlements = []
         for ended in (each for each in self._open.copy() if each.ends <= until):
             try:
@@ -232,7 +232,7 @@ class Slices:
         return [settlement for settlement in settlements if settlement is not None]
 
     def _bucket(self, request: Mapping[str, Any], now: float) -> Optional[Bucket]:
-        """The bucket of a request; None if there is no room for it, or if the request is malformed."""
+        """Returns the bucket for a request, or None if the table is full or the request is malformed."""
         get = request.get
         try:
             key = _key(request["endpoint"], get("prefix"), get("labels"), get("cost"), get("costs"))
@@ -251,12 +251,12 @@ class Slices:
         return bucket
 
     def _watch(self, granted: Slice) -> None:
-        """Has a slice settled when it ends."""
+        """Schedules a slice for settlement when it expires."""
         self._open.add(granted)
         if not self._settling.acquire(blocking=False):
             return
         try:
-            # No daemon: a process waits for it at its exit, also one of `multiprocessing`, where `atexit` is skipped.
+            # A non-daemon thread is joined at exit, even in `multiprocessing` workers, which skip `atexit`.
             threading.Thread(target=self._settle_ended, name="tollgate-slices", daemon=False).start()
         except RuntimeError:
             self._settling.release()
@@ -269,7 +269,7 @@ class Slices:
                     self._settle(self.end() if _is_exiting() else self.end(self._clock()))
             finally:
                 self._settling.release()
-            # A slice that came just before the release has started no thread.
+            # Check again: a slice added just before the lock was released did not start a thread.
             if not self._open or not self._settling.acquire(blocking=False):
                 return
 

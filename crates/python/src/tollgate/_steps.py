@@ -11,7 +11,7 @@ import httpx
 from tollgate.errors import TollgateError
 from tollgate.models import AcquireAnswer
 
-#: Connect timeout in seconds, after which another node is tried: a machine that is down does not refuse connections.
+#: Connect timeout in seconds before trying another node. A host that is down sends no TCP reset.
 CONNECT_DEADLINE = 1.0
 
 
@@ -24,9 +24,9 @@ class Attempt:
     url: str
     headers: Mapping[str, str] = field(repr=False)
     content: Optional[bytes]
-    #: Deadline of the connection, by the exchange's clock.
+    #: Connect deadline, on the exchange's clock.
     connect_until: float
-    #: Deadline of the complete reply, by the exchange's clock.
+    #: Deadline for the complete response, on the exchange's clock.
     until: float
     #: True if the reply is a stream of server-sent events.
     is_stream: bool = False
@@ -34,13 +34,13 @@ class Attempt:
 
 @dataclass
 class DirectAttempt:
-    """Step: an attempt of one of the `DIRECT_ROUTES`, which bypasses httpx. It is not frozen, because that is slow."""
+    """Step: send a request to one of the `DIRECT_ROUTES`, bypassing httpx. Not frozen, for speed."""
 
     node: str
     path: str
     headers: Mapping[str, str] = field(repr=False)
     content: bytes
-    #: Deadline of the complete reply, by the exchange's clock.
+    #: Deadline for the complete response, on the exchange's clock.
     until: float
 
 
@@ -58,7 +58,7 @@ class Reply:
     status: int
     headers: Mapping[str, str]
     body: bytes
-    #: The open response, if it is a stream of server-sent events as asked for.
+    #: The open response, if the call requested and received a server-sent event stream.
     stream: Optional[httpx.Response] = None
     #: The decision in the body, if it was read along with the head.
     decision: Optional[AcquireAnswer] = None

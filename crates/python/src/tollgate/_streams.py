@@ -1,4 +1,4 @@
-"""Calls whose body or answer is not one JSON document: lines of JSON, and server-sent events."""
+"""API calls that send JSON Lines or receive server-sent events."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from tollgate._call import Call, path, present
 from tollgate._json import loads
 from tollgate.models import BatchAnswer, BatchProgress
 
-#: A file, the text of one, or its lines.
+#: A file path, the file's contents, or an iterable of lines.
 Lines = Union["os.PathLike[str]", str, bytes, Iterable[Union[str, bytes]]]
 
-#: Seconds without a byte after which a stream of events is given up. A node sends a comment every 15 s.
+#: Read timeout for event streams, in seconds. A node sends a keep-alive comment every 15 s.
 SILENCE = 20.0
 
 
@@ -34,20 +34,20 @@ def submit_jsonl(
 ) -> Call[BatchAnswer]:
     """Submits a batch from JSON Lines, with up to 50,000 messages and 200 MiB.
 
-    Each line is a text to ask, such as `"Hi"`, or an object with the fields of `JobMessage`, such as
+    Each line is a prompt string, such as `"Hi"`, or an object with the fields of `JobMessage`, such as
     `{"prompt": "Hi", "custom_id": "7"}`. All lines are read into memory before they are sent.
 
     Args:
         queue: Name of the queue.
-        lines: A file as `pathlib.Path`, the text of one, or an iterable of lines, such as an open file.
-        skip_invalid: True to leave out lines that are no messages, which the answer lists in `skipped`. Default: the
-            batch is refused if there is one.
-        expires_in: Seconds after which messages that wait expire, up to 30 days. Default: never.
-        metadata: Any object.
-        not_before: Time before which no message is run: RFC 3339.
-        priority: Priority of messages that name none, from 1, the highest, to 5. Default: that of the queue.
-        webhook: URL that is told when the batch has ended, signed by the secret of the cluster.
-        idempotency_key: Key by which a node recognises a retry.
+        lines: A `pathlib.Path`, the contents of a file, or an iterable of lines, such as an open file.
+        skip_invalid: True to skip invalid lines and list them in the response's `skipped`. Default: an invalid line
+            rejects the whole batch.
+        expires_in: Seconds until queued messages expire, up to 30 days. Default: never.
+        metadata: Arbitrary JSON object to store with the batch.
+        not_before: Earliest time to run the messages, in RFC 3339 format.
+        priority: Priority of messages that do not set one, from 1 (highest) to 5. Default: the queue's priority.
+        webhook: URL to notify when the batch ends. The request is signed with the cluster's webhook secret.
+        idempotency_key: Key that lets the server deduplicate retries.
     """
     query = {
         "skip_invalid": skip_invalid,
@@ -74,24 +74,24 @@ def _content(lines: Lines) -> bytes:
     if isinstance(lines, bytes):
         return lines
     if isinstance(lines, str):
-        # Otherwise the node would refuse the name of a file as a line that is no JSON.
+        # Catch a file name passed as a string, which the node would reject as invalid JSON.
         if not lines.lstrip().startswith(("{", '"')):
-            raise ValueError(f"lines: {lines[:50]!r} is no JSON; a file is given as pathlib.Path")
+            raise ValueError(f"lines: {lines[:50]!r} is not JSON; to submit a file, pass a pathlib.Path")
         return lines.encode()
     encoded = (line.encode() if isinstance(line, str) else line for line in lines)
     return b"\n".join(line.rstrip(b"\r\n") for line in encoded)
 
 
 def batch_events(batch: str) -> Call[httpx.Response]:
-    """Opens the stream of events of a batch. Its lines are for `progress`."""
+    """Opens the event stream of a batch. Parse its lines with `progress`."""
     return Call("GET", path("/v1/batches/{}/events", batch), httpx.Response, idempotent=True)
 
 
 def progress(line: str) -> Iterator[BatchProgress]:
-    """The event that a line holds, if any. The node writes the data of an event in one line.
+    """Yields the event in a line, if any. A node sends each event's data on a single line.
 
     Raises:
-        ValueError: The data are no progress of a batch.
+        ValueError: The data is not a valid `BatchProgress`.
     """
     if line.startswith("data:"):
         yield loads(BatchProgress, line[5:].encode())

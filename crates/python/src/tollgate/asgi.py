@@ -27,9 +27,9 @@ Application = Callable[[Scope, Receive, Send], Awaitable[None]]
 class RateLimitMiddleware:
     """Rate limits the HTTP requests of an application. Denied requests get a 429.
 
-    The endpoint is the template of the route, such as `users/_id` for `/users/{id}`, and the label `method` is that of
-    the request. Responses have the headers `RateLimit` and `RateLimit-Policy`. Bodies are streamed unchanged, and
-    websockets are not limited.
+    The endpoint is the route template, such as `users/_id` for `/users/{id}`. The `method` label is the HTTP method.
+    Responses include the `RateLimit` and `RateLimit-Policy` headers. Bodies are streamed unchanged, and WebSockets are
+    not limited.
     """
 
     def __init__(
@@ -50,21 +50,21 @@ class RateLimitMiddleware:
         """Wraps an application.
 
         Args:
-            app: The application.
-            identify: Function from the scope to the labels of the caller, such as `{"user": "42", "tier": "pro"}`, or
-                to None for a request that is not limited. It may be a coroutine function.
-            url: Addresses of Tollgate. Default: TOLLGATE_URL.
-            endpoint: Function from the scope to the endpoint, for applications without routes of Starlette.
-            excluded: Paths that are not limited, such as `["/health", "/static/*"]`.
-            limits: Additional limits by method and endpoint: `{"GET users/_id": 600, "POST": 60}`.
-                A key is a method and an endpoint, one of them, or `*`. The most specific one applies.
+            app: The ASGI application.
+            identify: Takes the scope and returns the caller's labels, such as `{"user": "42", "tier": "pro"}`, or None
+                to exempt the request. May be a coroutine function.
+            url: One or more node URLs. Default: TOLLGATE_URL.
+            endpoint: Takes the scope and returns the endpoint, for applications without Starlette routes.
+            excluded: Paths to exempt, such as `["/health", "/static/*"]`.
+            limits: Additional limits by method and endpoint: `{"GET users/_id": 600, "POST": 60}`. A key is a method,
+                an endpoint, both, or `*`. The most specific key applies.
             prefix: Namespace of the requests.
             shadow: True to count requests without denying any.
-            fallback: Policy while Tollgate is unavailable: `"local"` applies the last known limits in this process,
-                `"allow"` allows all requests, `"deny"` answers with 503. If `identify` raises, requests are allowed
-                unless this is `"deny"`.
-            timeout: Deadline of a decision in seconds. Default: 1, or 5 while the cluster elects a leader.
-            client: Client to use instead of a new one.
+            fallback: Policy while Tollgate is unavailable: `"local"` enforces the last known limits in this process,
+                `"allow"` allows all requests, and `"deny"` responds with 503. If `identify` raises, the request is
+                allowed unless the policy is `"deny"`.
+            timeout: Timeout per decision in seconds. Default: 1, or 5 during a leader election.
+            client: Existing client to use instead of creating one.
         """
         self._app = app
         self._endpoint = endpoint or route_endpoint
@@ -109,15 +109,15 @@ def _encoded(headers: Mapping[str, str]) -> list[tuple[bytes, bytes]]:
 
 
 def route_endpoint(scope: Scope) -> str:
-    """The endpoint of a request, by the routes of Starlette."""
+    """Returns the endpoint of a request, derived from its Starlette route."""
     template = _template(getattr(scope.get("app"), "routes", ()), scope)
     return UNMATCHED if template is None else endpoint_of(template)
 
 
 def _template(routes: Sequence[Any], scope: Scope) -> Optional[str]:
-    """The template of the first route of Starlette that matches, those within mounts included.
+    """Returns the template of the first matching Starlette route, including mounted routes.
 
-    A middleware runs before the routes are looked at, so this does it for itself.
+    Middleware runs before routing, so it must match the routes itself.
     """
     # FastAPI represents an included router by one route, and has a function that lists its routes.
     listed = getattr(sys.modules.get("fastapi.routing"), "iter_route_contexts", iter)

@@ -1,4 +1,4 @@
-"""The client for event loops."""
+"""The asyncio client."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Connections = AsyncGenerator[httpx.AsyncHTTPTransport, None]
 
-#: Seconds after which the connections of a client that was garbage collected are closed.
+#: Delay in seconds before closing the connections of a garbage-collected client.
 CLOSE_DELAY = 1.0
 #: Tasks that close connections. An event loop references its tasks weakly.
 _closing: set[asyncio.Future[None]] = set()
@@ -54,9 +54,9 @@ class _Pool(NamedTuple):
 
 
 async def _connect(tls: ssl.SSLContext, idle: IdleConnections[AsyncConnection]) -> Connections:
-    """Connections that are closed with their event loop.
+    """Yields a transport that is closed when its event loop shuts down.
 
-    `asyncio.run` ends by closing the generators that are still open, and there is no other sign of its end.
+    This is a generator because `asyncio.run` closes open generators on exit and offers no other shutdown hook.
     """
     limits = httpx.Limits(max_keepalive_connections=KEPT_CONNECTIONS, keepalive_expiry=KEPT_FOR)
     transport = httpx.AsyncHTTPTransport(verify=tls, trust_env=False, limits=limits)
@@ -73,10 +73,10 @@ async def _connect(tls: ssl.SSLContext, idle: IdleConnections[AsyncConnection]) 
 
 
 def _close_later(loop: asyncio.AbstractEventLoop, connections: Connections) -> None:
-    """Closes the connections of a client that was garbage collected.
+    """Closes the connections of a garbage-collected client after a delay.
 
-    The delay is for clients that are collected at the end of `asyncio.run`: it closes the connections itself then, and
-    waits for that, which it does not for a task that has just begun.
+    The delay covers clients collected while `asyncio.run` exits. It then closes the connections itself and waits for
+    completion, whereas it would not wait for a newly started task.
     """
 
     def close() -> None:
@@ -84,7 +84,7 @@ def _close_later(loop: asyncio.AbstractEventLoop, connections: Connections) -> N
         _closing.add(closing)
         closing.add_done_callback(_closing.discard)
 
-    # A RuntimeError says that the event loop is closed, and its connections with it.
+    # RuntimeError means that the event loop and its connections are already closed.
     with contextlib.suppress(RuntimeError):
         loop.call_soon_threadsafe(loop.call_later, CLOSE_DELAY, close)
 
@@ -97,7 +97,7 @@ async def _reply(transport: httpx.AsyncHTTPTransport, request: httpx.Request, *,
 
 
 def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]:
-    """A method that makes a call and awaits its answer."""
+    """Creates a client method that sends the call and awaits the response."""
 
     @functools.wraps(call)
     async def method(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -109,7 +109,7 @@ def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[AsyncClient, P],
 def _acquiring(
     call: Callable[P, Call[AcquireAnswer]],
 ) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, AcquireAnswer]]:
-    """A method that looks for a slice first: building the call takes longer than a decision out of one."""
+    """Creates `acquire`. It tries a slice first, which is faster than building the call."""
 
     @functools.wraps(call)
     async def method(client: AsyncClient, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
@@ -136,7 +136,7 @@ def _acquiring(
 
 
 def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[AsyncClient, P], AsyncReservation]:
-    """A method that reserves, for an `async with` block that settles."""
+    """Creates `reserve`, whose result settles at the end of an `async with` block."""
 
     @functools.wraps(call)
     def method(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> AsyncReservation:
@@ -146,7 +146,7 @@ def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[A
 
 
 class AsyncClient(BaseClient):
-    """Client of a cluster, for event loops of asyncio. `Client` is the one for threads.
+    """Tollgate client for asyncio. Use `Client` in blocking code.
 
     ```python
     async with AsyncClient() as client:
@@ -154,8 +154,8 @@ class AsyncClient(BaseClient):
             ...
     ```
 
-    One client may be used by several event loops, one after the other or at once, and after a fork. Its methods raise
-    `Refused` when a node refuses a call, and `Unavailable` when none answers.
+    The client is fork-safe, and several event loops can use it sequentially or concurrently. Its methods raise
+    `Refused` if a node rejects a call, and `Unavailable` if no node responds.
     """
 
     def _start(self) -> None:
@@ -171,7 +171,7 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Gives back what is left of the slices, and closes the connections of this event loop."""
+        """Refunds unused slice units and closes the connections of this event loop."""
         exchange = self._own_exchange()
         if settlements := self._slices.end():
             await asyncio.to_thread(settle_slices, exchange, self._blocking, settlements)
@@ -187,7 +187,7 @@ class AsyncClient(BaseClient):
             await pool.connections.aclose()
 
     async def send(self, call: Call[T]) -> T:
-        """Makes any of the `calls`. Each method below is equivalent to sending its call."""
+        """Sends a call built by `tollgate.calls`. The API methods are shortcuts for this method."""
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
@@ -196,7 +196,7 @@ class AsyncClient(BaseClient):
         return await self._finish(self._slices.run(call))
 
     async def _finish(self, steps: Generator[Step, Outcome, T]) -> T:
-        """Carries out one step after the other."""
+        """Runs the steps to completion and returns the result."""
         outcome: Outcome = None
         while True:
             try:
@@ -211,7 +211,7 @@ class AsyncClient(BaseClient):
                 outcome = await self._attempt(step)
 
     async def _direct(self, node: str, path: str, headers: Mapping[str, str], content: bytes, until: float) -> Outcome:
-        """Carries out a `DirectAttempt`, given by its fields."""
+        """Executes a `DirectAttempt`, passed as separate fields."""
         idle = (await self._pool()).idle
         route = node, path
         connection = idle.take(route)
@@ -226,7 +226,7 @@ class AsyncClient(BaseClient):
         try:
             reply = await connection.request(path, content, until)
         finally:
-            # After a cancellation the response is still due, so the connection is not reusable and is closed.
+            # After a cancellation the response is still in flight, so `put` closes the connection.
             idle.put(route, connection)
         return reply if isinstance(reply, Reply) else failure(node, reply)
 
@@ -243,7 +243,7 @@ class AsyncClient(BaseClient):
             extensions={"timeout": timeouts},
         )
         try:
-            # A time-out of httpx is for one read; this one is for all.
+            # httpx timeouts apply per read. This one covers the whole request.
             reply = _reply(transport, request, is_stream=attempt.is_stream)
             return await asyncio.wait_for(reply, attempt.until - time.monotonic())
         except asyncio.TimeoutError:
@@ -258,7 +258,7 @@ class AsyncClient(BaseClient):
             last = None
             response = await self.send(batch_events(batch))
             try:
-                # If the connection breaks, the next one continues.
+                # Reconnect if the connection is lost.
                 with contextlib.suppress(httpx.TransportError):
                     async for line in response.aiter_lines():
                         for last in progress(line):
@@ -266,10 +266,10 @@ class AsyncClient(BaseClient):
             finally:
                 await response.aclose()
             if last is None:
-                raise ConnectionLost(f"the events of batch {batch} ended before the first one")
+                raise ConnectionLost(f"event stream of batch {batch} closed before the first event")
 
     async def _pool(self) -> _Pool:
-        """The connections of the running event loop: no other can use them."""
+        """Returns the connection pool of the running event loop. Loops cannot share connections."""
         loop = asyncio.get_running_loop()
         pool = self._pools.get(loop)
         if pool is None:
@@ -377,9 +377,9 @@ class AsyncClient(BaseClient):
 
 
 class AsyncReservation(Reserved):
-    """Units that are reserved until the end of a block, which settles them; false if they were denied.
+    """A reservation that is settled at the end of an `async with` block. Falsy if it was denied.
 
-    Set `actual` (requests) or `actuals` (other units) to what was really spent.
+    Set `actual` (requests) or `actuals` (other units) to the actual usage.
 
     ```python
     async with client.reserve("summaries", costs={"tokens": 1200}) as reservation:
@@ -401,7 +401,7 @@ class AsyncReservation(Reserved):
         return self
 
     async def renew(self) -> None:
-        """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
+        """Restarts the `ttl` of the permits. Raises `Refused` if there are none or one has expired."""
         if renewal := self._renewal():
             await self._client.send(renewal)
 

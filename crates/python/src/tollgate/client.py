@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[Client, P], T]:
-    """A method that makes a call and waits for its answer."""
+    """Creates a client method that sends the call and waits for the response."""
 
     @functools.wraps(call)
     def method(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -37,7 +37,7 @@ def _method(call: Callable[P, Call[T]]) -> Callable[Concatenate[Client, P], T]:
 
 
 def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[Client, P], AcquireAnswer]:
-    """A method that looks for a slice first: building the call takes longer than a decision out of one."""
+    """Creates `acquire`. It tries a slice first, which is faster than building the call."""
 
     @functools.wraps(call)
     def method(client: Client, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
@@ -64,7 +64,7 @@ def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
 
 
 def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[Client, P], Reservation]:
-    """A method that reserves, for a `with` block that settles."""
+    """Creates `reserve`, whose result settles at the end of a `with` block."""
 
     @functools.wraps(call)
     def method(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Reservation:
@@ -74,7 +74,7 @@ def _reserving(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
 
 
 class Client(BaseClient):
-    """Client of a cluster, for threads. `AsyncClient` is the one for event loops.
+    """Blocking Tollgate client. Use `AsyncClient` with asyncio.
 
     ```python
     with Client() as client:
@@ -82,8 +82,8 @@ class Client(BaseClient):
             ...
     ```
 
-    Its methods may be called from several threads at once, and after a fork. They raise `Refused` when a node refuses a
-    call, and `Unavailable` when none answers.
+    The client is thread-safe and fork-safe. Its methods raise `Refused` if a node rejects a call, and `Unavailable` if
+    no node responds.
     """
 
     def __enter__(self) -> Client:
@@ -93,46 +93,46 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Gives back what is left of the slices, and closes the connections."""
+        """Refunds unused slice units and closes the connections."""
         self._own_exchange()
         settle_slices(self._exchange, self._blocking, self._slices.end())
         self._blocking.close()
 
     def send(self, call: Call[T]) -> T:
-        """Makes any of the `calls`. Each method below is equivalent to sending its call."""
+        """Sends a call built by `tollgate.calls`. The API methods are shortcuts for this method."""
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             steps = exchange.refresh(refresh)
             thread = threading.Thread(target=self._blocking.finish, args=(steps,), name="tollgate-refresh", daemon=True)
-            # A process that ends, or has too many threads, makes do with what the client knows.
+            # Skip the refresh if the process is exiting or has too many threads.
             with contextlib.suppress(RuntimeError):
                 thread.start()
         return self._blocking.finish(self._slices.run(call))
 
     def batch_events(self, batch: str) -> Iterator[BatchProgress]:
-        """Iterates over the progress of a batch: as it is now, then each second, until the batch is over.
+        """Yields the progress of a batch immediately, then every second until the batch ends.
 
-        If the connection is lost, another one is made, to another node if necessary. The timeout of the client is for
-        connecting, not for the iteration.
+        If the connection is lost, the client reconnects, to another node if necessary. The client's timeout applies to
+        connecting, not to the iteration.
 
         Args:
-            batch: Id of the batch.
+            batch: ID of the batch.
 
         Raises:
-            Refused: There is no such batch, or it was deleted meanwhile.
-            Unavailable: No node answers.
+            Refused: The batch does not exist or was deleted.
+            Unavailable: No node responded.
         """
         last: Optional[BatchProgress] = None
         while last is None or last.ended_at is None:
             last = None
             response = self.send(batch_events(batch))
-            # If the connection breaks, the next one continues.
+            # Reconnect if the connection is lost.
             with contextlib.closing(response), contextlib.suppress(httpx.TransportError):
                 for line in response.iter_lines():
                     for last in progress(line):
                         yield last
             if last is None:
-                raise ConnectionLost(f"the events of batch {batch} ended before the first one")
+                raise ConnectionLost(f"event stream of batch {batch} closed before the first event")
 
     submit_jsonl = _method(submit_jsonl)
     reserve = _reserving(calls.reserve)
@@ -223,9 +223,9 @@ class Client(BaseClient):
 
 
 class Reservation(Reserved):
-    """Units that are reserved until the end of a block, which settles them; false if they were denied.
+    """A reservation that is settled at the end of a `with` block. Falsy if it was denied.
 
-    Set `actual` (requests) or `actuals` (other units) to what was really spent.
+    Set `actual` (requests) or `actuals` (other units) to the actual usage.
 
     ```python
     with client.reserve("summaries", costs={"tokens": 1200}) as reservation:
@@ -233,7 +233,7 @@ class Reservation(Reserved):
         reservation.actuals = {"tokens": answer.tokens}
     ```
 
-    The block is not entered when the units are denied: `RateLimitExceeded` is raised.
+    If the reservation was denied, entering the block raises `RateLimitExceeded`.
     """
 
     def __init__(self, client: Client, call: Call[AcquireAnswer]) -> None:
@@ -242,7 +242,7 @@ class Reservation(Reserved):
         self.answer = client.send(call)
 
     def renew(self) -> None:
-        """Restarts the `ttl` of its permits. Raises `Refused` if it has none, or if one has expired."""
+        """Restarts the `ttl` of the permits. Raises `Refused` if there are none or one has expired."""
         if renewal := self._renewal():
             self._client.send(renewal)
 

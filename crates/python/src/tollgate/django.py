@@ -5,9 +5,9 @@ MIDDLEWARE = [..., "tollgate.django.RateLimitMiddleware"]
 TOLLGATE = {"identify": "shop.limits.identify"}
 ```
 
-`identify` is a function, or its dotted name, that gets the request and tells who asks, as labels such as `{"user":
-"42"}`, or None for a request that is not limited. The other keys are the arguments of
-`tollgate.asgi.RateLimitMiddleware`: `url`, `excluded`, `limits`, `prefix`, `shadow`, `fallback`, `timeout`, `client`.
+`identify` is a function or its dotted path. It takes the request and returns the caller's labels, such as `{"user":
+"42"}`, or None to exempt the request. The other keys are the arguments of `tollgate.asgi.RateLimitMiddleware`: `url`,
+`excluded`, `limits`, `prefix`, `shadow`, `fallback`, `timeout`, `client`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class RateLimitMiddleware:
         """Reads the settings."""
         options = dict(getattr(settings, "TOLLGATE", {}))
         if "identify" not in options:
-            raise ImproperlyConfigured("TOLLGATE: `identify` is missing: a function that tells who asks")
+            raise ImproperlyConfigured("TOLLGATE: set `identify` to a function that returns the caller's labels")
         identify = options.pop("identify")
         if isinstance(identify, str):
             identify = import_string(identify)

@@ -1,6 +1,6 @@
-"""Errors of the package. A denied request is an answer, not an error.
+"""Exceptions raised by this package. A denied request is a normal response, not an exception.
 
-A mistake in an argument is a `ValueError` or `TypeError` that names the parameter, raised before anything is sent.
+An invalid argument raises `ValueError` or `TypeError` before anything is sent. The message names the parameter.
 """
 
 from __future__ import annotations
@@ -12,52 +12,52 @@ if TYPE_CHECKING:
 
 
 class TollgateError(Exception):
-    """Base of all errors of this package."""
+    """Base class of all Tollgate exceptions."""
 
 
-class RateLimitExceeded(TollgateError):  # noqa: N818 - the name that limiters of other makers have, too
-    """A limit denied what the caller could not go on without, such as a reservation."""
+class RateLimitExceeded(TollgateError):  # noqa: N818 - conventional name in rate limiting libraries
+    """A limit denied a request that the caller needs in order to continue, such as a reservation."""
 
     def __init__(self, answer: Union[AcquireAnswer, AcquireBatchAnswer]) -> None:
         reason = str(getattr(answer, "reason", None) or "rate limit exceeded").replace("_", " ")
         retry = "" if answer.retry_after_ms is None else f", retry in {answer.retry_after_ms} ms"
         super().__init__(f"{reason}{retry}")
-        #: The denial.
+        #: The response that denied the request.
         self.answer = answer
 
 
 class Refused(TollgateError):  # noqa: N818
-    """A node refused the call, and did nothing for it: a mistake in the request, or a token that does not allow it."""
+    """A node rejected the call without executing it, because the request is invalid or not authorised."""
 
     def __init__(self, status: int, detail: str, field: Optional[str] = None, retry_after: float = 0.0) -> None:
         super().__init__(detail)
         #: HTTP status, such as 403.
         self.status = status
-        #: Field of the request that is wrong; None if no single one is.
+        #: The invalid request field, or None if the error is not specific to one field.
         self.field = field
-        #: Seconds after which the node asks to be called again; 0 if it does not say.
+        #: Seconds to wait before retrying, from `Retry-After`. 0 if the header is absent.
         self.retry_after = retry_after
 
 
 class Unavailable(TollgateError):  # noqa: N818
-    """No node answered. This is what a `fallback` stands in for."""
+    """No node could serve the call. For rate limit decisions, a configured `fallback` handles this error."""
 
 
 class NotServed(Refused, Unavailable):
-    """A node answered that it cannot serve the call now, and did nothing for it."""
+    """A node is temporarily unable to serve the call and did not execute it."""
 
 
 class ConnectionFailed(Unavailable):
-    """No connection could be made, so no node has seen the call."""
+    """The client failed to connect, so no node received the call."""
 
 
 class ConnectionLost(Unavailable):
-    """The connection broke before the answer was complete. The call may have been carried out."""
+    """The connection was lost before the response was complete. The call may have been executed."""
 
 
 class DeadlineExceeded(Unavailable):
-    """The deadline passed before the answer was complete. The call may have been carried out."""
+    """The call timed out before the response was complete. It may have been executed."""
 
 
 class UnexpectedAnswer(Unavailable):
-    """Something answered, but not as a node of Tollgate does, such as a proxy with a page of HTML."""
+    """The response is not a valid Tollgate response, for example an HTML page from a proxy."""

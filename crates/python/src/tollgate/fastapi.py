@@ -1,4 +1,4 @@
-"""Limits of single routes of FastAPI.
+"""Per-route rate limits for FastAPI.
 
 ```python
 @app.get("/search", dependencies=[Depends(limit(60, identify=lambda request: {"user": request.client.host}))])
@@ -34,19 +34,19 @@ def limit(
     timeout: float = TIMEOUT,
     client: Optional[AsyncClient] = None,
 ) -> Callable[[Request, Response], Coroutine[Any, Any, None]]:
-    """Creates a dependency that raises an `HTTPException` with 429 if the request is denied.
+    """Creates a dependency that raises an `HTTPException` with status 429 if the request is denied.
 
     Args:
-        figures: Requests a minute, or any fields of a limit, such as `{"rate": 5, "per": "1s"}`, for each combination
-            of labels. Default: only the limits of the cluster apply.
-        identify: Function from the request to the labels of the caller, or to None for a request that is not limited.
-            Default: all requests share the limit.
-        url: Addresses of Tollgate. Default: TOLLGATE_URL.
+        figures: Requests per minute, or limit fields such as `{"rate": 5, "per": "1s"}`. Each combination of labels has
+            its own bucket. Default: only the cluster's limits apply.
+        identify: Takes the request and returns the caller's labels, or None to exempt the request. Default: all
+            requests share the limit.
+        url: One or more node URLs. Default: TOLLGATE_URL.
         prefix: Namespace of the requests.
         shadow: True to count requests without denying any.
         fallback: Policy while Tollgate is unavailable, as in `tollgate.asgi.RateLimitMiddleware`.
-        timeout: Deadline of a decision in seconds. Default: 1, or 5 while the cluster elects a leader.
-        client: Client to use instead of a new one.
+        timeout: Timeout per decision in seconds. Default: 1, or 5 during a leader election.
+        client: Existing client to use instead of creating one.
     """
     limits = None if figures is None else {"*": figures}
     gate = AsyncGate(identify, url, client, timeout, limits=limits, prefix=prefix, shadow=shadow, fallback=fallback)

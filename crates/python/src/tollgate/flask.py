@@ -1,4 +1,4 @@
-"""Limits for Flask.
+"""Rate limiting extension for Flask.
 
 ```python
 app = Flask(__name__)
@@ -35,7 +35,10 @@ class RateLimit:
         timeout: float = TIMEOUT,
         client: Optional[Client] = None,
     ) -> None:
-        """Limits `app`, or what `init_app` is called with. The others are as in `tollgate.asgi.RateLimitMiddleware`."""
+        """Creates the extension. Pass `app`, or call `init_app` later.
+
+        For the other arguments, see `tollgate.asgi.RateLimitMiddleware`.
+        """
         options = {"excluded": excluded, "limits": limits, "prefix": prefix, "shadow": shadow, "fallback": fallback}
         self._gate = BlockingGate(identify, url, client, timeout, **options)
         if app is not None:

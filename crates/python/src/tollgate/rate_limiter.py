@@ -1,7 +1,7 @@
-"""Limiters with the names, parameters and defaults of the older Redis limiters, decided by Tollgate.
+"""Tollgate-backed limiters with the names, parameters and defaults of the legacy Redis limiters.
 
-A limiter brings its figures along with each request, so nothing has to be configured in the cluster, and its token
-needs no more than the scope `acquire`. Limits that are configured there apply as well.
+Each request carries an inline limit, so the cluster needs no configuration and the token needs only the `acquire`
+scope. Limits configured in the cluster also apply.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ logger = logging.getLogger("tollgate")
 T = TypeVar("T")
 Config = Mapping[str, Mapping[str, Any]]
 
-#: Prefixes that the API takes. The older limiters took letters and digits only.
+#: Prefixes that the API accepts. The legacy limiters accept only letters and digits.
 KEY_PREFIX = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,31}")
-#: Most requests in one call of `acquire_many`.
+#: Maximum number of requests per `acquire_many` call.
 MAX_REQUESTS = 1000
 
 
@@ -39,9 +39,9 @@ class _Counts:
     successful_batches: int = 0
     partial_batches: int = 0
     failed_batches: int = 0
-    #: Decisions that were made without Tollgate.
+    #: Number of degraded decisions.
     degraded: int = 0
-    #: True if the last one was.
+    #: True if the last decision was degraded.
     is_degraded: bool = False
 
     def note(self, *, is_degraded: bool) -> None:
@@ -50,7 +50,7 @@ class _Counts:
         self.is_degraded = is_degraded
 
     def note_batch(self, asked: int, allowed: int) -> None:
-        """Counts a batch by how much of it may pass."""
+        """Counts a batch as fully allowed, partly allowed or denied."""
         self.items += asked
         self.allowed_items += allowed
         self.successful_batches += allowed == asked
@@ -58,7 +58,7 @@ class _Counts:
         self.failed_batches += allowed == 0 < asked
 
     def metrics(self, batch_size: int) -> dict[str, Any]:
-        """The counts, under the names of the older system."""
+        """Returns the counters under their legacy names."""
         batches = self.successful_batches + self.partial_batches + self.failed_batches
         return {
             "total_requests": self.items,
@@ -69,7 +69,7 @@ class _Counts:
             "batch_success_rate": self.successful_batches / max(batches, 1),
             "avg_batch_utilization": self.allowed_items / max(batches * batch_size, 1),
             "fallback_active": self.is_degraded,
-            # The older name for decisions without the shared store.
+            # Legacy name for the number of degraded decisions.
             "redis_failures": self.degraded,
         }
 
@@ -97,20 +97,20 @@ class BaseRateLimiter:
         timeout: float = 5.0,
         nodes: Union[str, Sequence[str], None] = None,
     ) -> None:
-        """Checks and keeps the figures. Nothing is sent yet.
+        """Validates and stores the parameters without connecting.
 
         Args:
-            requests_per_minute: Requests to one endpoint in a minute.
-            redis_url: Accepted for compatibility, and not used: if Redis is configured in Tollgate, the nodes mirror
-                their counts there.
-            circuit_breaker_threshold: Number of consecutive calls without an answer after which this process decides
-                alone.
-            burst_limit: Most requests at once. Default: `requests_per_minute`.
-            circuit_breaker_timeout: Seconds until Tollgate is asked again.
-            key_prefix: Namespace. Limiters with the same prefix and figures share their counts.
-            fallback_enabled: True to limit in this process while Tollgate is unavailable, False to raise `Unavailable`.
-            timeout: Deadline of a request in seconds.
-            nodes: Addresses of Tollgate. Default: TOLLGATE_URL.
+            requests_per_minute: Requests allowed per endpoint per minute.
+            redis_url: Ignored; accepted for compatibility. If Redis is configured in Tollgate, the nodes mirror their
+                counters to it.
+            circuit_breaker_threshold: Number of consecutive calls without a response that opens the circuit breaker.
+                While it is open, the local fallback decides.
+            burst_limit: Maximum burst size. Default: `requests_per_minute`.
+            circuit_breaker_timeout: Seconds between probe requests while the circuit breaker is open.
+            key_prefix: Namespace. Limiters with the same prefix and parameters share their buckets.
+            fallback_enabled: True to limit locally while Tollgate is unavailable, False to raise `Unavailable`.
+            timeout: Request timeout in seconds.
+            nodes: One or more node URLs. Default: TOLLGATE_URL.
         """
         self.requests_per_minute = _positive("requests_per_minute", requests_per_minute)
         self.burst_limit = _positive("burst_limit", requests_per_minute if burst_limit is None else burst_limit)
@@ -135,13 +135,13 @@ class BaseRateLimiter:
 
     @classmethod
     def from_config(cls, config: Config, **arguments: Any) -> Self:
-        """A limiter by the nested dictionary of the older system; what it does not say is an argument.
+        """Creates a limiter from a legacy configuration dictionary. Keyword arguments extend or override it.
 
-        Its part `alerts` is for the configuration of the nodes, which has the same keys.
+        The `alerts` section is ignored. Move it to the node configuration, which has the same keys.
         """
         unknown = set(config) - {"redis", "circuit_breaker", "queue", "alerts"}
         if unknown:
-            raise ValueError(f"config: has unknown parts: {', '.join(sorted(unknown))}")
+            raise ValueError(f"config: unknown sections: {', '.join(sorted(unknown))}")
         return cls(**{**cls._arguments(config), **arguments})
 
     @classmethod
@@ -164,18 +164,18 @@ class BaseRateLimiter:
         except Unavailable as error:
             if not self._fallback_enabled:
                 raise
-            logger.warning("Tollgate is unavailable, limiting in this process: %s", error)
+            logger.warning("Tollgate is unavailable; using the local fallback: %s", error)
 
     async def shutdown(self) -> None:
         """Closes the connections."""
         await self._client.aclose()
 
     async def acquire(self, endpoint: str, tokens: int = 1) -> bool:
-        """Takes tokens for a request to an endpoint, all or none. True if the request may pass."""
+        """Acquires all of the tokens or none. Returns True if the request is allowed."""
         return bool(await self._ask(endpoint, tokens))
 
     async def get_metrics(self, endpoint: str) -> dict[str, Any]:
-        """Figures of the limit of an endpoint, and its current use."""
+        """Returns the limit parameters and current usage of an endpoint."""
         remaining = (await self._ask(endpoint, 0)).remaining or 0
         return {
             "requests_per_minute": self.requests_per_minute,
@@ -211,16 +211,15 @@ class RateLimiter(BaseRateLimiter):
         fallback_enabled: bool = True,
         **others: Any,
     ) -> None:
-        """Checks and keeps the figures. Nothing is sent yet.
+        """Validates and stores the parameters without connecting.
 
         Args:
-            requests_per_minute: Requests to one endpoint in a minute.
-            redis_urls: As `redis_url` of `BaseRateLimiter`, which is accepted, too.
-            key_prefix: Namespace. Limiters with the same prefix and figures share their counts.
-            batch_size: Number of items that make a full batch, for `avg_batch_utilization`. Tollgate is asked for all
-                items at once.
-            fallback_enabled: True to limit in this process while Tollgate is unavailable.
-            others: Arguments of `BaseRateLimiter`.
+            requests_per_minute: Requests allowed per endpoint per minute.
+            redis_urls: Ignored, like `redis_url` of `BaseRateLimiter`, which is also accepted.
+            key_prefix: Namespace. Limiters with the same prefix and parameters share their buckets.
+            batch_size: Number of items in a full batch. Used only for `avg_batch_utilization`, not to split requests.
+            fallback_enabled: True to limit locally while Tollgate is unavailable.
+            others: Arguments for `BaseRateLimiter`.
         """
         self.batch_size = _positive("batch_size", batch_size)
         self.redis_urls = [redis_urls] if isinstance(redis_urls, str) else list(redis_urls or ())
@@ -234,10 +233,10 @@ class RateLimiter(BaseRateLimiter):
         return {**super()._arguments(config), "redis_urls": urls, "batch_size": queue.get("batch_size", 10)}
 
     async def acquire_batch(self, endpoint: str, items: Sequence[T], max_retries: int = 3) -> list[T]:
-        """Returns the items that may pass now, in order.
+        """Returns the allowed items, in order.
 
         Args:
-            endpoint: Endpoint that they are for.
+            endpoint: Endpoint to charge.
             items: Any objects. They are counted, not sent.
             max_retries: Maximum number of retries while Tollgate is unavailable.
         """
@@ -254,7 +253,7 @@ class RateLimiter(BaseRateLimiter):
         return allowed
 
     async def _grant(self, endpoint: str, count: int, attempts: int) -> int:
-        """Number of requests that may pass, out of `count`."""
+        """Sends `count` requests and returns how many are allowed."""
         request = AcquireRequest(endpoint, limit=self.limit, prefix=self.key_prefix)
         call = replace(calls.acquire_many([request] * count), attempts=attempts)
         results = (await self._client.send(call)).results
@@ -262,7 +261,7 @@ class RateLimiter(BaseRateLimiter):
         return sum(map(bool, results))
 
     async def get_enhanced_metrics(self, endpoint: str) -> dict[str, Any]:
-        """Figures of an endpoint, and of the batches since this limiter was made."""
+        """Returns the endpoint's metrics and the batch counters since this limiter was created."""
         return {**await self.get_metrics(endpoint), **self._counts.metrics(self.batch_size)}
 
 
@@ -285,16 +284,17 @@ class AggregatorRateLimiter(BaseRateLimiter):
         algorithm: Algorithm = "token_bucket",
         **others: Any,
     ) -> None:
-        """Checks and keeps the figures. Nothing is sent yet.
+        """Validates and stores the parameters without connecting.
 
         Args:
-            rate_limit: Requests to one endpoint in a window.
-            window_size: Length of the window in seconds. No request waits longer than this.
-            redis_url: As in `BaseRateLimiter`.
-            max_queue_size: Maximum number of queued requests of this process. Further ones are denied at once.
-            algorithm: `"sliding_window"` for no more than `rate_limit` in any span of that length; a token bucket may
-                pass as many at once, and refills meanwhile.
-            others: Arguments of `BaseRateLimiter`.
+            rate_limit: Requests allowed per endpoint per window.
+            window_size: Window length in seconds. Also the maximum queueing time.
+            redis_url: Ignored, as in `BaseRateLimiter`.
+            max_queue_size: Maximum number of queued requests in this process. Further requests over the limit are
+                denied immediately.
+            algorithm: `"sliding_window"` allows at most `rate_limit` requests in any window. A token bucket allows a
+                burst of that size and also refills during the window.
+            others: Arguments for `BaseRateLimiter`.
         """
         self.window_size = _positive("window_size", window_size)
         self.max_queue_size = _positive("max_queue_size", max_queue_size)
@@ -315,7 +315,7 @@ class AggregatorRateLimiter(BaseRateLimiter):
         )
 
     async def acquire(self, endpoint: str, tokens: int = 1) -> bool:
-        """Takes tokens for a request to an endpoint, after queueing if necessary. True if the request may pass."""
+        """Acquires tokens, queueing if necessary. Returns True if the request is allowed."""
         may_wait = self._waiting < self.max_queue_size
         self._waiting += 1
         try:
@@ -324,7 +324,7 @@ class AggregatorRateLimiter(BaseRateLimiter):
             self._waiting -= 1
 
     async def get_enhanced_metrics(self, endpoint: str) -> dict[str, Any]:
-        """Figures of an endpoint, and of the queue of this process."""
+        """Returns the endpoint's metrics and this process's queue metrics."""
         return {
             **await self.get_metrics(endpoint),
             "window_size": self.window_size,
@@ -335,5 +335,5 @@ class AggregatorRateLimiter(BaseRateLimiter):
 
 def _positive(name: str, value: int) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or value < 1:
-        raise ValueError(f"{name}: must be a whole number of 1 or more, not {value!r}")
+        raise ValueError(f"{name}: must be a positive integer, not {value!r}")
     return value

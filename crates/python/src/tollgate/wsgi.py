@@ -1,4 +1,4 @@
-"""Middleware for any WSGI application. `tollgate.flask` and `tollgate.django` know the routes of theirs.
+"""Middleware for any WSGI application. For automatic route detection, use `tollgate.flask` or `tollgate.django`.
 
 ```python
 application = RateLimitMiddleware(application, lambda environ: {"user": environ["REMOTE_ADDR"]}, endpoint="shop")
@@ -37,10 +37,10 @@ class RateLimitMiddleware:
         timeout: float = TIMEOUT,
         client: Optional[Client] = None,
     ) -> None:
-        """Wraps an application. The arguments are those of `tollgate.asgi.RateLimitMiddleware`.
+        """Wraps an application. The arguments match `tollgate.asgi.RateLimitMiddleware`, except for `endpoint`.
 
-        Only `endpoint` differs. It is required: a text, or a function from the WSGI environment to a text. Use a route
-        such as `users/_id`, not the path, which has too many values.
+        `endpoint` is required. It is a string, or a function that takes the WSGI environment and returns one. Use a
+        route template such as `users/_id`, because raw paths have too many distinct values.
         """
         self._app = app
         self._endpoint = endpoint if callable(endpoint) else lambda _: endpoint

@@ -1,1 +1,1 @@
-"""Modules under the paths of the older systems: `tollgate.compat.` before an import is all that changes."""
+"""Legacy import paths. To migrate, prefix each legacy import with `tollgate.compat.`."""

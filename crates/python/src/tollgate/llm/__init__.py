@@ -1,4 +1,4 @@
-"""Rate limits, cache, deduplication and retries for calls to AI models, compatible with the older optimiser.
+"""Rate limiting, caching, deduplication and retries for LLM calls, compatible with the legacy optimiser.
 
 ```python
 rate_limiter = get_advanced_rate_limiter()
@@ -19,7 +19,7 @@ from tollgate.llm._system import (
     optimize_api_call,
 )
 
-#: Second name of the older optimiser for the same function.
+#: Legacy alias of `make_rate_limited_call`.
 make_optimized_llm_call = make_rate_limited_call
 
 __all__ = [

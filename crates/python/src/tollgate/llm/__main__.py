@@ -1,4 +1,4 @@
-"""Commands of the older optimiser's `utilities.py`, for the whole cluster."""
+"""Command-line replacement for the legacy optimiser's `utilities.py`. Commands apply to the whole cluster."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tollgate.llm._optimiser import PREFIX
 from tollgate.llm._system import AdvancedRateLimitSystem, get_advanced_rate_limiter
 
 EXAMPLES = """examples:
-  python -m tollgate.llm emergency                       emergency mode for an hour, for the whole cluster
-  python -m tollgate.llm normal                          normal mode for an hour
-  python -m tollgate.llm stats                           mode, and calls of the last hour by function
+  python -m tollgate.llm emergency                       put the cluster in emergency mode for an hour
+  python -m tollgate.llm normal                          put the cluster in normal mode for an hour
+  python -m tollgate.llm stats                           show the mode and the last hour's calls by function
   python -m tollgate.llm analytics --output report.json
 
-TOLLGATE_URL says where Tollgate is, and TOLLGATE_TOKEN by which token it lets you in.
+Set TOLLGATE_URL to the node URL and TOLLGATE_TOKEN to your API token.
 """
 
 
@@ -27,13 +27,13 @@ def main(arguments: Optional[list[str]] = None) -> int:
     """Runs a command. Returns the exit code: 0, or 2 after an error."""
     parser = argparse.ArgumentParser(
         prog="python -m tollgate.llm",
-        description="Modes and statistics of calls to AI models.",
+        description="Set the cluster mode or show LLM call statistics.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     commands = ["emergency", "reduced", "normal", "adaptive", "stats", "status", "analytics"]
-    parser.add_argument("command", choices=commands, help="a mode to choose, or what to show")
-    parser.add_argument("--output", "-o", type=Path, help="file for analytics; default: the terminal")
+    parser.add_argument("command", choices=commands, help="mode to set or report to show")
+    parser.add_argument("--output", "-o", type=Path, help="output file for analytics (default: stdout)")
     given = parser.parse_args(arguments)
     try:
         print(_run(get_advanced_rate_limiter(), given.command, given.output))
@@ -44,12 +44,12 @@ def main(arguments: Optional[list[str]] = None) -> int:
 
 
 def _run(system: AdvancedRateLimitSystem, command: str, output: Optional[Path]) -> str:
-    """Output of a command."""
+    """Runs a command and returns its output."""
     if command in ("stats", "status"):
         return _stats(system)
     if command != "analytics":
         system.set_mode(command)
-        return "the rules decide the mode" if command == "adaptive" else f"the mode is {command} for an hour"
+        return "mode is selected automatically" if command == "adaptive" else f"mode set to {command} for an hour"
     report = json.dumps(system.export_analytics(), indent=2, default=str)
     if output is None:
         return report
@@ -58,7 +58,7 @@ def _run(system: AdvancedRateLimitSystem, command: str, output: Optional[Path]) 
 
 
 def _stats(system: AdvancedRateLimitSystem) -> str:
-    """Mode of the cluster, and a table of the functions that were called in the last hour."""
+    """Formats the cluster mode and a table of the functions called in the last hour."""
     mode, intervals = system.cluster_stats(time.time() - 3600)
     lines = [f"mode: {mode}", "", f"{'FUNCTION':<40} {'CALLS':>8} {'FAILED':>8} {'ERRORS':>8}"]
     totals: dict[str, list[int]] = {}

@@ -1,4 +1,4 @@
-"""Cache of answers, and deduplication of concurrent calls."""
+"""Response cache and deduplication of concurrent calls."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, Optional
 
-#: Time to live of a cached answer, in seconds.
+#: TTL of a cached response, in seconds.
 LIFETIME = 3600.0
-#: Maximum temperature of cached calls: above it, callers expect a different answer each time.
+#: Maximum temperature of a cacheable call. Above it, callers expect a different response each time.
 MAX_TEMPERATURE = 0.3
 
 
@@ -33,7 +33,7 @@ class _Same:
 def key_of(value: Any) -> tuple[object, ...]:
     """Builds a hashable key from the arguments of a call, equal for equal arguments.
 
-    Objects without a value of their own, such as the `self` of a method, are compared by identity.
+    Objects without value equality, such as the `self` of a method, are compared by identity.
     """
     kind = type(value)
     if isinstance(value, Mapping):
@@ -59,7 +59,7 @@ def _content(value: object) -> object:
 
 
 def is_cacheable(arguments: Mapping[str, Any]) -> bool:
-    """True if the answer to such a call may be cached."""
+    """True if the response to a call with these arguments may be cached."""
     temperature = arguments.get("temperature")
     return temperature is None or temperature <= MAX_TEMPERATURE
 
@@ -74,7 +74,7 @@ class _Entry:
 
 
 class AnswerCache:
-    """LRU cache of answers, bounded by size and number of entries.
+    """LRU response cache, bounded by total size and number of entries.
 
     Callers get the same object each time, as with `functools.lru_cache`.
     """
@@ -90,7 +90,7 @@ class AnswerCache:
         return len(self._entries)
 
     def get(self, key: Hashable, now: float) -> Optional[tuple[Any]]:
-        """The cached answer in a tuple, because it may be None itself; None after a miss."""
+        """Returns the cached response, or None on a miss. It is wrapped in a tuple because it may itself be None."""
         with self._lock:
             entry = self._entries.get(key)
             if entry is None or entry.expires <= now:
@@ -99,7 +99,7 @@ class AnswerCache:
             return (entry.answer,)
 
     def put(self, key: Hashable, answer: Any, context: str, tags: Collection[str], now: float) -> None:
-        """Caches an answer, unless it is larger than the whole cache."""
+        """Caches a response, unless it is larger than the whole cache."""
         entry = _Entry(answer, _size(answer), now + LIFETIME, context, frozenset(tags))
         with self._lock:
             self._remove(key)
@@ -111,7 +111,7 @@ class AnswerCache:
                 self._remove(next(iter(self._entries)))
 
     def invalidate(self, context: Optional[str], tag: Optional[str]) -> None:
-        """Removes all answers, or those of a context or with a tag."""
+        """Removes the responses that match `context` and `tag`. None matches everything."""
         with self._lock:
             for key, entry in list(self._entries.items()):
                 if context in (None, entry.context) and (tag is None or tag in entry.tags):
@@ -126,24 +126,24 @@ def _size(answer: Any) -> int:
     try:
         return len(pickle.dumps(answer))
     except Exception:  # noqa: BLE001 - pickling may raise anything
-        # The size is unknown; this is that of a short answer.
+        # The size is unknown, so assume a short response.
         return 1024
 
 
 class SharedCalls:
-    """Deduplication: equal calls that are concurrent, or follow within the window, share one answer.
+    """Shares one response among identical calls that overlap or arrive within the deduplication window.
 
-    The future of a call holds its answer in a tuple, or None if the call failed.
+    A call's future resolves to its response in a tuple, or to None if the call failed.
     """
 
     def __init__(self, window: float) -> None:
         self._window = window
-        #: Future of each call, and end of its window; None while it is in flight.
+        #: Each call's future and the end of its window. The end is None while the call is in flight.
         self._calls: dict[Hashable, tuple[Future[Any], Optional[float]]] = {}
         self._lock = threading.Lock()
 
     def join(self, key: Hashable, now: float) -> Optional[Future[Any]]:
-        """Future of an equal call; None if the caller has to make the call, and to report its end."""
+        """Returns an identical call's future. On None, the caller must make the call, then `succeed` or `fail`."""
         with self._lock:
             self._calls = {each: call for each, call in self._calls.items() if call[1] is None or now < call[1]}
             if key in self._calls:
@@ -152,14 +152,14 @@ class SharedCalls:
             return None
 
     def succeed(self, key: Hashable, answer: Any, now: float) -> None:
-        """Passes the answer to waiting calls, and to those that follow within the window."""
+        """Delivers the response to waiting calls and to calls that arrive within the window."""
         with self._lock:
             future = self._calls[key][0]
             self._calls[key] = future, now + self._window
         future.set_result((answer,))
 
     def fail(self, key: Hashable) -> None:
-        """Wakes the waiting calls, of which the first makes the call, and the others wait again."""
+        """Wakes the waiting callers. The first retries the call, and the others wait for it."""
         with self._lock:
             future, _ = self._calls.pop(key)
         future.set_result(None)

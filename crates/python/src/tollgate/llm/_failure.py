@@ -1,4 +1,4 @@
-"""Classification of the errors of calls to providers."""
+"""Classifies provider errors for retries."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from datetime import datetime, timezone
 from email.utils import parsedate_to_datetime
 from typing import Any, Literal, Optional
 
-#: `throttled`: a rate limit of the provider. `transient`: an error of the provider or the network that a retry may
-#: solve. `permanent`: an error that a retry would only repeat, such as an invalid request.
+#: `throttled`: the provider's rate limit was exceeded. `transient`: a retryable provider or network error. `permanent`:
+#: a non-retryable error, such as an invalid request.
 Kind = Literal["throttled", "transient", "permanent"]
 
 #: Status codes below 500 that are transient.
 TRANSIENT = {408, 409, 425}
-#: Parts of exception names in the clients of providers.
+#: Substrings of exception class names in provider SDKs.
 THROTTLED_NAMES = ("ratelimit", "toomanyrequests", "resourceexhausted")
 TRANSIENT_NAMES = ("timeout", "connection", "connecterror", "overloaded", "unavailable", "internalserver", "readerror")
 #: Error codes of an exhausted quota, which waiting does not restore.
@@ -22,7 +22,7 @@ EXHAUSTED = ("insufficient_quota", "billing_hard_limit_reached")
 
 @dataclass(frozen=True)
 class Failure:
-    """Class of a failed call."""
+    """Classification of a failed call."""
 
     kind: Kind
     #: Retry-After of the provider in seconds; None if there is none.
@@ -30,10 +30,10 @@ class Failure:
 
 
 def classify(error: BaseException, now: datetime) -> Failure:
-    """Classifies an exception of a provider's client.
+    """Classifies an exception raised by a provider SDK.
 
-    It uses the attributes that the clients of `openai`, `anthropic`, `httpx`, `requests` and others have, and by the
-    name of the exception where there are none.
+    Uses the status attributes of `openai`, `anthropic`, `httpx`, `requests` and similar libraries. Falls back to the
+    exception's class name.
     """
     response = getattr(error, "response", None)
     status = next((code for code in (_status(error), _status(response)) if code is not None), None)
@@ -69,7 +69,7 @@ def _retry_after(headers: Any, now: datetime) -> Optional[float]:
 def _until(date: str, now: datetime) -> Optional[float]:
     try:
         moment = parsedate_to_datetime(date)
-    except (TypeError, ValueError):  # Python 3.9 raises the first
+    except (TypeError, ValueError):  # Python 3.9 raises TypeError
         return None
     moment = moment if moment.tzinfo else moment.replace(tzinfo=timezone.utc)
     return max((moment - now).total_seconds(), 0.0)

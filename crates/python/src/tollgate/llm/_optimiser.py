@@ -1,7 +1,6 @@
-"""Logic of a call to a model without I/O.
+"""Caching, deduplication, rate limiting and retry logic for LLM calls. No I/O.
 
-As `tollgate._exchange` does, `Optimiser.run` yields the next step, receives its outcome, and returns the
-answer.
+As in `tollgate._exchange`, `Optimiser.run` yields each step, receives the outcome, and returns the response.
 """
 
 from __future__ import annotations
@@ -35,13 +34,13 @@ PREFIX = "llm"
 PATIENCE = 300.0
 #: Maximum queueing time of one request to the cluster, in seconds.
 QUEUE_TIME = 30.0
-#: Retries in the normal mode.
+#: Backoff settings in normal mode.
 BACKOFF = Backoff(attempts=4, base=0.5, cap=60.0)
 THROTTLED_BACKOFF = Backoff(attempts=4, base=2.0, cap=300.0)
-#: Factors for the number of attempts and for the pauses, by mode.
+#: Multipliers for the number of attempts and the backoff, by mode.
 MODES = {"normal": (1.0, 1.0), "reduced": (0.5, 2.0), "emergency": (0.25, float("inf"))}
 
-#: Keys of the calls that the current thread or task is making. A nested equal call must not wait for them.
+#: Keys of the calls in flight in this thread or task. A nested identical call must not wait for them.
 _making: ContextVar[frozenset[Hashable]] = ContextVar("tollgate_calls", default=frozenset())
 
 
@@ -81,7 +80,7 @@ class Invoke:
 
 @dataclass(frozen=True)
 class Wait:
-    """Step: wait for the answer of an equal call."""
+    """Step: wait for the response to an identical call."""
 
     answer: Future[Any]
 
@@ -104,7 +103,7 @@ class Optimiser:
         self._warned: set[str] = set()
 
     def run(self, work: Work) -> Steps:
-        """Gets the answer from the cache, from an equal call, or by calling the function."""
+        """Serves a call from the cache, from an identical call, or by invoking the function."""
         if not self.settings.enable_advanced_rate_limiting:
             yield Pause(self.settings.rate_limit_delay)
             return (yield Invoke())
@@ -123,8 +122,8 @@ class Optimiser:
             self.tracker.add(record)
 
     def _answer(self, work: Work, progress: _Progress) -> Steps:
-        # The process id and `is_async` are included because a child cannot wait for its parent, nor an event loop for a
-        # coroutine of its own that it blocks.
+        # The key includes the process ID and `is_async` to prevent deadlocks. A child cannot wait for its parent's
+        # call, and a blocking call cannot wait for a coroutine on the event loop that it blocks.
         owner = key_of(getattr(work.func, "__self__", None))
         key = os.getpid(), work.is_async, work.func_name, work.context, owner, key_of(work.args), key_of(work.kwargs)
         keeps = self.settings.enable_intelligent_caching and work.cache_enabled and is_cacheable(work.kwargs)
@@ -142,7 +141,7 @@ class Optimiser:
                 return shared[0]
 
     def _make_for_all(self, work: Work, progress: _Progress, key: Hashable, keeps: bool) -> Steps:
-        """Makes a call on behalf of all equal ones."""
+        """Makes a call and shares the response with identical calls."""
         token = _making.set(_making.get() | {key})
         try:
             answer = yield from self._make_and_keep(work, progress, key if keeps else None)
@@ -177,14 +176,14 @@ class Optimiser:
                 if pause is None:
                     raise
                 yield Pause(pause)
-                # A retry after the time that the provider gave uses up no attempt.
+                # A retry that follows the provider's Retry-After does not count as an attempt.
                 attempt += failure.retry_after is None
             else:
                 yield from self._report(work, batch_id, self._clock() - began, None)
                 return answer
 
     def _admit(self, work: Work, progress: _Progress) -> Generator[Step, Any, Optional[str]]:
-        """Waits for the limits of the cluster; returns the batch id for the report, or None without a decision."""
+        """Waits until the limits allow the call. Returns the batch ID, or None if the cluster made no decision."""
         endpoint = endpoint_of(work.func_name)
         labels = {"context": work.context} if work.context else None
         while True:
@@ -197,8 +196,8 @@ class Optimiser:
                 yield from self._pace(str(error))
                 return None
             if batch.granted and not batch.batch_id:
-                # This is the client's fallback.
-                yield from self._pace("no node answers")
+                # A response without a batch ID comes from the client's fallback.
+                yield from self._pace("no node responded")
                 return None
             if batch.granted:
                 return str(batch.batch_id)
@@ -209,7 +208,7 @@ class Optimiser:
     def _pace(self, problem: str) -> Generator[Step, Any, None]:
         """Applies the basic rate limit, a fixed delay."""
         delay = self.settings.rate_limit_delay
-        self._warn(f"no decision of Tollgate, using RATE_LIMIT_DELAY ({delay} s)", problem)
+        self._warn(f"failed to get a decision from Tollgate; using RATE_LIMIT_DELAY ({delay} s)", problem)
         yield Pause(delay)
 
     def _report(
@@ -231,12 +230,12 @@ class Optimiser:
         try:
             yield Ask(report)
         except TollgateError as error:
-            self._warn("cannot report the outcome of calls to Tollgate", str(error))
+            self._warn("failed to report call outcomes to Tollgate", str(error))
 
     def _pause(
         self, work: Work, failure: Failure, attempt: int, progress: _Progress
     ) -> Generator[Step, Any, Optional[float]]:
-        """Pause before a retry in seconds; None if the call is not to be retried."""
+        """Returns the backoff in seconds, or None if the call must not be retried."""
         if not self.settings.enable_smart_retries or failure.kind == "permanent":
             return None
         try:
@@ -244,7 +243,7 @@ class Optimiser:
         except TollgateError:
             mode = "normal"
 
-        # Functions that fail often get fewer attempts and longer pauses.
+        # Functions that fail often get fewer attempts and a longer backoff.
         share, factor = MODES.get(mode, MODES["normal"])
         rate = self.tracker.failure_rate(work.func_name)
         usual = THROTTLED_BACKOFF if failure.kind == "throttled" else BACKOFF
@@ -259,7 +258,7 @@ class Optimiser:
         return pause if ends_in_time else None
 
     def _warn(self, consequence: str, problem: str) -> None:
-        """Logs a problem, once per consequence."""
+        """Logs a warning once per distinct `consequence`."""
         if consequence not in self._warned:
             self._warned.add(consequence)
             logger.warning("%s: %s", consequence, problem)

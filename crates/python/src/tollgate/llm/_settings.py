@@ -10,15 +10,14 @@ from typing import Union
 
 @dataclass(frozen=True)
 class Settings:
-    """Settings with the names of the older optimiser.
+    """Optimiser settings, named as in the legacy optimiser.
 
-    Its thresholds for modes (`MAISD_EMERGENCY_ERROR_RATE_THRESHOLD` and similar) are read by the nodes, which decide
-    the mode.
+    The nodes select the mode, so they read the mode thresholds, such as `MAISD_EMERGENCY_ERROR_RATE_THRESHOLD`.
     """
 
     #: False to apply only the basic rate limit, a fixed delay.
     enable_advanced_rate_limiting: bool = True
-    #: Cache answers.
+    #: Cache responses.
     enable_intelligent_caching: bool = True
     #: Deduplicate concurrent calls.
     enable_request_deduplication: bool = True
@@ -35,10 +34,10 @@ class Settings:
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] = os.environ) -> Settings:
-        """Reads `MAISD_ENABLE_ADVANCED_RATE_LIMITING`, …, and `RATE_LIMIT_DELAY`.
+        """Reads the settings from the `MAISD_*` variables and `RATE_LIMIT_DELAY`.
 
         Raises:
-            ValueError: One of them has a value that it cannot have. The message names it.
+            ValueError: A variable has an invalid value. The message names the variable.
         """
         given: dict[str, Union[bool, int, float]] = {}
         for name, default in vars(cls()).items():
@@ -53,7 +52,7 @@ def _parse(variable: str, text: str, kind: type) -> Union[bool, int, float]:
     try:
         value = words[text.strip().lower()] if kind is bool else kind(text)
     except (KeyError, ValueError):
-        expected = {bool: "true or false", int: "a whole number", float: "a number"}[kind]
+        expected = {bool: "true or false", int: "an integer", float: "a number"}[kind]
         raise ValueError(f"{variable}: must be {expected}, not {text!r}") from None
     if not value >= 0:
         raise ValueError(f"{variable}: must not be negative")

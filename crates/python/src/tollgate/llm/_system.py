@@ -26,21 +26,21 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 #: Version of the format of `export_analytics`.
 SCHEMA_VERSION = 1
-#: Modes; `adaptive` returns to the rules of the cluster.
+#: Valid modes. `adaptive` restores automatic mode selection.
 MODES = ("normal", "reduced", "emergency", "adaptive")
 
 
 class AdvancedRateLimitSystem:
-    """Rate limiter for calls to AI models, with cache, deduplication and retries.
+    """Rate limiter for LLM calls, with caching, deduplication and retries.
 
-    Answers are kept, equal calls at one time share one, and calls that failed for a while are repeated. Blocking
-    functions and those of event loops can be given; what the first of these do holds in a running event loop, too.
+    It caches responses, shares one response among identical concurrent calls, and retries transient failures. It
+    accepts blocking functions and coroutine functions. Blocking functions also work inside a running event loop.
     """
 
     def __init__(self, config: Optional[Settings] = None) -> None:
-        """Reads the environment unless there is a `config`."""
+        """Uses `config`, or reads the settings from the environment."""
         self._settings = config or Settings.from_environment()
-        # The optimiser recognises the answers of the fallback, and applies the basic rate limit then.
+        # The optimiser detects fallback responses and applies the fixed delay instead.
         self._client = Client(fallback="allow")
         self._async_client = AsyncClient(fallback="allow")
         self._start()
@@ -50,7 +50,7 @@ class AdvancedRateLimitSystem:
         self._optimiser = Optimiser(self._settings, time.monotonic, Random())  # noqa: S311 - jitter
 
     def _own_optimiser(self) -> Optimiser:
-        """State of this process: a forked child must not wait for calls of its parent."""
+        """Returns this process's optimiser. A forked child gets a new one, so it never waits for its parent."""
         if self._pid != os.getpid():
             self._start()
         return self._optimiser
@@ -70,20 +70,20 @@ class AdvancedRateLimitSystem:
         context_tags: Collection[str] = (),
         cache_enabled: bool = True,
     ) -> Any:
-        """Calls a function, and gives its answer; for a coroutine function, something to await.
+        """Calls a function under the rate limits. Returns its result, or an awaitable for a coroutine function.
 
         Args:
             func: Function that calls a model.
-            func_name: Its name for limits and statistics: the endpoint `func_name` of the prefix `llm`.
-            args: Its arguments.
-            kwargs: Its arguments by name. An answer is kept if `temperature` is 0.3 at most, or is not there.
-            context: What the call is for. Answers are shared within a context only.
-            context_tags: Words by which answers can be invalidated.
-            cache_enabled: False for an answer of its own.
+            func_name: Name for limits and statistics, used as the endpoint under the prefix `llm`.
+            args: Positional arguments for `func`.
+            kwargs: Keyword arguments for `func`. The response is cached if `temperature` is absent or at most 0.3.
+            context: Purpose of the call. Responses are shared only within a context.
+            context_tags: Tags for cache invalidation.
+            cache_enabled: False to bypass the cache. Identical calls are still deduplicated.
 
         Raises:
-            RateLimitExceeded: The limits did not let it pass within five minutes, or a circuit breaker is open.
-            Exception: What the function raised last.
+            RateLimitExceeded: The limits did not allow the call within five minutes, or a circuit breaker is open.
+            Exception: The last exception that `func` raised.
         """
         work = Work(
             func, func_name, tuple(args), dict(kwargs or {}), context, context_tags, cache_enabled, _is_async(func)
@@ -138,11 +138,11 @@ class AdvancedRateLimitSystem:
         return await work.func(*work.args, **work.kwargs)
 
     def set_mode(self, mode: str) -> None:
-        """Sets the mode of the whole cluster for an hour; `"adaptive"` returns to its rules.
+        """Sets the cluster-wide mode for an hour. `"adaptive"` restores automatic mode selection.
 
         Raises:
             ValueError: There is no such mode.
-            TollgateError: The cluster does not answer, or the token lacks the scope `admin`.
+            TollgateError: The cluster is unavailable, or the token lacks the scope `admin`.
         """
         if mode.lower() not in MODES:
             raise ValueError(f"mode: must be one of {', '.join(MODES)}, not {mode!r}")
@@ -152,7 +152,7 @@ class AdvancedRateLimitSystem:
             self._client.set_mode(cast(NodeMode, mode.lower()))
 
     def invalidate_cache(self, context: Optional[str] = None, tag: Optional[str] = None) -> None:
-        """Removes cached answers, all or by context or tag, in this process and in the proxy of the cluster."""
+        """Removes cached responses from this process and the cluster's proxy, optionally by context or tag."""
         self._own_optimiser().cache.invalidate(context, tag)
         self._try_cluster(lambda: self._client.invalidate_llm_cache(context=context, tag=tag))
 
@@ -192,15 +192,15 @@ class AdvancedRateLimitSystem:
         }
 
     def cluster_stats(self, since: float) -> tuple[NodeMode, list[AnalyticsInterval]]:
-        """Mode of the cluster, and measurements of the node that answers since a time in Unix seconds.
+        """Returns the cluster mode and the responding node's analytics from `since` (Unix seconds) onward.
 
         Raises:
-            TollgateError: The cluster does not answer, or the token lacks the scope `read`.
+            TollgateError: The cluster is unavailable, or the token lacks the scope `read`.
         """
         return self._client.mode().mode, self._client.analytics(from_ms=int(1000 * since)).intervals
 
     def export_analytics(self) -> dict[str, Any]:
-        """Exports the records of this process, and the measurements of the cluster."""
+        """Exports this process's call records and the cluster's analytics."""
         since_ms = int(1000 * (time.time() - 3600 * self._settings.stats_retention_hours))
         cluster = {
             "mode": self._try_cluster(self._client.mode),
@@ -217,11 +217,11 @@ class AdvancedRateLimitSystem:
         }
 
     def _try_cluster(self, ask: Callable[[], Any]) -> Any:
-        """The answer of the cluster; None if there is none, so that local results are still returned."""
+        """Returns the cluster's response, or None on error, so that local results are still available."""
         try:
             return ask()
         except TollgateError as error:
-            logger.warning("only this process is looked at: %s", error)
+            logger.warning("cluster request failed; the operation covers only this process: %s", error)
             return None
 
 
@@ -231,7 +231,7 @@ def _is_async(func: Callable[..., Any]) -> bool:
 
 @functools.cache
 def get_advanced_rate_limiter() -> AdvancedRateLimitSystem:
-    """The one that all parts of a program share. It is made by the first call, from the environment as it is then."""
+    """Returns the process-wide instance. The first call creates it from the environment."""
     return AdvancedRateLimitSystem()
 
 
@@ -242,14 +242,14 @@ def make_rate_limited_call(
     kwargs: Optional[Mapping[str, Any]] = None,
     context: str = "",
 ) -> Any:
-    """As `AdvancedRateLimitSystem.make_rate_limited_call`, by the shared one."""
+    """Calls `AdvancedRateLimitSystem.make_rate_limited_call` on the process-wide instance."""
     return get_advanced_rate_limiter().make_rate_limited_call(func, func_name, args, kwargs, context)
 
 
 def optimize_api_call(
     func_name: str, context: str = "", context_tags: Optional[Collection[str]] = None, cache_enabled: bool = True
 ) -> Callable[[F], F]:
-    """Has each call of a function or method made by `make_rate_limited_call`."""
+    """Decorator that routes each call of a function or method through `make_rate_limited_call`."""
 
     def decorate(func: F) -> F:
         def call(args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:

@@ -1,4 +1,4 @@
-"""Records of the latest calls, and statistics of them."""
+"""Records recent calls and computes their statistics."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, Optional
 
-#: Most calls that are remembered.
+#: Maximum number of call records.
 MAX_RECORDS = 10_000
-#: Most functions whose failures are remembered.
+#: Maximum number of functions whose failure rate is tracked.
 MAX_FUNCTIONS = 1_000
-#: Weight of the latest attempt in the rate of failures of its function.
+#: Weight of the latest attempt in a function's failure rate, an exponential moving average.
 LATEST = 0.2
 
 Source = Literal["provider", "cache", "shared"]
@@ -19,53 +19,53 @@ Source = Literal["provider", "cache", "shared"]
 
 @dataclass(frozen=True)
 class Record:
-    """One call."""
+    """A completed call."""
 
     #: End of the call, in Unix seconds.
     time: float
     func_name: str
     context: str
-    #: Source of its answer.
+    #: Source of the response.
     source: Source
-    #: Seconds that it took, pauses included.
+    #: Duration in seconds, including queueing and backoff.
     seconds: float
     attempts: int
-    #: Name of the exception that it ended with.
+    #: Class name of the exception, if the call failed.
     error: Optional[str]
 
 
 class Tracker:
-    """Remembers the latest calls, and how often each function fails."""
+    """Tracks recent calls and the failure rate of each function."""
 
     def __init__(self) -> None:
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
         self._failures: dict[str, float] = {}
 
     def add(self, record: Record) -> None:
-        """Remembers a call."""
+        """Records a call."""
         self._records.append(record)
 
     def note_attempt(self, func_name: str, *, failed: bool) -> None:
-        """Counts an attempt for its function's rate of failures."""
+        """Updates a function's failure rate with the outcome of an attempt."""
         if len(self._failures) >= MAX_FUNCTIONS and func_name not in self._failures:
             self._failures.clear()
         before = self._failures.get(func_name, 0.0)
         self._failures[func_name] = before + LATEST * (failed - before)
 
     def failure_rate(self, func_name: str) -> float:
-        """Share of the latest attempts of a function that failed, 0 to 1."""
+        """Returns a function's recent failure rate, from 0 to 1."""
         return self._failures.get(func_name, 0.0)
 
     def forget(self, before: float) -> None:
-        """Forgets calls that ended before this time."""
+        """Removes the records of calls that ended before the given time."""
         self._records = deque((record for record in list(self._records) if record.time >= before), MAX_RECORDS)
 
     def export(self) -> list[dict[str, Any]]:
-        """All that is remembered."""
+        """Returns all records as dictionaries."""
         return [asdict(record) for record in list(self._records)]
 
     def stats(self, since: float) -> dict[str, Any]:
-        """Figures of the calls that ended since then, under the names of the older optimiser."""
+        """Returns statistics for calls that ended at or after `since`, with the legacy field names."""
         records = [record for record in list(self._records) if record.time >= since]
         errors = sum(record.error is not None for record in records)
         made = [record for record in records if record.source == "provider"]
@@ -88,7 +88,7 @@ def _mean(values: Iterable[float]) -> float:
 
 
 def _trend(seconds: list[float]) -> str:
-    """Trend of the latency: the later half of the calls compared with the earlier one, with a tolerance of 20 %."""
+    """Returns the latency trend by comparing the newer half of the calls with the older, with a 20% tolerance."""
     half = len(seconds) // 2
     if half < 5:
         return "stable"

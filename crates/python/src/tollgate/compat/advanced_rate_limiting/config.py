@@ -1,4 +1,4 @@
-"""`advanced_rate_limiting.config` of the older system."""
+"""Replacement for the legacy `advanced_rate_limiting.config` module."""
 
 from tollgate.llm import AdvancedRateLimitSystem, get_advanced_rate_limiter, make_optimized_llm_call
 

@@ -1,4 +1,4 @@
-"""`advanced_rate_limiting.optimization_strategies` of the older system."""
+"""Replacement for the legacy `advanced_rate_limiting.optimization_strategies` module."""
 
 from tollgate.llm import optimize_api_call
 

@@ -1,1 +1,1 @@
-"""A folder of the older system."""
+"""Parent package for legacy import paths."""

@@ -1,4 +1,4 @@
-"""`src.aggregator.rate_limiter` of the older system, whose limiter had the same name as the application's."""
+"""Replacement for the legacy `src.aggregator.rate_limiter` module. Its `RateLimiter` is `AggregatorRateLimiter`."""
 
 from tollgate.rate_limiter import AggregatorRateLimiter as RateLimiter
 

@@ -1,4 +1,4 @@
-"""`src.utils.rate_limiter` of the older system."""
+"""Replacement for the legacy `src.utils.rate_limiter` module."""
 
 from tollgate.rate_limiter import RateLimiter
 

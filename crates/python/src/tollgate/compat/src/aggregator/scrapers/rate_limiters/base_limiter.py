@@ -1,4 +1,4 @@
-"""`src.aggregator.scrapers.rate_limiters.base_limiter` of the older system."""
+"""Replacement for the legacy `src.aggregator.scrapers.rate_limiters.base_limiter` module."""
 
 from tollgate.rate_limiter import BaseRateLimiter
 
