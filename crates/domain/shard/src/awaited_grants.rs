@@ -1,4 +1,4 @@
-//! Units for which requests wait until a grant commits.
+//! Per-bucket totals of the requests that wait for a grant to commit.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::queues::Place;
 use crate::waiter::Waiter;
 use tollgate_limiter::BucketId;
 
-/// The requests of a shard that wait for a grant, summed up by bucket: whoever comes next waits behind them.
+/// Per-bucket totals of the requests that wait for a grant. New requests wait behind them.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct AwaitedGrants {
     by_bucket: BTreeMap<BucketId, Waiting>,
@@ -15,26 +15,26 @@ pub(crate) struct AwaitedGrants {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Waiting {
-    /// The place behind all of them.
+    /// The position behind the last waiting request.
     place: Place,
-    /// Units that may come back once they are granted, because they are only to be held.
+    /// Units that will only be held once granted, and so may still be refunded.
     to_hold: u64,
 }
 
 impl AwaitedGrants {
-    /// The sums of these requests.
+    /// Computes the totals of these requests.
     pub(crate) fn of<'a, W: Waiter + 'a>(pending: impl IntoIterator<Item = &'a Pending<W>>) -> Self {
         let mut grants = Self::default();
         pending.into_iter().for_each(|pending| grants.add(pending));
         grants
     }
 
-    /// Another request waits.
+    /// Adds a waiting request.
     pub(crate) fn add<W: Waiter>(&mut self, pending: &Pending<W>) {
         let waiting =
             self.by_bucket.entry(pending.acquire.bucket).or_insert(Waiting { place: Place::HEAD, to_hold: 0 });
 
-        // The leader counts the units of a permit from when it is asked for.
+        // The leader already counts a permit's units from the time it is requested.
         let units = if pending.permit.is_some() { 0 } else { pending.acquire.cost };
         if !pending.is_look() {
             waiting.place = waiting.place.behind(units);
@@ -48,13 +48,13 @@ impl AwaitedGrants {
         self.by_bucket.contains_key(&bucket)
     }
 
-    /// The place of a request behind all that wait at its bucket. A look waits behind none of them.
+    /// Returns a request's position behind its bucket's waiters. A zero-cost request skips them.
     pub(crate) fn place_of<W: Waiter>(&self, pending: &Pending<W>) -> Place {
         let waiting = self.by_bucket.get(&pending.acquire.bucket).filter(|_| !pending.is_look());
         waiting.map_or(Place::HEAD, |waiting| waiting.place)
     }
 
-    /// Units that are to be held, and may come back then.
+    /// Units that will only be held once granted, and so may still be refunded.
     pub(crate) fn units_to_hold(&self, bucket: BucketId) -> u64 {
         self.by_bucket.get(&bucket).map_or(0, |waiting| waiting.to_hold)
     }

@@ -1,9 +1,9 @@
-//! Responses that are sent when a commit has made them true.
+//! Delays responses until the changes that they report have committed.
 
 use crate::request::{SettleFailure, ShardResponse, Unavailable, settled_by};
 use tollgate_limiter::{Settled, SettlementId, SettlementRecord, ShardTime, State};
 
-/// Responses that wait for a commit: for that of the entry in flight, and of the next.
+/// Responses that wait for the entry in flight or the next entry to commit.
 #[derive(Debug)]
 pub(crate) struct DeferredReplies<W> {
     in_flight: Vec<DeferredReply<W>>,
@@ -13,18 +13,19 @@ pub(crate) struct DeferredReplies<W> {
 /// A response that waits for a commit.
 #[derive(Debug)]
 pub(crate) struct DeferredReply<W> {
-    /// Deadline of the wait. After it the entry may still commit, but nobody is told.
+    /// Deadline of the wait. The entry may still commit later, but the caller is not notified.
     until: ShardTime,
     waiter: W,
     deferred: Deferred,
 }
 
-/// Change that is to be committed.
+/// The change that a response waits for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Deferred {
-    /// A settlement that stands in the next entry, and its effect.
+    /// A settlement in the next entry, and its effect.
     Settled(Settled),
-    /// A settlement that is under way, asked for again by the request with this number, or by another one.
+    /// A duplicate of an uncommitted settlement, with the duplicate's request id. It may be a retry or a competing
+    /// request.
     UnderWay(SettlementId, u128, SettlementRecord),
     /// A reset, or the return of a permit.
     Done,
@@ -47,19 +48,19 @@ impl<W> DeferredReplies<W> {
         !self.in_flight.is_empty()
     }
 
-    /// The next entry is proposed.
+    /// Marks the responses of the next entry as in flight.
     pub(crate) fn propose(&mut self) {
         debug_assert!(self.in_flight.is_empty(), "responses wait for an entry that is not in flight any more");
         self.in_flight.append(&mut self.next);
     }
 
-    /// Takes those that wait for the entry in flight, which has committed.
+    /// Takes the responses of the entry in flight, once it has committed.
     pub(crate) fn take_in_flight(&mut self) -> Vec<DeferredReply<W>> {
         std::mem::take(&mut self.in_flight)
     }
 
-    /// The responses that are true in `state`: of those `committed`, and of others whose settlement stood in this entry already. One that
-    /// is not waits for the next entry.
+    /// Returns the responses that `state` confirms: those in `committed`, and later ones whose settlement this entry
+    /// already contained. Unconfirmed responses wait for the next entry.
     pub(crate) fn committed(&mut self, committed: Vec<DeferredReply<W>>, state: &State) -> Vec<(W, ShardResponse)> {
         let (late, mut due): (Vec<_>, Vec<_>) = committed.into_iter().partition(|reply| reply.waits_for_another(state));
         self.next.extend(late);
@@ -67,19 +68,19 @@ impl<W> DeferredReplies<W> {
         due.into_iter().map(|reply| (reply.waiter, reply.deferred.committed())).collect()
     }
 
-    /// Takes those that have waited as long as they may.
+    /// Takes the responses past their deadline, as failures.
     pub(crate) fn take_overdue(&mut self, now: ShardTime) -> Vec<(W, ShardResponse)> {
         let is_overdue = |reply: &mut DeferredReply<W>| reply.until <= now;
         let overdue = self.in_flight.extract_if(.., is_overdue).chain(self.next.extract_if(.., is_overdue));
         overdue.map(|reply| (reply.waiter, reply.deferred.lost())).collect()
     }
 
-    /// Takes all, whose entries are committed.
+    /// Takes all responses, once their entries have committed.
     pub(crate) fn take_committed(&mut self) -> Vec<(W, ShardResponse)> {
         self.take_all().map(|reply| (reply.waiter, reply.deferred.committed())).collect()
     }
 
-    /// Takes all, whose entries may never be committed.
+    /// Takes all responses as failures, because their entries may never commit.
     pub(crate) fn take_lost(&mut self) -> Vec<(W, ShardResponse)> {
         self.take_all().map(|reply| (reply.waiter, reply.deferred.lost())).collect()
     }
@@ -95,19 +96,19 @@ impl<W> DeferredReplies<W> {
 }
 
 impl<W> DeferredReply<W> {
-    /// True if an entry that was committed is not the one that it waits for.
+    /// True if the awaited settlement has not committed yet.
     fn waits_for_another(&self, state: &State) -> bool {
         matches!(self.deferred, Deferred::UnderWay(id, ..) if !state.is_settled(id))
     }
 
-    /// True if an earlier entry than expected has made it true.
+    /// True if the awaited settlement committed in an earlier entry than expected.
     fn is_true(&self, state: &State) -> bool {
         matches!(self.deferred, Deferred::UnderWay(id, ..) if state.is_settled(id))
     }
 }
 
 impl Deferred {
-    /// The response once it is committed.
+    /// The response once the change has committed.
     fn committed(self) -> ShardResponse {
         match self {
             Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
@@ -116,7 +117,7 @@ impl Deferred {
         }
     }
 
-    /// The response where it may never be committed.
+    /// The response if the change may never commit.
     fn lost(self) -> ShardResponse {
         match self {
             Self::Settled(_) | Self::UnderWay(..) => Err::<Settled, SettleFailure>(Unavailable.into()).into(),

@@ -1,4 +1,4 @@
-//! Decisions for a caller that has the shard at hand, and needs no waiter and no effect.
+//! Synchronous decisions for a caller with exclusive access to the shard. They need no waiters or effects.
 
 use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, BucketStatus, Decision, DecisionMode, ShardTime, State};
 
@@ -15,8 +15,8 @@ const BUCKETS_PER_SWEEP: u64 = 128;
 const UNSWEPT_BUCKETS: u64 = 4_096;
 
 impl<W: Waiter> Shard<W> {
-    /// The time of direct decisions by this version of the limits; `None` if requests have to come as inputs.
-    /// The caller checks the node's lease.
+    /// Returns the shard time for direct decisions at this limits version, or `None` if requests must go through
+    /// `step`. The caller checks the node's lease.
     pub fn direct_time(&mut self, state: &State, mono_ns: i64, version: u64) -> Option<ShardTime> {
         let Phase::Leading(leader) = &mut self.phase else { return None };
         let is_ready = self.handover_until.is_none() && state.limits_version() == version && leader.sync_with(state);
@@ -48,7 +48,8 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Decides a request at the [`Shard::direct_time`]. It has to come as an input unless it is admitted or denied.
+    /// Decides a request at the [`Shard::direct_time`]. A request that is neither admitted nor denied must go through
+    /// `step`.
     #[inline]
     pub fn decide_directly(
         &mut self,
@@ -73,8 +74,8 @@ impl<W: Waiter> Shard<W> {
         decision
     }
 
-    /// The response to a request of this node's router or a remote one, at the [`Shard::direct_time`]. `None` if it has to come
-    /// as an input.
+    /// Serves a local or remote router's request at the [`Shard::direct_time`]. Returns `None` if it must go through
+    /// `step`.
     pub fn respond_directly(
         &mut self,
         state: &State,

@@ -1,4 +1,4 @@
-//! Requests whose denial would rest on units that may still come back.
+//! Queues requests whose denial depends on held units, which may still be refunded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,18 +7,17 @@ use crate::queues::Place;
 use crate::waiter::Waiter;
 use tollgate_limiter::{BucketId, ShardTime};
 
-/// The most requests that wait at one bucket; one more is answered at once that the bucket is contended. Each counts among those under
-/// way in the shard, so that no bucket takes all the room.
+/// Maximum number of hold waiters per bucket. Further requests get an immediate response. Waiters count toward the
+/// shard's in-flight limit, so this keeps one bucket from exhausting it.
 const MAX_WAITING: usize = 1_024;
 
-/// Requests that wait for the outcome of holds, by bucket, each bucket's in the order in which they came.
+/// Per-bucket FIFO queues of requests that wait for holds to end.
 ///
-/// They are decided again whenever a hold of their bucket ends, the first of them first, and for the last time when they have waited
-/// as long as they may.
+/// They are decided again, in order, whenever a hold on their bucket ends, and a final time at their deadline.
 #[derive(Debug)]
 pub(crate) struct HoldWaiters<W> {
     by_bucket: BTreeMap<BucketId, Line<W>>,
-    /// Buckets at which a hold has ended, or may have, since their first was decided.
+    /// Buckets where a hold may have ended since their first waiter was last decided.
     due: BTreeSet<BucketId>,
 }
 
@@ -26,7 +25,7 @@ pub(crate) struct HoldWaiters<W> {
 #[derive(Debug)]
 struct Line<W> {
     waiting: VecDeque<Pending<W>>,
-    /// The sum of what they ask for.
+    /// Total requested units.
     units: u64,
 }
 
@@ -56,7 +55,7 @@ impl<W: Waiter> Line<W> {
 }
 
 impl<W: Waiter> HoldWaiters<W> {
-    /// Returns whether the bucket's wait queue has room.
+    /// Returns whether the bucket's wait queue has capacity.
     pub(crate) fn has_room(&self, bucket: BucketId) -> bool {
         self.next_place(bucket).requests < MAX_WAITING
     }
@@ -66,10 +65,10 @@ impl<W: Waiter> HoldWaiters<W> {
         let line = self.by_bucket.entry(pending.acquire.bucket).or_default();
         line.units = line.units.saturating_add(pending.acquire.cost);
         line.waiting.push_back(pending);
-        debug_assert!(line.waiting.len() <= MAX_WAITING, "a request joined a bucket that has no room");
+        debug_assert!(line.waiting.len() <= MAX_WAITING, "a request joined a full wait queue");
     }
 
-    /// The place behind all that wait at a bucket.
+    /// Returns the position behind a bucket's last waiter.
     pub(crate) fn next_place(&self, bucket: BucketId) -> Place {
         let line = self.by_bucket.get(&bucket);
         line.map_or(Place::HEAD, |line| Place { units: line.units, requests: line.waiting.len() })
@@ -80,30 +79,30 @@ impl<W: Waiter> HoldWaiters<W> {
         !self.by_bucket.contains_key(&bucket)
     }
 
-    /// A hold of the bucket has ended.
+    /// Marks a bucket's waiters as due after a hold has ended.
     pub(crate) fn wake(&mut self, bucket: BucketId) {
         if self.by_bucket.contains_key(&bucket) {
             self.due.insert(bucket);
         }
     }
 
-    /// The limits have changed: every request is to be decided again.
+    /// Marks all waiters as due after the limits have changed.
     pub(crate) fn wake_all(&mut self) {
         self.due.extend(self.by_bucket.keys());
     }
 
-    /// True if a request is to be decided again.
+    /// True if any waiter is due for another decision.
     pub(crate) fn is_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// Takes all that wait at a bucket whose first is to be decided again.
+    /// Takes all waiters of the next due bucket.
     pub(crate) fn take_due(&mut self) -> Option<(BucketId, VecDeque<Pending<W>>)> {
         let bucket = self.due.pop_first()?;
         Some((bucket, self.by_bucket.remove(&bucket).unwrap_or_default().waiting))
     }
 
-    /// If a request of the bucket waits on, puts these behind it and returns `true`.
+    /// If the bucket still has a waiter, appends `behind` to its queue and returns `true`.
     pub(crate) fn wait_behind(&mut self, bucket: BucketId, behind: &mut VecDeque<Pending<W>>) -> bool {
         let Some(line) = self.by_bucket.get_mut(&bucket) else { return false };
         let mut waiting = std::mem::take(&mut line.waiting);
@@ -112,7 +111,7 @@ impl<W: Waiter> HoldWaiters<W> {
         true
     }
 
-    /// Takes those that have waited as long as they may.
+    /// Takes the waiters that have reached their deadline.
     pub(crate) fn take_ended(&mut self, now: ShardTime) -> Vec<Pending<W>> {
         self.take_if(|pending| pending.hold_until() <= now)
     }
@@ -122,7 +121,7 @@ impl<W: Waiter> HoldWaiters<W> {
         self.by_bucket.values().flat_map(|line| &line.waiting).map(Pending::hold_until).min()
     }
 
-    /// Takes those that do not wait any more at a bucket.
+    /// Takes a bucket's cancelled requests.
     pub(crate) fn take_departed(
         &mut self,
         bucket: BucketId,
@@ -136,17 +135,17 @@ impl<W: Waiter> HoldWaiters<W> {
         departed
     }
 
-    /// Buckets at which somebody waits.
+    /// Buckets that have waiters.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = BucketId> + '_ {
         self.by_bucket.keys().copied()
     }
 
-    /// All that wait at a bucket, in their order.
+    /// A bucket's waiters, in order.
     pub(crate) fn requests_mut(&mut self, bucket: BucketId) -> impl Iterator<Item = &mut Pending<W>> {
         self.by_bucket.get_mut(&bucket).into_iter().flat_map(|line| line.waiting.iter_mut())
     }
 
-    /// Takes all that wait.
+    /// Takes all waiters.
     pub(crate) fn take_all(&mut self) -> Vec<Pending<W>> {
         self.take_if(|_| true)
     }

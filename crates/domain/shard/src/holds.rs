@@ -1,15 +1,16 @@
-//! Units that were taken of a bucket for a request of several limits, until all of its limits have decided.
+//! Holds a bucket's units for a multi-limit request until all of its limits have decided.
 //!
-//! The router that coordinates such a request confirms its holds when every limit admits it, and releases them when one denies. While a
-//! hold is open its units may still come back, so a denial that rests on them is not final (see `hold_waiters`).
+//! The coordinating router confirms the holds if every limit admits the request, and releases them if one denies it. An
+//! open hold may still be refunded, so a denial that depends on it is not final (see `hold_waiters`).
 //!
-//! An *expiring* hold is for a router on another node. It expires because that node may have crashed or be cut off, and its units are given back. Its
-//! confirmation is answered, and the request is admitted only if every confirmation was answered in time: nothing is given back that was
-//! admitted. A router that has not heard the answer releases the hold, which for a while gives back what was confirmed, too. A hold for
-//! the router of this node does not expire: the two share a fate, and its confirmation needs no answer.
+//! An *expiring* hold serves a remote router, which may crash or be partitioned. Its units are refunded on expiry. The
+//! router admits the request only if every confirmation is acknowledged in time, so admitted units are never refunded.
+//! A router that misses an acknowledgement releases the hold. For a short time, that refunds even a confirmed hold.
 //!
-//! A *lasting* hold saves the round trip of the confirmation: if its router goes silent, its units stay spent. So a bucket grants
-//! one only for the few units that its limit can afford to lose.
+//! A *local* hold does not expire and needs no acknowledgement, because its router and the leader fail together.
+//!
+//! A *lasting* hold saves the round trip of the confirmation: if its router goes silent, its units stay spent. A bucket
+//! therefore grants one only for the few units that its limit can afford to lose.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +29,7 @@ const LASTING_BACKOFF_NS: i64 = 60 * HOLD_NS;
 pub struct HoldId {
     /// Identity of the coordinating process.
     pub incarnation: u64,
-    /// Its number there.
+    /// Sequence number within that process.
     pub number: u64,
 }
 
@@ -43,20 +44,20 @@ pub(crate) enum HoldKind {
     Lasting,
 }
 
-/// The open holds of one shard. Bounded by the requests under way: a router resolves its holds before it answers. Those confirmed are
-/// bounded by the confirmations of a [`HOLD_NS`].
+/// The holds of one shard. Open holds are bounded by the requests in flight, because a router resolves its holds before
+/// it responds. Confirmed holds are retained only for [`HOLD_NS`].
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
     held: BTreeMap<HoldId, Held>,
-    /// Units held, by bucket; a bucket without any is missing.
+    /// Held units per bucket. Buckets without holds have no entry.
     units: BTreeMap<BucketId, u64>,
-    /// Permits that were given back, which are out until the entry commits that says so: the next one, and the one in flight.
+    /// Released permits, which stay taken until their entry commits: the next entry, or the one in flight.
     returning: Vec<Receipt>,
     returning_in_flight: Vec<Receipt>,
-    /// When each hold expires, the earliest first: all last equally long. It may still name holds that have been resolved.
+    /// Expiry times in ascending order, since all holds have the same lifetime. May include resolved holds.
     ends: VecDeque<(ShardTime, HoldId)>,
-    /// Holds that were confirmed and can still be released by a router that did not hear of it, and until when, the earliest first. It
-    /// may still name some that were.
+    /// Confirmed holds that a router can still release if it missed the acknowledgement. `confirmed_until` lists their
+    /// deadlines in ascending order, and may include released holds.
     confirmed: BTreeMap<HoldId, Receipt>,
     confirmed_until: VecDeque<(ShardTime, HoldId)>,
     lasting_timed_out: Option<ShardTime>,
@@ -71,13 +72,13 @@ struct Held {
 }
 
 impl Holds {
-    /// Holds what was taken at `now`.
+    /// Opens a hold on units acquired at `now`.
     pub(crate) fn hold(&mut self, id: HoldId, receipt: Receipt, kind: HoldKind, now: ShardTime) {
         let end = (kind != HoldKind::Local).then(|| now.plus(HOLD_NS));
         let until = end.filter(|_| kind == HoldKind::Expiring || Planted::LastingHoldRefunded.is_made());
         self.add_units(&receipt);
         let before = self.held.insert(id, Held { receipt, until });
-        debug_assert!(before.is_none(), "a router numbers its holds, and {id:?} is used twice");
+        debug_assert!(before.is_none(), "duplicate hold id {id:?}");
         self.ends.extend(end.map(|end| (end, id)));
     }
 
@@ -92,12 +93,12 @@ impl Holds {
         self.held.is_empty()
     }
 
-    /// Units of the bucket that may still come back.
+    /// Units of the bucket that may still be refunded.
     pub(crate) fn units(&self, bucket: BucketId) -> u64 {
         self.units.get(&bucket).copied().unwrap_or(0)
     }
 
-    /// The units are spent for good: what was held; `None` when the hold has expired, or was never open.
+    /// Ends a hold and keeps its units spent. Returns its receipt, or `None` if the hold has expired or is not open.
     pub(crate) fn confirm(&mut self, id: HoldId, now: ShardTime) -> Option<Receipt> {
         self.forget_confirmed(now);
         let held = self.held.get(&id).filter(|held| held.until.is_none_or(|until| until > now))?;
@@ -110,7 +111,7 @@ impl Holds {
         Some(receipt)
     }
 
-    /// The units are not wanted any more: what is to be given back; `None` when the hold is neither open nor was confirmed lately.
+    /// Ends a hold and returns the receipt to refund, or `None` if the hold is neither open nor recently confirmed.
     pub(crate) fn release(&mut self, id: HoldId) -> Option<Receipt> {
         if Planted::HoldNeverReleased.is_made() {
             return None;
@@ -118,11 +119,11 @@ impl Holds {
         self.remove(id).or_else(|| self.confirmed.remove(&id))
     }
 
-    /// Ends the holds whose time is over.
+    /// Ends and returns the holds that have timed out.
     pub(crate) fn take_expired(&mut self, now: ShardTime) -> Vec<(HoldKind, Receipt)> {
         let mut expired = Vec::new();
         while let Some((_, id)) = self.ends.pop_front_if(|(until, _)| *until <= now) {
-            // What was confirmed has not expired.
+            // Skip holds that are already resolved.
             if let Some(held) = self.held.get(&id) {
                 let kind = if held.until.is_some() { HoldKind::Expiring } else { HoldKind::Lasting };
                 if kind == HoldKind::Lasting {
@@ -146,19 +147,19 @@ impl Holds {
         self.ends.front().map(|(until, _)| *until)
     }
 
-    /// A permit that was held is given back with the next entry.
+    /// Records that the next entry releases a held permit.
     pub(crate) fn give_back_permit(&mut self, receipt: Receipt) {
         self.add_units(&receipt);
         self.returning.push(receipt);
     }
 
-    /// The entry is proposed with which permits come back.
+    /// Marks the pending permit releases as in flight.
     pub(crate) fn propose_permits(&mut self) {
         debug_assert!(self.returning_in_flight.is_empty(), "two entries are in flight");
         self.returning_in_flight = std::mem::take(&mut self.returning);
     }
 
-    /// The entry is committed: the buckets to which permits have come back.
+    /// Completes the permit releases of the committed entry, and returns their buckets.
     pub(crate) fn take_returned(&mut self) -> Vec<BucketId> {
         let returned = std::mem::take(&mut self.returning_in_flight);
         returned.iter().for_each(|receipt| self.remove_units(receipt));
@@ -189,7 +190,7 @@ impl Holds {
 
     fn assert_consistent(&self) {
         let is_none_open = self.held.is_empty() && self.returning.is_empty() && self.returning_in_flight.is_empty();
-        debug_assert!(!is_none_open || self.units.is_empty(), "units are counted that nobody holds");
+        debug_assert!(!is_none_open || self.units.is_empty(), "units count as held although no hold is open");
     }
 }
 

@@ -1,8 +1,8 @@
-//! A leader during one step.
+//! The context that a shard's leader reads during one step.
 
 use tollgate_limiter::{AcquireInput, AcquireOrigin, ClockReading, Decision, Leader, Limits, ShardTime, State};
 
-/// Everything outside a shard that one of its steps looks at.
+/// All external state that a shard reads during a step.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// State of the shard's replica on this node.
@@ -11,7 +11,7 @@ pub struct Context<'a> {
     pub clocks: ClockReading,
     /// The newest limits that the node knows.
     pub limits: &'a Limits,
-    /// True if the node may count by its limits now.
+    /// True if the node has a valid lease on its limits.
     pub has_lease: bool,
     /// Agreement of the cluster's nodes.
     pub agreement: Agreement,
@@ -20,15 +20,16 @@ pub struct Context<'a> {
 /// Facts on which the nodes of a cluster agree.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Agreement {
-    /// All nodes read the extensions of the encoding.
+    /// All nodes support the encoding extensions.
     pub has_extensions: bool,
     /// All nodes would count an allowance at a takeover, and read `max_loss`.
     pub has_allowances: bool,
-    /// Lead of the wall clocks of a majority over this node's monotonic clock, in nanoseconds; `None` while they differ.
+    /// Offset of the majority's wall clocks from this node's monotonic clock, in nanoseconds; `None` while they
+    /// disagree.
     pub wall_lead_ns: Option<i64>,
 }
 
-/// A leader during one step, with what it looks at.
+/// A leader and its context during one step.
 pub(crate) struct Leading<'a> {
     pub(crate) leader: &'a mut Leader,
     pub(crate) context: &'a Context<'a>,
@@ -41,7 +42,7 @@ impl<'a> Leading<'a> {
         self.context.state
     }
 
-    /// Decides a question by what is granted.
+    /// Decides a request within the committed grants.
     pub(crate) fn decide(&mut self, ask: &AcquireInput, origin: AcquireOrigin) -> Decision {
         self.leader.decide_from(self.context.state, self.now, ask, origin)
     }

@@ -4,8 +4,9 @@
 //! CatchingUp ─► RecoveringClock ─► TakingOver ─► Leading ─► HandingOver ─► Ended
 //! ```
 //!
-//! [`Shard::step`] takes an [`Input`] and returns the [`Effect`]s that a driver carries out: the bucket actor of a node, or a
-//! [`SoloShard`], which commits each proposal at once. It reads the clocks and the replicated [`State`] from its [`Context`], and nothing else.
+//! [`Shard::step`] takes an [`Input`] and returns the [`Effect`]s for a driver to execute: a node's bucket actor, or a
+//! [`SoloShard`], which commits each proposal immediately. A step reads external state, such as the clocks and the
+//! replicated [`State`], only from its [`Context`].
 
 #![deny(clippy::float_arithmetic, missing_docs)]
 
@@ -52,23 +53,23 @@ use tollgate_limiter::{
 };
 use waiting::WaitingRequests;
 
-/// Time of a commit before one has been measured, in nanoseconds.
+/// Assumed commit latency before the first measurement, in nanoseconds.
 const FIRST_COMMIT_NS: i64 = 1_000_000;
 
-/// Commits over which their time is averaged, exponentially weighted.
+/// Number of commits in the exponentially weighted average of the commit latency.
 const COMMITS_AVERAGED: i64 = 8;
 
-/// Buckets that every request lets the leader look at, to forget those that are whole: two a decision keep up with any rate of new ones.
+/// Buckets swept per request to evict full ones. Two per decision keep up with any rate of new buckets.
 const SWEEP_BUCKETS_PER_REQUEST: usize = 2;
 
-/// Buckets that each second lets it look at, whatever the load: with a million on 16 shards it is through in eight seconds, and each time it
-/// takes a fraction of a millisecond.
+/// Buckets swept per second regardless of load. A million buckets on 16 shards take eight seconds, at a fraction of a
+/// millisecond per tick.
 const SWEEP_BUCKETS_PER_TICK: usize = 8_192;
 
-/// The most buckets whose exact state goes into one entry of a handover.
+/// Maximum number of buckets whose exact state goes into one handover entry.
 const HANDOVER_CHUNK: usize = 4_096;
 
-/// A shard on the node that its group has elected, for one leadership.
+/// The state machine of a shard's elected leader, for one leadership.
 #[derive(Debug)]
 pub struct Shard<W> {
     options: ShardOptions,
@@ -81,15 +82,15 @@ pub struct Shard<W> {
     deferred: DeferredReplies<W>,
     /// Monotonic time of the proposal in flight, in nanoseconds; one at a time.
     proposed_mono_ns: Option<i64>,
-    /// Settlements have waited for others to join them, as long as the shard had itself be woken for.
+    /// True once the timer has fired, which ends the delay that batches settlements.
     have_settlements_waited: bool,
     commit_ns: i64,
-    /// Set once the leadership is to be handed over: longest wait for the outcome of holds, which the next leader could not release.
-    /// Those of other nodes expire within it.
+    /// Set once a handover is requested: the deadline for open holds, which the next leader could not release. Remote
+    /// holds expire by then.
     handover_until: Option<ShardTime>,
-    /// Time for which [`Effect::WakeAfter`] was asked for last; `None` once it has come.
+    /// Target time of the last [`Effect::WakeAfter`]; `None` once it has fired.
     wake_at: Option<ShardTime>,
-    /// The most requests that one which had to wait found at its bucket, since this was read last.
+    /// The longest queue that a waiting request has encountered since this was last read.
     longest_queue: usize,
     /// Buckets that direct decisions have created since the last sweep.
     unswept: u64,
@@ -100,7 +101,7 @@ pub struct Shard<W> {
 /// The comparison of calendars with the wall clock, once a tick.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Calendars {
-    /// Nothing is to do before the next tick.
+    /// No check is needed before the next tick.
     Checked,
     /// They are compared before the next proposal.
     Due,
@@ -111,17 +112,17 @@ enum Calendars {
 /// The phases of a leadership.
 #[derive(Debug)]
 enum Phase {
-    /// Waits until all is applied that earlier leaderships committed: their last stamp is among it.
+    /// Waits until all entries committed by earlier leaders are applied, including their last stamp.
     CatchingUp,
-    /// Waits for what other replicas saw of the time since the last stamp.
+    /// Waits for the other replicas to report the time elapsed since the last stamp.
     RecoveringClock(ClockRecovery),
-    /// The takeover is proposed: once it commits, all that earlier leaders could have spent unseen counts as spent.
+    /// The takeover is proposed. Once it commits, all grants of earlier leaders count as spent.
     TakingOver,
-    /// Decides.
+    /// Decides requests.
     Leading(Box<Leader>),
-    /// Has stopped spending, and commits exactly what was spent.
+    /// Has stopped spending, and commits the exact usage.
     HandingOver(std::vec::IntoIter<Command>),
-    /// Another leadership has begun, or may.
+    /// This leadership is over, and another may have begun.
     Ended,
 }
 
@@ -149,12 +150,12 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// True while it decides requests. Before and after, they are to wait in front of it.
+    /// True while the shard decides requests. In other phases, the driver should buffer them.
     pub fn is_leading(&self) -> bool {
         matches!(self.phase, Phase::Leading(_))
     }
 
-    /// The most requests that waited at one bucket since this was called last.
+    /// Returns the longest queue at any bucket since the last call.
     pub fn take_longest_queue(&mut self) -> usize {
         std::mem::take(&mut self.longest_queue)
     }
@@ -164,7 +165,7 @@ impl<W: Waiter> Shard<W> {
         self.waiting.queues.longest()
     }
 
-    /// Takes an input at the time of `context`; returns what follows from it.
+    /// Processes an input at the time in `context`, and returns the resulting effects.
     pub fn step(&mut self, context: &Context<'_>, input: Input<W>) -> Vec<Effect<W>> {
         match input {
             Input::CaughtUp(seen) => self.recover_clock(context, seen),
@@ -181,12 +182,12 @@ impl<W: Waiter> Shard<W> {
             Input::HandOver => self.hand_over(context),
         }
 
-        // Each transition leaves a state that holds together.
+        // Every transition must preserve the invariants.
         self.assert_consistent();
         std::mem::take(&mut self.effects)
     }
 
-    /// Ends the leadership at once: nobody is left waiting.
+    /// Ends the leadership immediately and fails all waiting requests.
     pub fn fail_waiters(&mut self, clocks: ClockReading) -> Vec<Effect<W>> {
         let now = self.clock.now(clocks.mono_ns);
         self.phase = Phase::Ended;
@@ -201,7 +202,7 @@ impl<W: Waiter> Shard<W> {
         self.effects.push(Effect::Reply(waiter, response.into()));
     }
 
-    /// Answers with an outcome that gives nothing.
+    /// Responds with an outcome that carries no units.
     fn answer(&mut self, pending: Pending<W>, outcome: Outcome, at: ShardTime) {
         debug_assert!(!matches!(outcome, Outcome::Admitted(_, Some(_))), "units would be lost with their requester");
         self.reply(pending.waiter, Answer::decided(outcome, at));
@@ -221,7 +222,7 @@ impl<W: Waiter> Shard<W> {
         self.waiting.assert_consistent();
         debug_assert!(
             !self.deferred.is_any_in_flight() || self.proposed_mono_ns.is_some() || !self.is_leading(),
-            "responses wait for a proposal that nobody has made"
+            "responses wait for a proposal that is not in flight"
         );
         debug_assert!(
             !matches!(self.phase, Phase::TakingOver | Phase::HandingOver(_)) || self.proposed_mono_ns.is_some(),
@@ -229,7 +230,7 @@ impl<W: Waiter> Shard<W> {
         );
         debug_assert!(
             !matches!(self.phase, Phase::HandingOver(_)) || self.handover_until.is_some(),
-            "a leadership is handed over that nobody wants to end"
+            "a handover started without being requested"
         );
         debug_assert!(
             !matches!(self.phase, Phase::CatchingUp | Phase::RecoveringClock(_)) || self.proposed_mono_ns.is_none(),
@@ -238,9 +239,9 @@ impl<W: Waiter> Shard<W> {
     }
 }
 
-/// The beginning of a leadership.
+/// Takeover.
 impl<W: Waiter> Shard<W> {
-    /// Continues the shard's clock from its last stamp, as time was seen to pass since.
+    /// Resumes the shard's clock from its last stamp plus the time observed since.
     fn recover_clock(&mut self, context: &Context<'_>, seen: Option<ArrivalWitness>) {
         if !matches!(self.phase, Phase::CatchingUp) {
             return;
@@ -249,7 +250,7 @@ impl<W: Waiter> Shard<W> {
         let clocks = context.clocks;
         let Some(stamp) = context.state.stamp() else { return self.take_over(clocks) };
 
-        // Within one boot, the monotonic clock has seen all the time that passed.
+        // Within one boot, the monotonic clock measures all elapsed time.
         if stamp.reading.boot == clocks.boot {
             self.clock = ShardClock::resume(stamp, clocks);
             if Planted::LeadsOnAfterRestart.is_made() {
@@ -274,7 +275,7 @@ impl<W: Waiter> Shard<W> {
         self.take_over(context.clocks);
     }
 
-    /// Begins the leadership: what earlier ones could have spent unseen counts as spent once this is committed.
+    /// Proposes the takeover. Once it commits, all grants of earlier leaders count as spent.
     fn take_over(&mut self, clocks: ClockReading) {
         let stamp = self.stamp(clocks);
         self.phase = Phase::TakingOver;
@@ -293,9 +294,10 @@ impl<W: Waiter> Shard<W> {
     }
 }
 
-/// The leadership.
+/// Proposals, commits and timers.
 impl<W: Waiter> Shard<W> {
-    /// Lends the leader to `then`, and sees to all that follows from it. Does nothing in any other phase.
+    /// Runs `then` with the leader, and handles the resulting decisions, proposals and timers. Does nothing unless
+    /// leading.
     fn with_leader(&mut self, context: &Context<'_>, then: impl FnOnce(&mut Self, &mut Leading<'_>)) {
         let Some(mut leader) = self.take_leader() else { return };
         let stamp = self.stamp(context.clocks);
@@ -325,7 +327,7 @@ impl<W: Waiter> Shard<W> {
         self.hand_over_if_ready(context);
     }
 
-    /// Takes the leader out of its phase, which ends unless the leader is put back; `None` in any other phase.
+    /// Takes the leader, leaving the phase `Ended` until it is put back. Returns `None` unless leading.
     fn take_leader(&mut self) -> Option<Box<Leader>> {
         match std::mem::replace(&mut self.phase, Phase::Ended) {
             Phase::Leading(leader) => Some(leader),
@@ -336,7 +338,7 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// The command that is to be proposed next, if one can be.
+    /// Returns the next command to propose, unless one is in flight or a handover is pending.
     fn due_unless_busy(&mut self, leading: &mut Leading<'_>, stamp: Stamp) -> Option<Command> {
         if self.proposed_mono_ns.is_some() || self.handover_until.is_some() {
             return None;
@@ -346,7 +348,8 @@ impl<W: Waiter> Shard<W> {
             return command;
         }
 
-        // What they waited for is not due any more, because something was given back: decided again, they pass or ask anew.
+        // A refund has made the awaited grant unnecessary. Decide the waiters again, so that they pass or request a new
+        // grant.
         self.decide_granted(leading);
         self.decide_after_holds(leading);
         self.due(leading, stamp)
@@ -370,7 +373,7 @@ impl<W: Waiter> Shard<W> {
             }
         }
 
-        // An entry costs all replicas a write. Under load, those who settle share one.
+        // Each entry costs a write on every replica, so settlements are batched under load.
         let have_waited = std::mem::take(&mut self.have_settlements_waited);
         if !have_waited && leading.leader.next_settlements().is_some_and(|next| stamp.at < next) {
             return None;
@@ -424,7 +427,7 @@ impl<W: Waiter> Shard<W> {
 
         leading.leader.set_commit_ns(self.commit_ns);
 
-        // Those of the entry that is committed now, before any that join the next one.
+        // Take the committed entry's responses before new decisions add to the next entry.
         let committed = self.deferred.take_in_flight();
         self.decide_granted(leading);
         for (waiter, response) in self.deferred.committed(committed, leading.state()) {
@@ -438,7 +441,7 @@ impl<W: Waiter> Shard<W> {
             self.calendars = Calendars::Due;
         }
 
-        // Requests of nodes that do not tell any more that these still wait: they have died, or have lost them.
+        // Drop remote requests whose heartbeats have stopped: their node has died or lost them.
         for bucket in self.waiting.tick() {
             for pending in self.take_departed(leading, bucket, Pending::is_unheard) {
                 self.answer(pending, Outcome::Unavailable, leading.now);
@@ -447,7 +450,7 @@ impl<W: Waiter> Shard<W> {
         leading.leader.tick(leading.context.state, leading.now, SWEEP_BUCKETS_PER_TICK);
     }
 
-    /// Decides those whose turn has come, and answers those that have waited as long as they may: nothing was taken for them.
+    /// Decides requests whose turn has come, and responds to those past their deadline without charging them.
     fn wake(&mut self, leading: &mut Leading<'_>) {
         let now = leading.now;
         for ended in self.waiting.for_holds.take_ended(now) {
@@ -461,7 +464,7 @@ impl<W: Waiter> Shard<W> {
         for pending in self.waiting.take_overdue(now) {
             pending.release_permit(leading);
 
-            // Others were told to wait for what it does not get.
+            // Other requests' `retry_after` included the units of this request.
             self.came_back(pending.acquire.bucket, now);
             self.answer(pending, Outcome::Overdue, now);
         }
@@ -469,11 +472,11 @@ impl<W: Waiter> Shard<W> {
         self.decide_queued(leading);
     }
 
-    /// Asks to be woken for what waits, unless that is asked for as early already.
+    /// Sets the timer for the next deadline or turn, unless it already fires by then.
     fn set_timer(&mut self, now: ShardTime) {
         let handover = self.handover_until.filter(|until| *until > now);
 
-        // What is due and was not proposed waits for something else than time.
+        // Skip proposals that are already due: a timer would not unblock them.
         let early = match &self.phase {
             Phase::Leading(leader) if self.proposed_mono_ns.is_none() => {
                 [leader.next_early_proposal(), leader.next_settlements()]
@@ -491,7 +494,7 @@ impl<W: Waiter> Shard<W> {
             .chain(early)
             .min();
 
-        // A timer that is set for earlier wakes the actor in time; it sets the next one then.
+        // An earlier timer suffices, because the next one is set when it fires.
         if let Some(first) = first.filter(|first| self.wake_at.is_none_or(|set| *first < set)) {
             self.wake_at = Some(first);
             self.effects.push(Effect::WakeAfter(first.since(now).max(0)));
@@ -510,7 +513,7 @@ impl<W: Waiter> Shard<W> {
         self.with_leader(context, |this, leading| {
             let buckets = SWEEP_BUCKETS_PER_REQUEST * calls.len();
 
-            // Buckets lie far apart in memory: all are fetched before the first is decided.
+            // Buckets are scattered in memory, so prefetch all of them before the first decision.
             leading.leader.fetch(calls.iter().filter_map(|call| call.request.acquired()));
             calls.into_iter().for_each(|call| this.process(leading, call));
             leading.leader.forget(leading.context.state, leading.now, buckets);
@@ -531,7 +534,7 @@ impl<W: Waiter> Shard<W> {
                 drop(self.take_departed(leading, bucket, |pending| pending.is_of_departed(requester)));
             }
             (ShardRequest::StillWaits(bucket), Some(waiter)) => {
-                // A request that does not wait here was lost, or its answer: its requester is to ask again.
+                // If the request is not waiting here, it or its response was lost, and the requester must retry.
                 match self.waiting.find(bucket, waiter.requester()) {
                     Some(pending) if waiter.is_remote() => pending.heard(),
                     Some(_) | None => self.reply(waiter, Answer::UNAVAILABLE),
@@ -571,36 +574,36 @@ impl<W: Waiter> Shard<W> {
                 | ShardRequest::Return(..)
                 | ShardRequest::Reset(..)),
                 None,
-            ) => debug_assert!(false, "{request:?} came without a way back"),
+            ) => debug_assert!(false, "{request:?} needs a response but has no waiter"),
         }
     }
 
-    /// Takes back what a receipt is for; answered when no permit of it is out, or can be.
+    /// Refunds a receipt. Responds once its permit is free and cannot be issued later.
     fn take_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt, waiter: W) {
         if let SpentAt::Claim(claim) = receipt.spent {
-            // Its node forgets the name once it is answered, so a permit that it got later would be returned by nobody.
+            // Cancel the waiting request. Its node forgets the claim after the response, so a later permit would leak.
             drop(self.take_departed(leading, receipt.bucket, |pending| pending.acquire.claim == claim));
         }
 
         let may_be_out = leading.leader.may_have_permit(leading.context.state, receipt);
         self.give_back(leading, receipt);
         if may_be_out {
-            // It stays out if this leadership ends before that is committed.
+            // The permit stays taken if this leadership ends before the release commits.
             self.reply_on_commit(leading.now, waiter, Deferred::Done);
         } else {
             self.reply(waiter, Ok::<(), Unavailable>(()));
         }
     }
 
-    /// Settles a part of a reservation; answered when that is committed.
+    /// Settles one part of a reservation, and responds after the commit.
     fn settle(&mut self, leading: &mut Leading<'_>, settlement: &Settlement, waiter: W) {
         let Settlement { id, request, receipt, .. } = settlement;
         if is_not_counted_yet(leading.context, receipt.bucket) {
-            // Whoever admitted units without a quorum would otherwise be told that they are charged.
+            // Otherwise a local fallback charge would be acknowledged without being counted.
             return self.reply(waiter, Err::<Settled, SettleFailure>(Unavailable.into()));
         }
         if leading.leader.awaits_inline(leading.context.state, leading.now, settlement) {
-            // It is made again once the limit is committed.
+            // The caller retries, which succeeds once the inline limit has committed.
             return self.reply(waiter, Err::<Settled, SettleFailure>(Unavailable.into()));
         }
 
@@ -626,10 +629,10 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Refills a bucket completely; answered when that is committed.
+    /// Refills a bucket completely, and responds after the commit.
     fn reset(&mut self, leading: &mut Leading<'_>, bucket: BucketId, request: u128, waiter: W) {
         if leading.state().has_deposed(leading.now) {
-            // What a deposed leader may still spend would be given once more.
+            // A reset would hand out the units that a deposed leader may still spend a second time.
             return self.reply(waiter, Err::<(), _>(Unavailable));
         }
         if leading.leader.reset_once(leading.context.state, bucket, request, leading.now) {
@@ -640,7 +643,7 @@ impl<W: Waiter> Shard<W> {
         self.reply_on_commit(leading.now, waiter, Deferred::Done);
     }
 
-    /// Gives back what was taken.
+    /// Refunds the units of a receipt.
     fn give_back(&mut self, leading: &mut Leading<'_>, receipt: &Receipt) {
         leading.leader.give_back(leading.context.state, leading.now, receipt, receipt.units);
         if matches!(receipt.spent, SpentAt::Permit(_)) {
@@ -649,7 +652,7 @@ impl<W: Waiter> Shard<W> {
         self.came_back(receipt.bucket, leading.now);
     }
 
-    /// Units may have come back to a bucket: whoever waits for them is looked at, and nodes that have cached its denial drop it.
+    /// Wakes a bucket's waiters and invalidates its remotely cached denials, because it may have regained units.
     fn came_back(&mut self, bucket: BucketId, now: ShardTime) {
         self.waiting.wake(bucket, now);
         if self.remotely_cached.came_back(bucket, now) {
@@ -661,8 +664,8 @@ impl<W: Waiter> Shard<W> {
         self.deferred.defer(waiter, deferred, now.plus(self.options.deadline_ns));
     }
 
-    /// Units of a bucket that count as taken and may come back: those that are held, or will be, and those asked for by whoever waits for
-    /// the outcome of that.
+    /// Returns a bucket's units that count as taken but may become free: current and future holds, and the units
+    /// requested by hold waiters.
     fn uncertain_units(&self, bucket: BucketId) -> u64 {
         self.holds.units(bucket).saturating_add(self.waiting.uncertain_units(bucket))
     }
@@ -684,7 +687,7 @@ impl<W: Waiter> Shard<W> {
     ) {
         let now = leading.now;
 
-        // What may come back while the leadership is handed over is to be requested from the next leader.
+        // During a handover, a multi-limit request must go to the next leader, because it may need a refund.
         let is_too_late = self.handover_until.is_some() && pending.acquire.is_part;
         if !leading.context.has_lease || is_too_late {
             pending.release_permit(leading);
@@ -717,14 +720,14 @@ impl<W: Waiter> Shard<W> {
                 let turn = now.plus(status.retry_after_ns).min(pending.patient_until);
                 let until = pending.patient_until;
 
-                // Should it wait for a grant when its turn comes, that is another wait.
+                // If it needs a grant when its turn comes, that wait gets a new deadline.
                 let pending = Pending { grant_until: None, is_behind_queue: false, ..pending };
                 enqueue(&mut self.waiting.queues, Turn { bucket, units, until, request: pending }, turn);
             }
             Decision::Denied(status) if self.fits_behind_grants(&pending, &status) => {
                 let Acquire { bucket, cost, .. } = pending.acquire;
 
-                // One that will be denied waits for its turn, and has nothing granted that a crash could lose.
+                // Request no grant for a request that will be denied, because a crash could lose those units.
                 if cost <= status.remaining {
                     leading.leader.expect(bucket, cost);
                 }
@@ -738,16 +741,17 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// True if a request is denied only because others of its bucket wait for a grant, and nobody passes them: then it waits behind them.
+    /// True if a request is denied only because earlier ones wait for a grant. It must not overtake them, so it waits
+    /// too.
     fn fits_behind_grants(&self, pending: &Pending<W>, status: &BucketStatus) -> bool {
         let (waiting, bucket) = (&self.waiting, pending.acquire.bucket);
         let is_next = waiting.queues.next_place(bucket) == Place::HEAD && waiting.for_holds.is_empty_at(bucket);
 
-        // The leader makes whoever is not first wait a nanosecond, though all of them fit.
+        // The leader reports a 1 ns wait for a request that fits but is not first.
         !pending.is_look() && waiting.grants.is_waiting(bucket) && is_next && status.retry_after_ns <= 1
     }
 
-    /// The response for units that were taken. It holds them if that was requested.
+    /// Builds the response for acquired units, and opens a hold if one was requested.
     fn admit(
         &mut self,
         hold: Option<HoldId>,
@@ -773,7 +777,8 @@ impl<W: Waiter> Shard<W> {
         Answer { held, ..answer }
     }
 
-    /// Denies a request, unless the denial rests on units that may still come back: then the request waits for their outcome.
+    /// Denies a request. If the denial depends on units that may still be refunded, the request waits for their
+    /// outcome.
     fn deny(&mut self, leading: &Leading<'_>, mut pending: Pending<W>, status: BucketStatus) {
         let (now, bucket) = (leading.now, pending.acquire.bucket);
         let uncertain = self.uncertain_units(bucket);
@@ -783,7 +788,7 @@ impl<W: Waiter> Shard<W> {
                 return self.waiting.for_holds.join(pending);
             }
 
-            // One that had its wait, and does not fit whatever the outcome, is denied; only its figures are those of the worst case.
+            // After its wait, deny a request that cannot fit however the holds end. Its status shows the worst case.
             let has_waited = pending.acquire.hold_wait_ns > 0;
             if !has_waited || pending.may_fit(leading, &status, uncertain) {
                 return self.answer(pending, Outcome::Contended(status), now);
@@ -802,9 +807,9 @@ impl<W: Waiter> Shard<W> {
         self.waiting.wait_for_grant(pending);
     }
 
-    /// Decides again what waited for the grant that is committed now. It stays in its order where it has to wait once more.
+    /// Decides the requests that waited for the committed grant. Those that must wait again keep their order.
     fn decide_granted(&mut self, leading: &mut Leading<'_>) {
-        // Requests that are turned away again keep their places in the queue, in front of later ones.
+        // Requests that must queue again keep their positions, ahead of later ones.
         let mut turned_away = Vec::new();
         let mut places: BTreeMap<BucketId, Place> = BTreeMap::new();
         let mut behind_queues: BTreeMap<BucketId, Vec<Pending<W>>> = BTreeMap::new();
@@ -816,7 +821,7 @@ impl<W: Waiter> Shard<W> {
                 continue;
             }
 
-            // Only a reset or a change of its limit has a request wait here that came after those in the queue.
+            // A request that arrived after queued ones waits for a grant only after a reset or a limit change.
             if pending.is_behind_queue || behind_queues.contains_key(&bucket) {
                 behind_queues.entry(bucket).or_default().push(pending);
                 continue;
@@ -840,7 +845,7 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Takes requests that wait at a bucket for nobody, and returns the permits that were asked for on their behalf.
+    /// Takes a bucket's cancelled requests, and releases the permits requested for them.
     fn take_departed(
         &mut self,
         leading: &mut Leading<'_>,
@@ -850,13 +855,13 @@ impl<W: Waiter> Shard<W> {
         let departed = self.waiting.take_departed(bucket, has_departed);
         departed.iter().for_each(|pending| pending.release_permit(leading));
         if !departed.is_empty() {
-            // Others were told to wait for it, too.
+            // Other requests' `retry_after` included the cancelled units.
             self.came_back(bucket, leading.now);
         }
         departed
     }
 
-    /// Decides those whose turn has come.
+    /// Decides the queued requests whose turn has come.
     fn decide_queued(&mut self, leading: &mut Leading<'_>) {
         let now = leading.now;
         while let Some(turn) = self.waiting.queues.take_due(now) {
@@ -867,7 +872,7 @@ impl<W: Waiter> Shard<W> {
             }
 
             if self.waiting.grants.is_waiting(turn.bucket) {
-                // Whoever was ahead waits for a grant. The bucket is looked at again when that is decided.
+                // An earlier request waits for a grant. Its decision wakes this queue again.
                 self.waiting.queues.rejoin(turn, now.plus(self.options.deadline_ns));
                 continue;
             }
@@ -878,14 +883,14 @@ impl<W: Waiter> Shard<W> {
         while let Some(ended) = self.waiting.queues.take_ended(now) {
             let place = self.waiting.next_place(&ended.request);
 
-            // Its patience is over, so it does not queue again, and others need not wait for it.
+            // Its maximum wait has ended, so it does not queue again and stops blocking others.
             self.decide_at(leading, ended.request, place, |_, _, _| {});
             self.came_back(ended.bucket, now);
         }
     }
 
-    /// Decides those again that wait at a bucket of which a hold has ended, until one of them has to wait on. Those whose turn has come
-    /// are ahead of them.
+    /// Decides the waiters of each bucket where a hold has ended, until one must wait again. Queued requests whose turn
+    /// has come go first.
     fn decide_after_holds(&mut self, leading: &mut Leading<'_>) {
         if self.waiting.for_holds.is_due() {
             self.decide_queued(leading);
@@ -901,9 +906,9 @@ impl<W: Waiter> Shard<W> {
     }
 }
 
-/// The end of the leadership.
+/// Handover.
 impl<W: Waiter> Shard<W> {
-    /// Proposes nothing more, and when what is in flight has committed, hands over.
+    /// Stops proposing, and starts the handover once the entry in flight has committed.
     fn hand_over(&mut self, context: &Context<'_>) {
         if self.handover_until.is_some() {
             return;
@@ -924,8 +929,8 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// If the leadership is to be handed over, and nothing is in flight or may come back: stops spending and has the group grant exactly
-    /// what was spent, then ends the leadership.
+    /// Starts a requested handover once no entry is in flight and all holds have ended or timed out. Stops spending,
+    /// commits grants equal to the exact usage, and then ends the leadership.
     fn hand_over_if_ready(&mut self, context: &Context<'_>) {
         let Some(holds_until) = self.handover_until.filter(|_| self.proposed_mono_ns.is_none()) else { return };
         let stamp = self.stamp(context.clocks);
@@ -935,7 +940,7 @@ impl<W: Waiter> Shard<W> {
 
         let Some(mut leader) = self.take_leader() else { return };
 
-        // They are asked for again where the shard is led next.
+        // Routers retry these requests at the next leader.
         let undecided = self.waiting.take_undecided();
         let mut leading = Leading { leader: &mut leader, context, now: stamp.at };
         for pending in undecided {
@@ -944,7 +949,7 @@ impl<W: Waiter> Shard<W> {
         }
 
         if !leader.sync_with(context.state) {
-            // What was to be committed is not.
+            // Stop without a handover: the pending changes have not committed.
             return self.effects.push(Effect::Stop("another leader has taken over"));
         }
 
@@ -972,7 +977,7 @@ impl<W: Waiter> Shard<W> {
     }
 }
 
-/// True if the shard does not yet count a request's limit as the newest limits do. A change of other limits holds nobody up.
+/// True if the shard has not applied the latest definition of a request's limit. Changes to other limits cause no wait.
 fn awaits_change(context: &Context<'_>, acquire: &Acquire) -> bool {
     let Context { state, limits, .. } = context;
     // Inline limits have no version.
@@ -983,7 +988,7 @@ fn awaits_change(context: &Context<'_>, acquire: &Acquire) -> bool {
     acquire.version > limits.version() || state.algorithm(acquire.bucket.limit).map(Algorithm::uncorrected) != newest
 }
 
-/// True if the shard knows nothing yet of a bucket's limit, which is among the newest limits.
+/// True if a bucket's limit is among the latest limits but the shard has not applied it yet.
 fn is_not_counted_yet(context: &Context<'_>, bucket: BucketId) -> bool {
     context.state.algorithm(bucket.limit).is_none() && context.limits.with_id(bucket.limit).is_some()
 }

@@ -1,4 +1,4 @@
-//! A request for units that is not answered yet.
+//! The state of an acquire request that awaits its response.
 
 use crate::leading::Leading;
 use crate::queues::{MAX_QUEUED, Place};
@@ -6,32 +6,32 @@ use crate::request::{Acquire, Requester};
 use crate::waiter::Waiter;
 use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, BucketStatus, Decision, PermitId, ShardTime};
 
-/// Ticks of a second each without a heartbeat of the asking node after which a waiting request is dropped. Heartbeats come twice a second.
+/// One-second ticks without a heartbeat after which a remote request is dropped. Heartbeats arrive twice a second.
 const MAX_SILENT_TICKS: u32 = 3;
 
-/// A request for units that is not answered yet.
+/// An acquire request that awaits its response.
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
     pub(crate) acquire: Acquire,
     pub(crate) origin: AcquireOrigin,
     pub(crate) waiter: W,
-    /// The permit that was asked for on its behalf.
+    /// The permit requested on its behalf.
     pub(crate) permit: Option<PermitId>,
-    /// Until when it may queue for its turn.
+    /// Deadline of the wait in the queue.
     pub(crate) patient_until: ShardTime,
-    /// Until when it may wait for a grant; set when it first has to.
+    /// Deadline of the wait for a grant; set when the wait begins.
     pub(crate) grant_until: Option<ShardTime>,
     /// Deadline of the wait for the outcome of holds; set when the wait begins.
     pub(crate) hold_until: Option<ShardTime>,
-    /// True if others were in its bucket's queue when it came, and it is not in that queue itself.
+    /// True if the bucket had a queue when this request arrived, and the request has not joined it.
     pub(crate) is_behind_queue: bool,
-    /// Ticks since its requester was heard, if that is on another node. Counted in ticks, so that nobody is dropped because the whole
-    /// machine stood still.
+    /// Ticks since the remote requester's last heartbeat. Counting ticks avoids dropping requests after the whole
+    /// machine was paused.
     pub(crate) silent_ticks: u32,
 }
 
 impl<W: Waiter> Pending<W> {
-    /// A request that came at `now`.
+    /// Creates a request that arrived at `now`.
     pub(crate) fn new(acquire: Acquire, waiter: W, now: ShardTime) -> Self {
         let patient_until = now.plus(acquire.patience_ns);
         Self {
@@ -47,12 +47,12 @@ impl<W: Waiter> Pending<W> {
         }
     }
 
-    /// The question for the leader, with so many units of others ahead.
+    /// Builds the leader's input, with `ahead` units of other requests in front of this one.
     pub(crate) fn ask(&self, ahead: u64) -> AcquireInput {
         AcquireInput { ahead, permit: self.permit, ..self.acquire.input() }
     }
 
-    /// Status of its bucket without what it asks for, as one that lets the request pass.
+    /// Returns the bucket's status without this request's cost, with a `retry_after` of zero.
     pub(crate) fn status_before(&self, leading: &mut Leading<'_>, place: Place) -> Option<BucketStatus> {
         let look = AcquireInput { cost: 0, permit: None, ..self.ask(place.units) };
         let status = match leading.decide(&look, self.origin) {
@@ -62,18 +62,18 @@ impl<W: Waiter> Pending<W> {
 
         let Some(_) = self.permit else { return Some(status) };
 
-        // Its own permit is out already.
+        // The status already counts this request's permit.
         let remaining = status.remaining.saturating_add(self.acquire.cost).min(status.limit);
         let reset_after_ns = if remaining == status.limit { 0 } else { status.reset_after_ns };
         Some(BucketStatus { remaining, reset_after_ns, ..status })
     }
 
-    /// True if it only asks what the bucket has: it waits for no grant, and nobody waits behind it.
+    /// True if the request only reads the bucket's status. It needs no grant and blocks no other request.
     pub(crate) fn is_look(&self) -> bool {
         self.acquire.cost == 0
     }
 
-    /// True if a denied request waits for its turn, as the one in this `place`: it is patient enough, and there is room in the queue.
+    /// True if a denied request can queue at `place`: its maximum wait is long enough, and the queue has capacity.
     pub(crate) fn may_queue(&self, leading: &Leading<'_>, status: &BucketStatus, place: Place) -> bool {
         let Acquire { bucket, cost, patience_ns, .. } = self.acquire;
         if patience_ns == 0 || leading.now >= self.patient_until || place.requests >= MAX_QUEUED {
@@ -82,29 +82,30 @@ impl<W: Waiter> Pending<W> {
 
         let in_time = leading.now.plus(status.retry_after_ns) <= self.patient_until;
         match leading.state().algorithm(bucket.limit) {
-            // The bucket is the queue.
+            // A leaky bucket's capacity bounds its queue.
             Some(Algorithm::LeakyBucket(_)) => in_time && place.units.saturating_add(cost) <= status.limit,
-            // A permit comes back when its holder is done, which nobody can foretell.
+            // A permit may be released at any time, so waiting is always worthwhile.
             Some(Algorithm::Concurrency { .. }) => true,
             _ => in_time,
         }
     }
 
-    /// True if a denial would rest on `uncertain` units, which were taken and may still come back: then the request is decided again when
-    /// their outcome is known. Even if it does not fit then, it is told a shorter wait, for which its client may have the patience.
+    /// True if a denial would depend on `uncertain` units, which may still be refunded. The request is then decided
+    /// again once their outcome is known. Even if it is still denied, it may get a shorter `retry_after` that its
+    /// client accepts.
     pub(crate) fn is_contended(&self, uncertain: u64) -> bool {
-        // A reader of a bucket does not wait.
+        // A plain status read does not wait.
         let may_wait = self.acquire.cost > 0 || self.acquire.hold_wait_ns > 0;
         may_wait && uncertain > 0
     }
 
-    /// True if the request would fit if `uncertain` units came back, so that without their outcome it cannot be denied. Some of them may
-    /// have refilled by then, or the bucket may be in debt, so this is a question and not an answer.
+    /// True if the request might fit after a refund of `uncertain` units, so it cannot be denied yet. This is no
+    /// guarantee: some of the units may have refilled by then, or the bucket may be in debt.
     pub(crate) fn may_fit(&self, leading: &Leading<'_>, status: &BucketStatus, uncertain: u64) -> bool {
         match leading.state().algorithm(self.acquire.bucket.limit) {
-            // It passes whatever comes when all before it has drained.
+            // A leaky bucket admits any request once the earlier ones have drained.
             Some(Algorithm::LeakyBucket(_)) => true,
-            // A request that takes nothing asks for one unit.
+            // A zero-cost request checks for one unit.
             _ => self.acquire.cost.max(1) <= status.remaining.saturating_add(uncertain),
         }
     }
@@ -114,29 +115,29 @@ impl<W: Waiter> Pending<W> {
         self.hold_until.unwrap_or(ShardTime::MIN)
     }
 
-    /// Gives back the permit that was asked for on its behalf.
+    /// Releases the permit requested on its behalf.
     pub(crate) fn release_permit(&self, leading: &mut Leading<'_>) {
         if let Some(permit) = self.permit {
             leading.leader.release(self.acquire.bucket, permit);
         }
     }
 
-    /// True if it was asked for by this requester, who has departed.
+    /// True if the request belongs to the requester that has cancelled.
     pub(crate) fn is_of_departed(&self, departed: Requester) -> bool {
         self.waiter.requester() == departed && (self.waiter.is_remote() || self.waiter.is_gone())
     }
 
-    /// Notes that the asking node has told that it still waits.
+    /// Records a heartbeat from the requesting node.
     pub(crate) fn heard(&mut self) {
         self.silent_ticks = 0;
     }
 
-    /// Another tick has passed.
+    /// Counts a tick since the last heartbeat.
     pub(crate) fn tick(&mut self) {
         self.silent_ticks += 1;
     }
 
-    /// True if the asking node has sent no heartbeat for the request for too long: it has died, or has lost the request.
+    /// True if the request's heartbeats have timed out: its node has died or lost the request.
     pub(crate) fn is_unheard(&self) -> bool {
         self.waiter.is_remote() && self.silent_ticks > MAX_SILENT_TICKS
     }

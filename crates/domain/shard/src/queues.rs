@@ -1,30 +1,30 @@
-//! Requests that wait for their turn at a bucket, in order.
+//! Per-bucket FIFO queues of requests that wait for capacity.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tollgate_limiter::{BucketId, ShardTime};
 
-/// The most requests that wait for their turn at one bucket; one more is denied at once. Each of them counts among those under
-/// way in the shard, so that no bucket takes all the room.
+/// Maximum queue length per bucket. Further requests are denied immediately. Queued requests count toward the shard's
+/// in-flight limit, so this keeps one bucket from exhausting it.
 pub const MAX_QUEUED: usize = 1_024;
 
-/// The waiting requests of a shard.
+/// The queued requests of a shard.
 ///
-/// Nothing is charged while a request waits: its turn is a decision like any other. A bucket's requests pass in the order
-/// in which they came, and a bucket with a queue serves nobody past it.
+/// A request is not charged while it waits, and gets an ordinary decision at its turn. A bucket admits requests in
+/// arrival order, and no request bypasses its queue.
 #[derive(Debug)]
 pub(crate) struct Queues<W> {
     by_bucket: BTreeMap<BucketId, Queue<W>>,
-    /// When to look at a bucket again.
+    /// The next wake-up time of each queue.
     turns: BTreeSet<(ShardTime, BucketId)>,
-    /// Until when each request waits, with its number in its queue.
+    /// Each request's deadline, bucket and sequence number.
     ends: BTreeSet<(ShardTime, BucketId, i64)>,
 }
 
 #[derive(Debug)]
 struct Queue<W> {
     waiting: VecDeque<Waiting<W>>,
-    /// The sum of what they ask for.
+    /// Total requested units.
     units: u64,
     turn: ShardTime,
 }
@@ -38,33 +38,33 @@ impl<W> Queue<W> {
 /// A waiting request.
 #[derive(Debug)]
 struct Waiting<W> {
-    /// Its number in its queue, which rises from the head to the end.
+    /// Sequence number, ascending from the head of the queue to its tail.
     number: i64,
     units: u64,
     until: ShardTime,
     request: W,
 }
 
-/// A place in a bucket's queue.
+/// A position in a bucket's queue.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Place {
-    /// Units of those ahead.
+    /// Total units of the requests ahead.
     pub(crate) units: u64,
     /// Number of requests ahead.
     pub(crate) requests: usize,
 }
 
 impl Place {
-    /// The first.
+    /// The front of the queue.
     pub(crate) const HEAD: Self = Self { units: 0, requests: 0 };
 
-    /// The place behind a request of `units` in this one.
+    /// Returns this position moved back by one request of `units`.
     #[must_use]
     pub(crate) fn behind(self, units: u64) -> Self {
         self.behind_all(Self { units, requests: 1 })
     }
 
-    /// The place behind all that `others` counts, which come after those ahead of this one.
+    /// Returns this position moved back by the requests and units in `others`.
     #[must_use]
     pub(crate) fn behind_all(self, others: Self) -> Self {
         Self { units: self.units.saturating_add(others.units), requests: self.requests + others.requests }
@@ -76,9 +76,9 @@ impl Place {
 pub(crate) struct Turn<W> {
     /// The bucket.
     pub(crate) bucket: BucketId,
-    /// Units that it asks for.
+    /// Requested units.
     pub(crate) units: u64,
-    /// Until when it waits.
+    /// Deadline of the wait.
     pub(crate) until: ShardTime,
     /// The request.
     pub(crate) request: W,
@@ -91,13 +91,13 @@ impl<W> Default for Queues<W> {
 }
 
 impl<W> Queues<W> {
-    /// The place of whoever comes next to a bucket.
+    /// Returns the position that a new request would get in a bucket's queue.
     pub(crate) fn next_place(&self, bucket: BucketId) -> Place {
         let queue = self.by_bucket.get(&bucket);
         queue.map_or(Place::HEAD, |queue| Place { units: queue.units, requests: queue.waiting.len() })
     }
 
-    /// Puts a request at the end of its bucket's queue; `turn` is when the bucket is to be looked at if nobody waits there yet.
+    /// Appends a request to its bucket's queue. If the queue was empty, it wakes at `turn`.
     pub(crate) fn join(&mut self, entry: Turn<W>, turn: ShardTime) {
         let Turn { bucket, units, until, request } = entry;
         let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
@@ -108,7 +108,7 @@ impl<W> Queues<W> {
         self.ends.insert((until, bucket, number));
     }
 
-    /// Puts back a request whose turn was too early; the bucket is looked at again at `turn`.
+    /// Puts a request that cannot pass yet back at the head of its queue, which then wakes at `turn`.
     pub(crate) fn rejoin(&mut self, entry: Turn<W>, turn: ShardTime) {
         let Turn { bucket, units, until, request } = entry;
         let queue = self.by_bucket.entry(bucket).or_insert_with(|| Queue::empty(turn));
@@ -121,7 +121,7 @@ impl<W> Queues<W> {
         self.ends.insert((until, bucket, number));
     }
 
-    /// Has a bucket looked at now, because it may have room again.
+    /// Wakes a bucket's queue now, because the bucket may have capacity again.
     pub(crate) fn wake(&mut self, bucket: BucketId, now: ShardTime) {
         if let Some(queue) = self.by_bucket.get_mut(&bucket) {
             self.turns.remove(&(queue.turn, bucket));
@@ -130,40 +130,40 @@ impl<W> Queues<W> {
         }
     }
 
-    /// Has every bucket looked at now: the limits have changed.
+    /// Wakes all queues now, after the limits have changed.
     pub(crate) fn wake_all(&mut self, now: ShardTime) {
         let buckets: Vec<_> = self.by_bucket.keys().copied().collect();
         buckets.into_iter().for_each(|bucket| self.wake(bucket, now));
     }
 
-    /// All that wait, bucket by bucket, each in its order.
+    /// Returns all requests, by bucket and in queue order.
     pub(crate) fn into_requests(self) -> impl Iterator<Item = W> {
         self.by_bucket.into_values().flat_map(|queue| queue.waiting).map(|waiting| waiting.request)
     }
 
-    /// When the next bucket is to be looked at, or the next request has waited as long as it may.
+    /// Returns the earliest wake-up time or request deadline.
     pub(crate) fn next_turn(&self) -> Option<ShardTime> {
         let turn = self.turns.first().map(|(turn, ..)| *turn);
         let end = self.ends.first().map(|(until, ..)| *until);
         turn.into_iter().chain(end).min()
     }
 
-    /// Takes a request that has waited as long as it may at `now`, wherever it stands in its queue.
+    /// Takes a request that has reached its deadline at `now`, from any queue position.
     pub(crate) fn take_ended(&mut self, now: ShardTime) -> Option<Turn<W>> {
         let (_, bucket, number) = self.ends.first().copied().filter(|(until, ..)| *until <= now)?;
-        let queue = self.by_bucket.get(&bucket).expect("every end belongs to a queue");
+        let queue = self.by_bucket.get(&bucket).expect("every deadline belongs to a queue");
         let place = queue.waiting.binary_search_by_key(&number, |waiting| waiting.number);
-        Some(self.take(bucket, place.expect("every end belongs to a request")))
+        Some(self.take(bucket, place.expect("every deadline belongs to a request")))
     }
 
-    /// Takes those of a bucket's queue that do not wait any more, wherever they stand in it.
+    /// Takes a bucket's cancelled requests, from any queue position.
     pub(crate) fn take_departed(&mut self, bucket: BucketId, has_departed: impl Fn(&W) -> bool) -> Vec<W> {
         let queue = self.by_bucket.get(&bucket);
         let waiting = queue.into_iter().flat_map(|queue| queue.waiting.iter().enumerate());
         let places: Vec<usize> =
             waiting.filter(|(_, waiting)| has_departed(&waiting.request)).map(|(place, _)| place).collect();
 
-        // From the end, so that the places of the others stay.
+        // Remove from the back, so that the remaining indexes stay valid.
         places.into_iter().rev().map(|place| self.take(bucket, place).request).collect()
     }
 
@@ -172,12 +172,12 @@ impl<W> Queues<W> {
         self.by_bucket.values().map(|queue| queue.waiting.len()).max().unwrap_or(0)
     }
 
-    /// Buckets at which somebody waits.
+    /// Buckets that have a queue.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = BucketId> + '_ {
         self.by_bucket.keys().copied()
     }
 
-    /// All that wait at a bucket, in their order.
+    /// A bucket's queued requests, in order.
     pub(crate) fn requests_mut(&mut self, bucket: BucketId) -> impl Iterator<Item = &mut W> {
         let queue = self.by_bucket.get_mut(&bucket);
         queue.into_iter().flat_map(|queue| queue.waiting.iter_mut().map(|waiting| &mut waiting.request))
@@ -190,8 +190,8 @@ impl<W> Queues<W> {
     }
 
     fn take(&mut self, bucket: BucketId, place: usize) -> Turn<W> {
-        let queue = self.by_bucket.get_mut(&bucket).expect("somebody waits there");
-        let taken = queue.waiting.remove(place).expect("somebody has this place");
+        let queue = self.by_bucket.get_mut(&bucket).expect("the bucket has a queue");
+        let taken = queue.waiting.remove(place).expect("the position is within the queue");
         queue.units = queue.units.saturating_sub(taken.units);
         if queue.waiting.is_empty() {
             self.turns.remove(&(queue.turn, bucket));

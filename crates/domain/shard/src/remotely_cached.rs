@@ -1,23 +1,22 @@
-//! Denials that other nodes have cached, so that they can be invalidated when something comes back.
+//! Tracks the denials that other nodes have cached, so that a refund can invalidate them.
 
 use std::collections::BTreeMap;
 
 use tollgate_limiter::{BucketId, ShardTime};
 
-/// The most buckets of one shard that are kept in mind. While there are more, other nodes are told of every bucket to which something comes
-/// back.
+/// Maximum number of tracked buckets per shard. On overflow, every refund sends an invalidation.
 const MAX_DENIED: usize = 16_384;
 
 /// Buckets of which other nodes may have cached a denial, with its expiry.
 #[derive(Debug, Default)]
 pub(crate) struct RemotelyCachedDenials {
     until: BTreeMap<BucketId, ShardTime>,
-    /// Until when a bucket may be denied that is not kept in mind.
+    /// Latest expiry of any untracked denial.
     others_until: Option<ShardTime>,
 }
 
 impl RemotelyCachedDenials {
-    /// A node elsewhere was told that a bucket denies until `until`.
+    /// Records that another node received a denial that is valid until `until`.
     pub(crate) fn note(&mut self, bucket: BucketId, until: ShardTime) {
         if self.until.len() < MAX_DENIED || self.until.contains_key(&bucket) {
             let latest = self.until.entry(bucket).or_insert(until);
@@ -27,13 +26,13 @@ impl RemotelyCachedDenials {
         }
     }
 
-    /// Something came back to a bucket; whether a node elsewhere has to hear of it.
+    /// Records that a bucket regained units. Returns whether other nodes need an invalidation.
     pub(crate) fn came_back(&mut self, bucket: BucketId, now: ShardTime) -> bool {
         let is_noted = self.until.remove(&bucket).is_some_and(|until| until > now);
         is_noted || self.others_until.is_some_and(|until| until > now)
     }
 
-    /// Forgets what no node remembers any more.
+    /// Removes expired denials.
     pub(crate) fn forget(&mut self, now: ShardTime) {
         self.until.retain(|_, until| *until > now);
     }

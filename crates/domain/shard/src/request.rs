@@ -1,4 +1,4 @@
-//! Requests to the leader of a shard and its responses, here and as they travel between nodes.
+//! The requests and responses of a shard's leader, used both locally and between nodes.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,14 +11,14 @@ use tollgate_limiter::{
 /// A request to the leader of a shard.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub enum ShardRequest {
-    /// Take units of a bucket: [`ShardResponse::Acquired`].
+    /// Acquire units from a bucket: [`ShardResponse::Acquired`].
     Acquire(Acquire),
-    /// The requester of units of a bucket waits no longer. Not answered.
+    /// Cancel the requester's waiting acquire. It has no response.
     Departed(BucketId, Requester),
-    /// The sender's request of the same number still waits at a bucket. Answered as that request, that nobody leads the shard here, if it
-    /// does not wait here, because it or its answer was lost.
+    /// A heartbeat for the sender's waiting request with the same number. If that request is not waiting here, because
+    /// it or its response was lost, the leader responds to it with `Unavailable`.
     StillWaits(BucketId),
-    /// Give back what was taken a moment ago for a request that another limit denied, or that nobody waits for. Not answered.
+    /// Refund the units just acquired for a request that was cancelled or denied by another limit. It has no response.
     GiveBack(Receipt),
     /// Refund an expiring hold or a held permit. It has no response.
     Release(HoldId),
@@ -26,10 +26,11 @@ pub enum ShardRequest {
     Confirm(HoldId),
     /// Settle one bucket's part of a reservation: [`ShardResponse::Settled`].
     Settle(Settlement),
-    /// Take back a permit that was given a moment ago for a request that another limit denied, and end its hold:
-    /// [`ShardResponse::Done`]. Unlike other units it is not lost with its leadership, so this is asked until a leader has committed it.
+    /// Release the permit just acquired for a request that another limit denied, and end its hold:
+    /// [`ShardResponse::Done`]. Unlike other units, a permit outlives the leadership, so the sender retries until a
+    /// leader commits the release.
     Return(Receipt, Option<HoldId>),
-    /// Make a bucket whole, once for each request, which the number tells apart: [`ShardResponse::Done`].
+    /// Refill a bucket completely, once per request id: [`ShardResponse::Done`].
     Reset(BucketId, u128),
     /// An [`ShardRequest::Acquire`] for an inline limit or a tenant. Version 0.2.0 cannot decode it.
     AcquireFrom(Acquire, AcquireOrigin),
@@ -49,7 +50,7 @@ pub enum ShardRequest {
 pub enum ShardResponse {
     /// The decision on a request for units.
     Acquired(Answer),
-    /// True if the units were still held that were to be spent for good.
+    /// True if the hold was still open when the confirmation arrived.
     Confirmed(bool),
     /// The settlement, once it is committed.
     Settled(Result<Settled, SettleFailure>),
@@ -58,7 +59,7 @@ pub enum ShardResponse {
 }
 
 impl ShardRequest {
-    /// The bucket from which units are asked for.
+    /// Returns the target bucket if this is an acquire.
     pub fn acquired(&self) -> Option<BucketId> {
         match self {
             Self::Acquire(acquire) | Self::AcquireFrom(acquire, _) | Self::AcquirePart(acquire, ..) => {
@@ -78,8 +79,8 @@ impl ShardRequest {
         }
     }
 
-    /// The response where no leader has processed the request, with the answer for one that asks for units; `None` for a request that is
-    /// not answered.
+    /// Returns the response for a request that no leader processed, using `answer` for an acquire. Returns `None` if
+    /// the request has no response.
     pub fn unprocessed(&self, answer: Answer) -> Option<ShardResponse> {
         match self {
             Self::Acquire(_) | Self::AcquirePart(..) | Self::AcquireFrom(..) | Self::StillWaits(_) => {
@@ -122,28 +123,28 @@ response!(Done, Result<(), Unavailable>);
 pub struct Acquire {
     /// The bucket.
     pub bucket: BucketId,
-    /// Units; 0 looks without taking.
+    /// Requested units. A cost of 0 only reads the bucket's status.
     pub cost: u64,
     /// Guarantee of the limit across crashes.
     pub consistency: Consistency,
-    /// Longest time in the queue, in nanoseconds.
+    /// Maximum time in the queue, in nanoseconds.
     pub patience_ns: i64,
-    /// Version of the limits that the request was matched with. A shard that does not count by it yet does not decide.
+    /// The limits version that the request was matched against. A shard with stale limits delays the decision.
     pub version: u64,
-    /// The request meets other limits, too: what is taken may be given back in a moment.
+    /// The request also matches other limits, so its units may be refunded shortly.
     pub is_part: bool,
-    /// Hold under which the units are taken until it is confirmed; `None` to spend them at once.
+    /// The id under which to hold the units until confirmation; `None` spends them immediately.
     pub hold: Option<HoldId>,
-    /// Longest wait for the outcome of holds that a denial would rest on, in nanoseconds. 0 where it must not wait,
-    /// because it holds units of other buckets itself: then it is answered with [`Outcome::Contended`].
+    /// Maximum wait for open holds that a denial depends on, in nanoseconds. It is 0 if the request holds units of
+    /// other buckets and must not wait. Such a request gets [`Outcome::Contended`].
     pub hold_wait_ns: i64,
-    /// Lifetime of the reservation, in nanoseconds: no permit of it is out for longer. `None` for as long as the limit says.
+    /// Lifetime of the reservation, in nanoseconds, which also bounds its permits. `None` uses the limit's setting.
     pub ttl_ns: Option<i64>,
-    /// Names the permit, so that it can be given back if its answer is lost; 0 if it asks for none.
+    /// Identifies the permit, so that it can be released if the response is lost; 0 if no permit is requested.
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
-    /// Longest time in which the units may be used, in nanoseconds; 0 unless they are a slice.
+    /// Maximum time within which the units may be used, in nanoseconds; 0 unless they are a slice.
     pub usable_ns: i64,
 }
 
@@ -160,24 +161,24 @@ impl Acquire {
 pub struct Answer {
     /// The decision.
     pub outcome: Outcome,
-    /// Decided without the group.
+    /// True if the shard's Raft group did not make the decision.
     pub degraded: bool,
     /// The shard's time of the decision.
     pub at: ShardTime,
-    /// Hold of the units that were taken; `None` where they are spent for good.
+    /// The hold on the acquired units; `None` if they are spent outright.
     pub held: Option<Held>,
 }
 
-/// A hold of the units that an answer gives.
+/// The hold on a response's units.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Held {
     /// Identity of the hold.
     pub id: HoldId,
-    /// Number of the node whose leader holds them. Only there the hold can be confirmed or released, even while that hands its shard over.
+    /// The node that holds the units. Only that node can confirm or release the hold, even during a handover.
     pub holder: u64,
     /// Its units are refunded unless it is confirmed in time.
     pub expires: bool,
-    /// Status of the bucket before, and again if the hold is released. `None` where that could not be told.
+    /// The bucket's status before the hold, which a release restores; `None` if unknown.
     pub before: Option<BucketStatus>,
 }
 
@@ -193,16 +194,16 @@ impl Held {
 }
 
 impl Answer {
-    /// The shard has no leader here.
+    /// This node does not lead the shard.
     pub const UNAVAILABLE: Self = Self::undecided(Outcome::Unavailable);
 
-    /// No answer came in time.
+    /// No response arrived in time.
     pub const UNKNOWN: Self = Self::undecided(Outcome::Unknown);
 
-    /// Too much is under way already.
+    /// Too many requests are in flight.
     pub const OVERLOADED: Self = Self::undecided(Outcome::Overloaded);
 
-    /// Decided by the shard's group at this time, with nothing held.
+    /// Creates a regular decision at shard time `at`, without a hold.
     pub const fn decided(outcome: Outcome, at: ShardTime) -> Self {
         Self { outcome, degraded: false, at, held: None }
     }
@@ -211,7 +212,7 @@ impl Answer {
         Self { outcome, degraded: true, at: ShardTime::MIN, held: None }
     }
 
-    /// True if the request was decided, so that nothing else may have been taken for it.
+    /// True if the request was decided, so it has acquired nothing beyond this response.
     pub fn is_decision(&self) -> bool {
         match self.outcome {
             Outcome::Admitted(..) | Outcome::Denied(_) | Outcome::Contended(_) | Outcome::Refused(_) => true,
@@ -219,13 +220,13 @@ impl Answer {
         }
     }
 
-    /// Request that gives back all that it gave; `None` where it gave nothing.
+    /// Returns the request that refunds the acquired units, if any.
     pub fn undo(&self) -> Option<ShardRequest> {
         let receipt = self.receipt()?;
         Some(self.held.map_or(ShardRequest::GiveBack(receipt), |held| held.release(receipt)))
     }
 
-    /// The proof of what it gave; `None` where it gave nothing.
+    /// Returns the receipt for the acquired units, if any.
     pub fn receipt(&self) -> Option<Receipt> {
         match self.outcome {
             Outcome::Admitted(_, receipt) => receipt.filter(|receipt| receipt.units > 0),
@@ -239,7 +240,7 @@ impl Answer {
         }
     }
 
-    /// The same status, but no.
+    /// Converts an admission into a denial with the same status.
     pub fn denied(self) -> Self {
         match self.outcome {
             Outcome::Admitted(status, _) => Self { outcome: Outcome::Denied(status), ..self },
@@ -257,33 +258,34 @@ impl Answer {
 /// The outcome of an [`Acquire`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub enum Outcome {
-    /// With the proof of what was taken; `None` when nothing was, because the limit lets all pass that cannot be decided.
+    /// Admitted, with a receipt. The receipt is `None` if `on_unavailable` admitted the request without charging the
+    /// bucket.
     Admitted(BucketStatus, Option<Receipt>),
-    /// Final: it would not fit if everything came back that is only held.
+    /// A final denial: the request would not fit even if all holds were refunded.
     Denied(BucketStatus),
-    /// It does not fit now, and might if what is held for other requests came back. Nothing was taken.
+    /// The request does not fit now, but might if other requests' holds are refunded. Nothing was charged.
     Contended(BucketStatus),
-    /// It cannot be decided.
+    /// The limiter rejected the request as impossible to decide.
     Refused(Refusal),
-    /// The shard has no leader here, and nothing was taken: to be asked elsewhere.
+    /// This node does not lead the shard. Nothing was charged, so the router can retry elsewhere.
     Unavailable,
-    /// The node that leads the shard did not answer in time. It may have taken the units, so it is not asked again.
+    /// The leader did not respond in time. It may have charged the units, so the request is not retried.
     Unknown,
-    /// The shard's group committed no grant for it in time; nothing was taken.
+    /// The shard did not commit a grant in time. Nothing was charged.
     Overdue,
-    /// Too much is under way already; nothing was taken.
+    /// Too many requests are in flight. Nothing was charged.
     Overloaded,
 }
 
-/// The shard has no leader here that could answer, or loses it just now.
+/// This node does not lead the shard, or is losing the leadership.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
-#[error("the shard has no leader that could answer")]
+#[error("no shard leader is available")]
 pub struct Unavailable;
 
-/// Why a settlement was not done.
+/// Why a settlement failed.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum SettleFailure {
-    /// It was done before, or comes too late.
+    /// The reservation is already settled or has expired.
     #[error(transparent)]
     Refused(#[from] SettleError),
     /// No leader could commit it.
@@ -291,12 +293,12 @@ pub enum SettleFailure {
     Unavailable(#[from] Unavailable),
 }
 
-/// The answer to a request to settle, where a settlement was done: what it did, if this request did it.
+/// Returns the recorded result if `request` made the settlement, and `AlreadySettled` otherwise.
 pub(crate) fn settled_by(request: u128, record: SettlementRecord) -> Result<Settled, SettleFailure> {
     if record.request == request { Ok(record.settled) } else { Err(SettleError::AlreadySettled(record).into()) }
 }
 
-/// Identity of whoever waits for a response.
+/// Identifies the caller that waits for a response.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Requester {
     /// A task of the leader's node.
@@ -310,17 +312,18 @@ pub enum Requester {
     },
 }
 
-/// A request with the way back of its response.
+/// A request and the destination of its response.
 #[derive(Debug)]
 pub struct ShardCall<W> {
     /// The request.
     pub request: ShardRequest,
-    /// `None` where nobody waits for a response.
+    /// `None` if the caller expects no response.
     pub waiter: Option<W>,
 }
 
 impl<W> ShardCall<W> {
-    /// The response where no leader has processed the request, with the answer for one that asks for units; `None` where nobody waits.
+    /// Returns the waiter and response for a request that no leader processed, using `answer` for an acquire. Returns
+    /// `None` if no response is expected.
     pub fn unprocessed(self, answer: Answer) -> Option<(W, ShardResponse)> {
         Some((self.waiter?, self.request.unprocessed(answer)?))
     }

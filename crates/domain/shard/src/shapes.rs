@@ -1,14 +1,16 @@
-//! The commands by which a shard follows the cluster's limits, and its calendars follow the wall clock.
+//! Builds the commands that apply limit changes to a shard and align its calendar windows with the wall clock.
 
 use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp, State};
 
 use crate::leading::{Context, Leading};
 
-/// Up to so many limits, an entry lists all of them. That takes 4 KB, and a release without the extensions of the encoding reads it.
+/// Up to this many limits, an entry lists them all. That takes 4 KB, and releases without encoding extensions can read
+/// it.
 const MAX_LISTED: usize = 64;
 
 impl<'a> Leading<'a> {
-    /// The command that has the shard count by the newest limits; `None` if it has to wait, for less than the horizon's `lead_ns`.
+    /// Returns the command that applies the latest limits, or `None` if it must wait (less than the horizon's
+    /// `lead_ns`).
     pub(crate) fn follow_limits(&mut self, stamp: Stamp, lead_ns: i64) -> Option<Command> {
         let Context { state, limits, agreement, .. } = *self.context;
         let may_amend = agreement.has_extensions && limits.len() > MAX_LISTED;
@@ -27,14 +29,15 @@ impl<'a> Leading<'a> {
         Some(self.leader.amend(state, stamp, limits.version(), shapes, removed))
     }
 
-    /// The limits whose calendars differ from the wall clock, corrected. What was spent counts on in the corrected window.
+    /// Returns corrections for the limits whose calendars differ from the wall clock. Usage carries over to the
+    /// corrected window.
     pub(crate) fn corrected_calendars(&self) -> Vec<LimitSpec> {
         let (state, shape) = (self.state(), self.shaper());
         let shapes = state.calendar_limits().map(|(id, algorithm)| shape(id, algorithm));
         shapes.filter(|shape| !state.counts_by(shape)).collect()
     }
 
-    /// A function that gives a limit as this shard is to count it.
+    /// Returns a function that builds the specification that this shard enforces for a limit.
     fn shaper(&self) -> impl Fn(LimitId, Algorithm) -> LimitSpec + use<'a> {
         let (Context { state, clocks, agreement, .. }, now) = (*self.context, self.now);
 
@@ -42,7 +45,7 @@ impl<'a> Leading<'a> {
         let lead_ns = agreement.wall_lead_ns.filter(|_| agreement.has_extensions && !state.has_deposed(now));
         let wall_ns = lead_ns.map(|lead_ns| clocks.mono_ns.saturating_add(lead_ns));
 
-        // While a node is down, a new calendar begins with what the shard knows of its clock.
+        // While a node is down, a new calendar reuses the shard's existing clock correction.
         let known_ns = wall_ns.or_else(|| corrected_wall_ns(state, now));
         move |id, algorithm| {
             let Algorithm::FixedWindow(quota, Some(calendar)) = algorithm else { return LimitSpec::new(id, algorithm) };
@@ -53,7 +56,7 @@ impl<'a> Leading<'a> {
     }
 }
 
-/// The Unix time, in nanoseconds, by one of the shard's calendars that was corrected.
+/// Returns the Unix time in nanoseconds, according to any corrected calendar of the shard.
 fn corrected_wall_ns(state: &State, now: ShardTime) -> Option<i64> {
     state.calendar_limits().find_map(|(_, algorithm)| match algorithm {
         Algorithm::FixedWindow(_, Some(calendar)) => calendar.corrected_wall_ns(now),

@@ -1,4 +1,4 @@
-//! A shard that is replicated nowhere, so that whatever it proposes is committed at once.
+//! An unreplicated shard, which commits each proposal immediately.
 
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, BucketId, BucketStatus, ClockReading, Command, Consistency, LeaderOptions, Limits,
@@ -11,13 +11,13 @@ use crate::request::{Acquire, Answer, Outcome, Requester, ShardCall, ShardReques
 use crate::step::{Effect, Input, ShardOptions};
 use crate::waiter::Waiter;
 
-/// Deadline of a request that waits for a grant, in nanoseconds. Commits take no time, so none waits so long.
+/// Deadline of a request that waits for a grant, in nanoseconds. Commits are instant, so it is never reached.
 const DEADLINE_NS: i64 = 100_000_000;
 
-/// The most commits that one input leads to. One or two are enough for every algorithm.
+/// Maximum number of commits per input. Every algorithm needs only one or two.
 const MOST_COMMITS: usize = 8;
 
-/// A shard with its state and its leader, for who decides alone: a node that hears no quorum, or a replay.
+/// A standalone shard with its own state and leader, for the local fallback and for replays.
 #[derive(Debug)]
 pub struct SoloShard {
     state: State,
@@ -26,7 +26,7 @@ pub struct SoloShard {
     in_flight: Option<Command>,
 }
 
-/// The place of a request among those that are decided together.
+/// A request's index in its batch.
 #[derive(Clone, Copy, Debug)]
 struct Place(usize);
 
@@ -47,11 +47,11 @@ impl SoloShard {
         let shard = Shard::new(options, &state, clocks);
         let mut shard = Self { state, shard, in_flight: None };
         shard.step(limits, clocks, Input::CaughtUp(None), &mut []);
-        debug_assert!(shard.shard.is_leading(), "nobody else could lead it");
+        debug_assert!(shard.shard.is_leading(), "an unreplicated shard must lead immediately");
         shard
     }
 
-    /// Decides requests, all of them at one instant; the answers are in their order. They cannot wait for their turn.
+    /// Decides requests at a single timestamp, and returns the responses in order. Requests cannot queue.
     pub fn acquire(
         &mut self,
         limits: &Limits,
@@ -76,13 +76,13 @@ impl SoloShard {
 
         let calls: Vec<_> = requests.into_iter().enumerate().map(call).collect();
 
-        // Without replication each step ends with its answers; a request that has none was not decided.
+        // Without replication, every decided request gets its response within the step.
         let mut answers = vec![Answer::UNAVAILABLE; calls.len()];
         self.step(limits, clocks, Input::Requests(calls), &mut answers);
         answers
     }
 
-    /// Status of a bucket, whose limit may come with a request of this algorithm; `None` where there is no such limit.
+    /// Returns a bucket's status, or `None` if its limit is unknown. Pass the algorithm for an inline limit.
     pub fn status(
         &mut self,
         limits: &Limits,
@@ -98,19 +98,19 @@ impl SoloShard {
         }
     }
 
-    /// Gives back what was taken.
+    /// Refunds the units of these receipts.
     pub fn give_back(&mut self, limits: &Limits, clocks: ClockReading, receipts: impl IntoIterator<Item = Receipt>) {
         let call = |receipt| ShardCall { request: ShardRequest::GiveBack(receipt), waiter: None };
         self.step(limits, clocks, Input::Requests(receipts.into_iter().map(call).collect()), &mut []);
     }
 
-    /// Looks after the shard, to be called at intervals: forgets buckets that are whole.
+    /// Evicts full buckets. Call it periodically.
     pub fn tick(&mut self, limits: &Limits, clocks: ClockReading) {
         self.step(limits, clocks, Input::Tick, &mut []);
     }
 
-    /// Takes an input, and commits what it leads to. What would be left after so many commits concerns nobody who waits, and is committed
-    /// with the next input.
+    /// Processes an input and commits the resulting proposals. A proposal beyond `MOST_COMMITS` affects no waiting
+    /// request, and commits with the next input.
     fn step(&mut self, limits: &Limits, clocks: ClockReading, input: Input<Place>, answers: &mut [Answer]) {
         self.take(limits, clocks, input, answers);
         for _ in 0..MOST_COMMITS {
@@ -127,9 +127,9 @@ impl SoloShard {
             match effect {
                 Effect::Reply(Place(place), ShardResponse::Acquired(answer)) => answers[place] = answer,
                 Effect::Propose(command) => self.in_flight = Some(command),
-                Effect::Stop(reason) => panic!("nobody else leads a shard that is replicated nowhere: {reason}"),
+                Effect::Stop(reason) => panic!("an unreplicated shard lost its leadership: {reason}"),
 
-                // Nobody waits for a turn, and there are no other nodes.
+                // No request queues, and there are no other nodes.
                 Effect::Reply(..)
                 | Effect::AskReplicas { .. }
                 | Effect::WakeAfter(_)
@@ -146,7 +146,7 @@ impl SoloShard {
 pub struct SoloAcquire {
     /// The bucket.
     pub bucket: BucketId,
-    /// Units; 0 looks without taking.
+    /// Requested units. A cost of 0 only reads the bucket's status.
     pub cost: u64,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,

@@ -7,7 +7,7 @@ use crate::request::{ShardCall, ShardResponse};
 /// Settings of a shard's leader.
 #[derive(Clone, Debug)]
 pub struct ShardOptions {
-    /// Number of the node.
+    /// This node's id.
     pub node: u64,
     /// Settings of the decisions.
     pub leader: LeaderOptions,
@@ -18,9 +18,9 @@ pub struct ShardOptions {
 /// Inputs of a shard.
 #[derive(Debug)]
 pub enum Input<W> {
-    /// All that earlier leaderships committed is applied here; with the arrival of their last stamp.
+    /// All entries committed by earlier leaders are applied. Carries the arrival of their last stamp.
     CaughtUp(Option<ArrivalWitness>),
-    /// The reports that [`Effect::AskReplicas`] asked for.
+    /// The result of [`Effect::AskReplicas`].
     Recovered(RecoveredTime),
     /// Requests, in their order.
     Requests(Vec<ShardCall<W>>),
@@ -28,38 +28,39 @@ pub enum Input<W> {
     Decided,
     /// The proposal is committed and applied.
     Committed(Applied),
-    /// The time of an [`Effect::WakeAfter`] has come.
+    /// The timer set by [`Effect::WakeAfter`] has fired.
     Wake,
     /// Another second has passed.
     Tick,
-    /// The limits or the node's right to count by them have changed.
+    /// The limits or the node's lease have changed.
     LimitsChanged,
-    /// The leadership is to end without a loss.
+    /// End the leadership without losing units.
     HandOver,
 }
 
 /// Effects that a driver carries out, in this order, after [`Shard::step`](crate::Shard::step) has returned.
 #[derive(Debug)]
 pub enum Effect<W> {
-    /// Send a response. What an answer gave to a waiter that has gone is to be given back: [`Answer::undo`](crate::Answer::undo).
+    /// Send a response. If the waiter is gone, the driver must refund the units with
+    /// [`Answer::undo`](crate::Answer::undo).
     Reply(W, ShardResponse),
     /// Propose a command to the group: [`Input::Committed`].
     Propose(Command),
-    /// Ask the other replicas how much time has passed since this stamp: [`Input::Recovered`]. Where `is_witnessed`, time was seen to pass
-    /// here, and they are asked once.
+    /// Query the other replicas for the time elapsed since this stamp: [`Input::Recovered`]. If `is_witnessed`, make
+    /// only one attempt.
     AskReplicas {
         /// The last stamp.
         stamp: Stamp,
-        /// True if this node saw time pass since.
+        /// True if this node observed time passing since the stamp.
         is_witnessed: bool,
     },
-    /// Send [`Input::Wake`] after so many nanoseconds, in place of any that was asked for before.
+    /// Send [`Input::Wake`] after this many nanoseconds, replacing any earlier timer.
     WakeAfter(i64),
-    /// Have the other nodes drop their cached denials of a bucket: units may have come back to it.
+    /// Invalidate other nodes' cached denials of a bucket that may have regained units.
     InvalidateDenials(BucketId),
     /// Report a milestone.
     Report(Milestone),
-    /// The leadership has ended without a loss: another node may lead.
+    /// The leadership has ended without losing units, and another node may take over.
     HandedOver,
     /// The leadership is over, for this reason.
     Stop(&'static str),
@@ -70,11 +71,11 @@ pub enum Effect<W> {
 pub enum Milestone {
     /// The leadership begins without knowing how much time has passed since the last stamp: the clock stays late by that much.
     ClockLate,
-    /// Calendars were set by the wall clock, so denials may end at another time than was told.
+    /// Calendars were aligned with the wall clock, so the `retry_after` of earlier denials may be wrong.
     CalendarsCorrected,
     /// The leadership with this number has begun.
     TookOver(u64),
-    /// A proposal is committed, after so many nanoseconds.
+    /// A proposal has committed, with its latency in nanoseconds.
     Committed(i64),
     /// Nothing is in flight any more, and the first command of the handover is about to be proposed.
     HandingOver,
@@ -85,10 +86,10 @@ pub enum Milestone {
 /// Reports of the other replicas on the time since a stamp.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecoveredTime {
-    /// One saw the clock run, and this is what it shows.
+    /// The current shard time, according to a replica that observed the elapsed time.
     Seen(ShardTime),
-    /// No replica did.
+    /// No replica observed the elapsed time.
     NoWitness,
-    /// Some have not answered, and of the others none did.
+    /// Some replicas did not respond, and none of the others observed the elapsed time.
     Unknown,
 }

@@ -1,7 +1,7 @@
-//! Scripts of whole leaderships: what a shard is told, and what it does.
+//! Golden tests that script a shard's inputs and record its effects over a whole leadership.
 //!
-//! Each file of `tests/scripts` is one claim. After a change, `UPDATE_GOLDENFILES=1 cargo test -p tollgate-shard` writes what the shard does
-//! now, to be read as a diff.
+//! Each file in `tests/scripts` tests one behavior. After a change, regenerate them with `UPDATE_GOLDENFILES=1 cargo
+//! test -p tollgate-shard` and review the diff.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -379,7 +379,7 @@ impl Runner for Script {
                 Ok(String::new())
             }
 
-            // The machine starts anew: what its monotonic clock showed before says nothing.
+            // A reboot invalidates earlier readings of the monotonic clock.
             "reboot" => {
                 self.clocks = ClockReading { mono_ns: 0, boot: self.clocks.boot + 1, ..self.clocks };
                 Ok(String::new())

@@ -1,13 +1,13 @@
-//! Waiters for responses of a shard.
+//! The interface to callers that wait for a shard's response.
 
 use crate::request::Requester;
 
-/// The way back of a response, opaque to the shard.
+/// The destination of a response, opaque to the shard.
 pub trait Waiter {
-    /// Identity of whoever waits.
+    /// Identifies the waiting caller.
     fn requester(&self) -> Requester;
 
-    /// True if nobody waits for the response any more. Always false for a waiter on another node that can be reached.
+    /// True if the caller has stopped waiting. Always false for a waiter on a reachable remote node.
     fn is_gone(&self) -> bool;
 
     /// True for a waiter on another node, which caches denials, and whose holds expire.

@@ -1,4 +1,4 @@
-//! Requests for units that are not answered yet.
+//! Tracks all acquire requests that wait in a shard.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +10,13 @@ use crate::request::Requester;
 use crate::waiter::Waiter;
 use tollgate_limiter::{BucketId, Planted, ShardTime};
 
-/// The sums of awaited grants are compared with their requests where there are at most so many, in builds with assertions.
+/// Debug builds verify the totals of awaited grants for up to this many requests.
 const MAX_COMPARED: usize = 64;
 
 /// The requests of a shard that wait: for a grant, for their turn, or for the outcome of holds.
 #[derive(Debug)]
 pub(crate) struct WaitingRequests<W> {
-    /// Those that wait for a grant, in the order in which they came.
+    /// Requests that wait for a grant, in arrival order.
     for_grant: Vec<Pending<W>>,
     /// The sums of `for_grant`, by bucket.
     pub(crate) grants: AwaitedGrants,
@@ -36,8 +36,7 @@ impl<W> Default for WaitingRequests<W> {
 }
 
 impl<W: Waiter> WaitingRequests<W> {
-    /// The place of a request that comes to its bucket: behind those that wait for their turn, for their grant, or for the outcome of
-    /// holds.
+    /// Returns a new request's position, behind all requests that wait at its bucket for a turn, a grant or holds.
     pub(crate) fn next_place(&self, pending: &Pending<W>) -> Place {
         let bucket = pending.acquire.bucket;
         let queued = self.queues.next_place(bucket);
@@ -47,7 +46,7 @@ impl<W: Waiter> WaitingRequests<W> {
         self.grants.place_of(pending).behind_all(queued).behind_all(self.for_holds.next_place(bucket))
     }
 
-    /// Units that are to be held once their grant commits, and those asked for by whoever waits for the outcome of holds.
+    /// Units that will be held once their grant commits, plus the units requested by hold waiters.
     pub(crate) fn uncertain_units(&self, bucket: BucketId) -> u64 {
         self.grants.units_to_hold(bucket).saturating_add(self.for_holds.next_place(bucket).units)
     }
@@ -59,7 +58,7 @@ impl<W: Waiter> WaitingRequests<W> {
         !is_queued && !self.grants.is_waiting(bucket) && self.for_holds.is_empty_at(bucket)
     }
 
-    /// Has a request wait for the next grant.
+    /// Queues a request for the next grant.
     pub(crate) fn wait_for_grant(&mut self, pending: Pending<W>) {
         debug_assert!(pending.grant_until.is_some(), "the wait for a grant has a deadline");
         self.grants.add(&pending);
@@ -71,13 +70,13 @@ impl<W: Waiter> WaitingRequests<W> {
         !self.for_grant.is_empty()
     }
 
-    /// Takes all that wait for a grant, in their order.
+    /// Takes all requests that wait for a grant, in order.
     pub(crate) fn take_for_grant(&mut self) -> Vec<Pending<W>> {
         self.grants = AwaitedGrants::default();
         std::mem::take(&mut self.for_grant)
     }
 
-    /// Takes those that have waited for a grant as long as they may.
+    /// Takes the requests whose wait for a grant has timed out.
     pub(crate) fn take_overdue(&mut self, now: ShardTime) -> Vec<Pending<W>> {
         self.take_of_grants(|pending| pending.grant_until.is_some_and(|until| until <= now))
     }
@@ -90,7 +89,7 @@ impl<W: Waiter> WaitingRequests<W> {
         taken
     }
 
-    /// Takes the requests of a bucket for which nobody waits any more.
+    /// Takes a bucket's cancelled requests.
     pub(crate) fn take_departed(
         &mut self,
         bucket: BucketId,
@@ -110,7 +109,7 @@ impl<W: Waiter> WaitingRequests<W> {
         queued.chain(&mut self.for_grant).find(|pending| pending.waiter.requester() == requester)
     }
 
-    /// Counts a tick for every request. Returns the buckets at which any waits.
+    /// Counts a tick for every request, and returns the buckets that have waiters.
     pub(crate) fn tick(&mut self) -> BTreeSet<BucketId> {
         let for_grant = self.for_grant.iter().map(|pending| pending.acquire.bucket);
         let buckets: BTreeSet<_> = for_grant.chain(self.queues.buckets()).chain(self.for_holds.buckets()).collect();
@@ -121,23 +120,23 @@ impl<W: Waiter> WaitingRequests<W> {
         buckets
     }
 
-    /// Has those looked at who wait at a bucket for their turn, or for the outcome of holds: units may have come back.
+    /// Wakes a bucket's queue and hold waiters, because it may have regained units.
     pub(crate) fn wake(&mut self, bucket: BucketId, now: ShardTime) {
         self.queues.wake(bucket, now);
         self.for_holds.wake(bucket);
     }
 
-    /// Has all of them looked at: the limits have changed.
+    /// Wakes all queues and hold waiters after the limits have changed.
     pub(crate) fn wake_all(&mut self, now: ShardTime) {
         self.queues.wake_all(now);
         self.for_holds.wake_all();
     }
 
-    /// Has those looked at who wait at a bucket, because a request ahead of them has been decided.
+    /// Wakes a bucket's waiters after a request ahead of them was decided.
     pub(crate) fn wake_behind(&mut self, bucket: BucketId, now: ShardTime) {
         self.for_holds.wake(bucket);
 
-        // While somebody waits for a grant, whoever queues for the same bucket would be looked at in vain, again and again.
+        // The queue cannot advance while a request waits for a grant, so waking it would only spin.
         if !self.grants.is_waiting(bucket) {
             self.queues.wake(bucket, now);
         }
@@ -149,25 +148,25 @@ impl<W: Waiter> WaitingRequests<W> {
         grants.chain(self.for_holds.next_end()).chain(self.queues.next_turn()).min()
     }
 
-    /// Takes all that wait for a grant or for the outcome of holds.
+    /// Takes all requests that wait for a grant or for holds to end.
     pub(crate) fn take_undecided(&mut self) -> Vec<Pending<W>> {
         let mut undecided = self.take_for_grant();
         undecided.extend(self.for_holds.take_all());
         undecided
     }
 
-    /// Takes all that wait.
+    /// Takes all waiting requests.
     pub(crate) fn take_all(&mut self) -> Vec<Pending<W>> {
         let mut all = self.take_undecided();
         all.extend(std::mem::take(&mut self.queues).into_requests());
         all
     }
 
-    /// Checks in builds with assertions that the sums are those of the requests.
+    /// Asserts in debug builds that the totals match the waiting requests.
     pub(crate) fn assert_consistent(&self) {
         debug_assert!(
             self.for_grant.len() > MAX_COMPARED || self.grants == AwaitedGrants::of(&self.for_grant),
-            "the sums of awaited grants are not those of the requests that wait for them"
+            "the totals of awaited grants do not match the waiting requests"
         );
     }
 }
