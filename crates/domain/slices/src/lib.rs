@@ -1,35 +1,38 @@
-//! Decisions of a client on requests for one bucket, out of slices: units that it was granted ahead.
+//! Client-side decisions for one bucket from slices: units that the client receives in advance.
 //!
-//! Pure: time is an argument, in nanoseconds of a clock that goes on while the machine sleeps (`CLOCK_BOOTTIME`), and effects are left to the
-//! caller. The units of a slice were counted before it was granted, as used at its end. So no limit is exceeded, whatever happens to the client.
+//! The crate performs no I/O. The caller passes the time, in nanoseconds of a clock that advances during suspend
+//! (`CLOCK_BOOTTIME`). The server charges a slice before granting it, as if its units were used at its expiry. A client
+//! failure therefore cannot exceed a limit.
 #![warn(missing_docs)]
 
 mod planted;
 
 pub use planted::Planted;
 
-/// Part of a slice's time that is not used, in thousandths: a client's clock may run slow by so much against that of the nodes.
+/// Fraction of a slice's lifetime left unused, in thousandths. The client's clock may run this much slower than the
+/// nodes' clocks.
 const MAX_DRIFT_PERMILLE: i64 = 10;
 
-/// Number of requests below which a slice saves nothing: it costs a settlement.
+/// Minimum slice size, in requests. A smaller slice saves nothing, because it costs a settlement.
 const LEAST_REQUESTS: u64 = 4;
 
-/// Largest number of requests that is asked for.
+/// Maximum slice size, in requests.
 const MOST_REQUESTS: u64 = 1_000_000;
 
-/// Time over which the request rate is measured, in nanoseconds. After a refusal, no slice is asked for during as long.
+/// Period over which the request rate is measured, in nanoseconds. It is also the backoff after a rejected slice
+/// request.
 pub const PERIOD_NS: i64 = 200_000_000;
 
-/// Interval at which a slice is asked for although the last ones were too short to be of use, in nanoseconds.
+/// Interval between slice requests while recent slices were too short-lived to be useful, in nanoseconds.
 const PROBE_INTERVAL_NS: i64 = 10 * PERIOD_NS;
 
-/// Slices of one bucket, one at a time. Each is granted with `T`, which says by what it is settled.
+/// Manages one bucket's slices, one at a time. `T` is the reservation that settles a slice.
 #[derive(Debug)]
 pub struct Slices<T> {
     slice: Option<Slice<T>>,
-    /// The earliest time at which another slice is asked for.
+    /// Earliest time of the next slice request.
     asks_from: i64,
-    /// Requests since `counted_from`, and those per period before it.
+    /// Requests since `counted_from`. `count_before` is the preceding rate per period.
     count: u64,
     count_before: u64,
     counted_from: i64,
@@ -49,7 +52,7 @@ struct Slice<T> {
 pub struct Grant<T> {
     /// Number of requests.
     pub requests: u64,
-    /// Time in which they may pass, in milliseconds from when it was asked for.
+    /// Lifetime of the slice, in milliseconds from when its request was sent.
     pub ttl_ms: u64,
     /// Reservation of their units.
     pub reservation: T,
@@ -58,9 +61,9 @@ pub struct Grant<T> {
 /// Decision on a request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Decision<'a, T> {
-    /// It may pass, as the request of this number out of the slice of this reservation, from 1 on.
+    /// The request is allowed. Contains the slice's reservation and the request's 1-based number within the slice.
     Allowed(&'a T, u64),
-    /// A node is to be asked, for a slice of this number of further requests, too, unless it is 0.
+    /// Send the request to a node. Unless the number is 0, also request a slice for that many further requests.
     Ask(u64),
 }
 
@@ -99,12 +102,12 @@ impl<T> Slices<T> {
             return Decision::Ask(0);
         }
 
-        // Unless this request is granted a slice, no other asks for a while. A quarter is added for a rate that rises.
+        // Back off unless this request obtains a slice. Add a quarter to allow for a rising rate.
         self.asks_from = now.saturating_add(PERIOD_NS);
         Decision::Ask((expected + expected / 4).clamp(LEAST_REQUESTS, MOST_REQUESTS))
     }
 
-    /// Takes the slice of the request that was sent at `sent` and answered at `now`. Returns the settlement of the slice before.
+    /// Installs a slice requested at `sent` and received at `now`. Returns the previous slice's settlement.
     pub fn granted(&mut self, sent: i64, now: i64, grant: Grant<T>) -> Option<Settlement<T>> {
         let before = self.end();
         let ttl_ns = i64::try_from(grant.ttl_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000);
@@ -112,17 +115,17 @@ impl<T> Slices<T> {
         self.slice = Some(Slice { grant, used: 0, ends });
         self.asks_from = sent;
 
-        // The end of a window cuts single slices short.
+        // A window boundary can cut one slice short, so at most halve the estimate.
         self.ttl_ns = ends.saturating_sub(now).max(self.ttl_ns / 2);
         before
     }
 
-    /// Ends the slice if its time is over at `now`.
+    /// Ends the slice if it has expired at `now`.
     pub fn end_if_due(&mut self, now: i64) -> Option<Settlement<T>> {
         if self.slice.as_ref().is_some_and(|slice| now >= slice.ends) { self.end() } else { None }
     }
 
-    /// Ends the slice, as when the client stops. `None` if there is none, or nothing of it is left to give back.
+    /// Ends the slice, for example at shutdown. Returns `None` if there is no slice or nothing to refund.
     pub fn end(&mut self) -> Option<Settlement<T>> {
         let Slice { grant, used, .. } = self.slice.take()?;
         debug_assert!(used <= grant.requests, "{used} of {} requests were allowed", grant.requests);

@@ -1,3 +1,5 @@
+//! Tests of slice usage, sizing, expiry and backoff.
+
 use super::{Decision, Grant, MOST_REQUESTS, Slices};
 
 const MS: i64 = 1_000_000;
