@@ -1,6 +1,6 @@
-//! The audit trail: who changed what, from where, and when.
+//! The audit log: the author, origin and time of each change.
 //!
-//! A change that somebody asked for is signed by him ([`Signed`]), and the entry that makes it writes it down as well: none without the other.
+//! A requested change carries its author ([`Signed`]). One Raft entry applies the change and records it atomically.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,24 +17,25 @@ use crate::guard::GuardEntry;
 use crate::provider_change::ProviderChange;
 use crate::state::{Change, ClusterState};
 
-/// The most entries that are kept. The oldest gives way.
+/// Maximum number of entries. The oldest is evicted first.
 pub const MAX_AUDITED: usize = 10_000;
 
-/// The most encoded bytes that the entries may take, the latest one aside: an entry holds a whole limit, before and after.
+/// Maximum encoded size of the entries, which can each hold two versions of a limit. The latest entry is always
+/// retained.
 pub const MAX_AUDITED_BYTES: usize = 4 << 20;
 
 /// Author of a change.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Author {
-    /// The name of a token, or of another way in.
+    /// The name of the token or other authentication method.
     pub name: String,
-    /// Where the change was asked for; `None` on the node itself.
+    /// The client's address; `None` if the change originated on the node.
     pub address: Option<String>,
-    /// Id of the token that let him in; if it is revoked by the time that the change is made, it is not made.
+    /// Id of the author's token. The change is rejected if the token is revoked before the change is applied.
     pub token: Option<String>,
 }
 
-/// A change with its author, and when he asked for it in Unix milliseconds.
+/// A change with its author and request time, in Unix milliseconds.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Signed {
     pub author: Author,
@@ -42,12 +43,12 @@ pub struct Signed {
     pub change: Change,
 }
 
-/// An entry of the trail.
+/// An entry of the audit log.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct AuditEntry {
     /// Counted from 1.
     pub number: u64,
-    /// Unix milliseconds, by the clock of the node that was asked.
+    /// Unix milliseconds, on the clock of the node that received the request.
     pub at_ms: i64,
     pub author: Author,
     pub event: AuditEvent,
@@ -58,35 +59,35 @@ pub struct AuditEntry {
 pub enum AuditEvent {
     /// A limit, before and after; `None` where there was none.
     Limit { name: LimitName, before: Option<Box<Limit>>, after: Option<Box<Limit>> },
-    /// A bucket of a limit was made whole.
+    /// A bucket was reset.
     Reset(BucketName),
     /// A node is expected at an address.
     NodeExpected(NodeId, String),
     /// A node leaves.
     NodeRemoved(NodeId),
-    /// A node is to lead nothing, or to lead again.
+    /// A node's drain started (`true`) or ended (`false`).
     NodeDrained(NodeId, bool),
-    /// A token was made by which one node can join.
+    /// A single-use join token was created.
     JoinTokenMade(u128),
-    /// A node has joined by a token: the token, and the node's data.
+    /// A node joined with a token: the token's id and the node's instance id.
     NodeJoined(u128, u128),
-    /// A token lets clients in: its id, its name and its scopes.
+    /// An API token was created: its id, name and scopes.
     TokenMade(String, String, Scopes),
-    /// The token of this id and name lets nobody in any more.
+    /// The API token with this id and name was revoked.
     TokenRevoked(String, String),
     /// The provider of this id was added or changed.
     ProviderPut(String),
-    /// The provider of this id is gone.
+    /// The provider with this id was deleted.
     ProviderDeleted(String),
     /// The route of this name was added or changed.
     RoutePut(String),
-    /// The route of this name is gone.
+    /// The route with this name was deleted.
     RouteDeleted(String),
-    /// Answers of AI providers are not given again.
+    /// Cached LLM responses were invalidated.
     AnswersInvalidated(CacheScope),
     /// A silence of some alerts was created.
     Silenced(Box<Silence>),
-    /// The silence of this number is over.
+    /// The silence with this id was ended.
     SilenceEnded(u64),
     /// A mode was chosen, until a time in Unix milliseconds.
     ModeChosen(Mode, i64),
@@ -94,7 +95,7 @@ pub enum AuditEvent {
     SizesFrozen(bool),
 }
 
-/// A bucket, as people name it.
+/// The human-readable identity of a bucket.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct BucketName {
     pub limit: String,
@@ -102,7 +103,7 @@ pub struct BucketName {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The trail.
+/// The audit log.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Audit {
     /// Number of the latest entry.
@@ -129,7 +130,7 @@ impl Audit {
         self.bytes += entry.encoded_bytes();
         self.entries.push_back(entry);
         while self.entries.len() > MAX_AUDITED || self.bytes > MAX_AUDITED_BYTES && self.entries.len() > 1 {
-            let oldest = self.entries.pop_front().expect("there are some");
+            let oldest = self.entries.pop_front().expect("the audit log is not empty");
             self.bytes -= oldest.encoded_bytes();
         }
     }
@@ -143,16 +144,16 @@ impl AuditEntry {
     fn encoded_bytes(&self) -> usize {
         let mut size = SizeWriter::default();
         let configuration = bincode::config::standard().with_fixed_int_encoding();
-        bincode::serde::encode_into_writer(self, &mut size, configuration).expect("counting takes every byte");
+        bincode::serde::encode_into_writer(self, &mut size, configuration).expect("measuring the encoded size cannot fail");
         size.bytes_written
     }
 }
 
-/// The state before a change, as far as the trail tells of it.
+/// The state that the audit log needs from before a change.
 pub(crate) enum Before {
     /// The limits that it may change.
     Limits(BTreeMap<LimitName, Option<Box<Limit>>>),
-    /// All that is to be told follows from the change itself.
+    /// The event follows from the change alone.
     Event(Option<AuditEvent>),
 }
 
@@ -197,7 +198,7 @@ impl Before {
         }))
     }
 
-    /// Events of the change, now that it is made.
+    /// Returns the audit events, given the state after the change.
     pub(crate) fn events(self, state: &ClusterState) -> Vec<AuditEvent> {
         match self {
             Self::Event(event) => event.into_iter().collect(),

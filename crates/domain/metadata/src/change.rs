@@ -1,4 +1,4 @@
-//! Changes of the cluster's own state, as callers see them.
+//! The errors that metadata changes return to callers.
 
 use serde::{Deserialize, Serialize};
 use tollgate_alerts::{Applied as Ledgered, MAX_SILENCES, MAX_SILENCES_BYTES};
@@ -7,107 +7,107 @@ use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES};
 
 use crate::state::{Applied, MAX_LIMITS, MAX_NODES};
 
-/// Why a limit or a node was not changed, or is not known to be.
+/// Why a metadata change failed or has an unknown outcome.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ChangeError {
     /// There is no limit of this name.
-    #[error("there is no limit of this name")]
+    #[error("no such limit")]
     UnknownLimit,
-    /// The cluster has as many limits as it may.
-    #[error("the cluster has {MAX_LIMITS} limits already")]
+    /// The cluster has the maximum number of limits.
+    #[error("the cluster has reached the maximum of {MAX_LIMITS} limits")]
     TooManyLimits,
     /// There are as many inline limits as `inline_limits` allows.
-    #[error("requests carry as many different limits as `inline_limits` allows")]
+    #[error("the number of distinct inline limits has reached `inline_limits`")]
     TooManyInlineLimits,
     /// There is no node of this number.
-    #[error("there is no node of this number")]
+    #[error("no such node")]
     UnknownNode,
-    /// The cluster has as many nodes as it may.
-    #[error("the cluster has {MAX_NODES} nodes already")]
+    /// The cluster has the maximum number of nodes.
+    #[error("the cluster has reached the maximum of {MAX_NODES} nodes")]
     TooManyNodes,
-    /// A node of this number has other data.
-    #[error("a node of this number has other data")]
+    /// The node id is registered with a different data directory.
+    #[error("this node id is already registered with a different data directory")]
     OtherData,
     /// Another node has this address.
     #[error("another node has this address")]
     AddressTaken,
-    /// The node has said itself that it is elsewhere.
-    #[error("the node is in the cluster already, at another address, which it says itself when it is started")]
+    /// The node has already announced a different address.
+    #[error("the node is already a member at another address; restart it with the new address to change that")]
     ElsewhereAlready,
-    /// No other node serves.
-    #[error("no other node serves: the last one cannot leave")]
+    /// The last node cannot be removed.
+    #[error("cannot remove the last node of the cluster")]
     LastNode,
-    /// There is no silence of this number that still lasts.
-    #[error("there is no silence of this number, or it is over")]
+    /// No active silence has this id.
+    #[error("no such silence, or it has already ended")]
     UnknownSilence,
-    /// The cluster has as many silences as it may.
+    /// The silences have reached their maximum number or size.
     #[error(
-        "no room for this silence: the cluster keeps at most {MAX_SILENCES}, with {MAX_SILENCES_BYTES} bytes of text in all"
+        "too many silences: the maximum is {MAX_SILENCES}, with {MAX_SILENCES_BYTES} bytes of text in total"
     )]
     TooManySilences,
-    /// Another change came first, and this one does not follow from it.
-    #[error("another change came first")]
+    /// The change conflicts with one that was applied first.
+    #[error("a conflicting change was applied first")]
     Superseded,
-    /// The join token has expired, or let another node in.
+    /// The join token has expired, or another node has used it.
     #[error("the join token has expired, or another node has used it")]
     TokenSpent,
     /// The token of its author is revoked.
-    #[error("the token by which this was asked for is revoked")]
+    #[error("the token that authorized this change has been revoked")]
     TokenRevoked,
     /// There is no token of this id.
-    #[error("there is no token of this id")]
+    #[error("no such token")]
     UnknownToken,
-    /// The cluster has as many tokens as it may.
-    #[error("the cluster has {MAX_TOKENS} tokens already")]
+    /// The cluster has the maximum number of tokens.
+    #[error("the cluster has reached the maximum of {MAX_TOKENS} tokens")]
     TooManyTokens,
     /// There is no provider of this id.
-    #[error("there is no provider of this id")]
+    #[error("no such provider")]
     UnknownProvider,
     /// There is no route of this name.
-    #[error("there is no route of this name")]
+    #[error("no such LLM route")]
     UnknownRoute,
-    /// The cluster has as many providers or routes as it may.
-    #[error("the cluster has {MAX_PROVIDERS} providers or {MAX_ROUTES} routes already")]
+    /// The cluster has the maximum number of providers or routes.
+    #[error("the cluster has reached the maximum of {MAX_PROVIDERS} providers or {MAX_ROUTES} routes")]
     TooManyProviders,
-    /// It was not committed in time, or does not hold everywhere yet; it may still.
-    #[error("the change could not be made: {0}")]
+    /// The change did not commit or reach every node in time. It may still take effect.
+    #[error("failed to complete the change: {0}")]
     Unavailable(ChangeFailure),
 }
 
-/// Why nobody has made a change, or it is not known to be made.
+/// Why the metadata group did not confirm a change.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum ChangeFailure {
-    /// To be asked of the leader of group 0.
-    #[error("this node does not lead group 0")]
+    /// The change must be sent to the metadata leader.
+    #[error("this node is not the metadata leader")]
     NotLeader,
-    /// No node leads group 0.
-    #[error("group 0, which holds the limits, has no leader")]
+    /// The metadata group has no leader.
+    #[error("the metadata group has no leader")]
     NoLeader,
-    /// The leader of group 0 has not answered in time, or with something else.
-    #[error("the leader of group 0 has not answered")]
+    /// The metadata leader timed out or sent an unexpected response.
+    #[error("the metadata leader did not respond")]
     NoAnswer,
-    /// The node that leads group 0 is starting or stopping.
+    /// The metadata leader is starting or stopping.
     #[error("the node is starting or stopping")]
     NotRunning,
-    /// As many changes wait as may.
-    #[error("too many changes of the limits wait already")]
+    /// The queue of pending changes is full.
+    #[error("too many metadata changes are pending")]
     TooManyWaiting,
-    /// It is committed, and some node may still count by what was before.
-    #[error("it does not hold on every node yet")]
+    /// The change is committed, but some node may still use the old metadata.
+    #[error("the change is committed, but not yet applied on every node")]
     NotEverywhere,
-    /// The group has stopped on the node that leads it, whose disk has failed.
-    #[error("group 0 has stopped on the node that leads it")]
+    /// The metadata group has stopped on its leader after a disk failure.
+    #[error("the metadata group has stopped on its leader")]
     GroupStopped,
     /// A member may not be able to decode the change. This is never sent to another node.
-    #[error("the first `max_loss` can be set only while every node is up and runs a version that knows it")]
+    #[error("the first `max_loss` can be set only while every node is up and runs a version that supports it")]
     OlderPeer,
 }
 
-/// The applied change, unless it had no effect.
+/// Converts the result of a rejected change into an error.
 pub fn checked(applied: Applied) -> Result<Applied, ChangeError> {
     match applied {
         Applied::Done | Applied::Created | Applied::Alerts(Ledgered::Done | Ledgered::Silenced(_)) => Ok(applied),
-        // To a caller a silence that ended just now and one that never was are the same.
+        // Callers need not distinguish an ended silence from an unknown one.
         Applied::Alerts(Ledgered::Unknown | Ledgered::Stale) => Err(ChangeError::UnknownSilence),
         Applied::Alerts(Ledgered::TooMany) => Err(ChangeError::TooManySilences),
         Applied::UnknownLimit => Err(ChangeError::UnknownLimit),

@@ -1,33 +1,33 @@
-//! Agreement of the nodes while upstreams fail: the mode of the cluster, and the circuit breakers that are not closed.
+//! Replicated state that protects failing upstreams: the cluster's mode, and its open and half-open circuit breakers.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{BreakerState, Calls, Mode, ModeStatus};
 
-/// The most changes that are remembered; older ones are forgotten.
+/// Maximum number of changes in the history. The oldest is evicted first.
 const MAX_CHANGES: usize = 256;
 
-/// The most breakers that are kept; a lane beyond them has one that its node alone knows.
+/// Maximum number of replicated breakers. Further breakers are local to their lane's node.
 pub const MAX_BREAKERS: usize = 1_000;
 
-/// Time after which a breaker that could be probed, and was not, makes room for others, in milliseconds.
+/// Time after which a breaker that is due for a probe but gets none may be evicted, in milliseconds.
 const FORGOTTEN_AFTER_MS: i64 = 600_000;
 
 /// The mode of the cluster.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct ModeRecord {
-    /// The mode that holds.
+    /// The current mode.
     pub status: ModeStatus,
     /// When it began, in Unix milliseconds; 0 if it was never changed.
     pub since_ms: i64,
-    /// Somebody's choice, which the rules do not change.
+    /// A manual override, which takes precedence over the rules.
     pub choice: Option<ModeChoice>,
-    /// Counts the changes: one that was planned before another is void.
+    /// Incremented on every change. A change planned against an older version is rejected.
     pub version: u64,
 }
 
-/// A mode that somebody chose.
+/// A manual override of the mode.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct ModeChoice {
     /// When it ends, in Unix milliseconds.
@@ -43,18 +43,18 @@ pub struct BreakerRecord {
     pub state: BreakerState,
     /// Times that it has opened since it was closed.
     pub openings: u32,
-    /// When it stops to be so, in Unix milliseconds.
+    /// When this state ends, in Unix milliseconds.
     pub until_ms: i64,
 }
 
-/// A change of the mode or of a breaker, as it stands in the log.
+/// A log entry that changes the mode or a breaker.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum GuardEntry {
-    /// The rules have led to another mode, from that of this version.
+    /// The rules change the mode, provided that `version` is still current.
     Ruled { version: u64, to: ModeStatus, calls: Calls, at_ms: i64 },
-    /// Somebody chooses a mode.
+    /// An operator overrides the mode.
     Chosen { mode: Mode, choice: ModeChoice, at_ms: i64 },
-    /// Nodes are under load, so that adaptive limits are cut to so many thousandths.
+    /// Node load scales adaptive limits to this many thousandths.
     Load(u64),
     /// The sizes of calls are frozen, or adapt again.
     Sizes { are_frozen: bool, by: String, at_ms: i64 },
@@ -69,7 +69,7 @@ pub struct GuardChange {
     pub at_ms: i64,
     /// Subject of the change, with its states before and after.
     pub subject: GuardSubject,
-    /// The calls that it followed from; none if somebody chose it.
+    /// The calls that triggered the change; empty for a manual change.
     pub calls: Calls,
     /// Author of a choice; `None` for a change by the rules.
     pub by: Option<String>,
@@ -90,14 +90,14 @@ pub enum GuardSubject {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Guard {
     mode: ModeRecord,
-    /// Thousandths by which adaptive limits are cut because of load.
+    /// The load factor of adaptive limits, in thousandths.
     load: Permille,
     breakers: BTreeMap<String, BreakerRecord>,
     are_sizes_frozen: bool,
     changes: VecDeque<GuardChange>,
 }
 
-/// A part, in thousandths; all by default.
+/// A fraction in thousandths, 1,000 by default.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 struct Permille(u64);
 
@@ -108,7 +108,7 @@ impl Default for Permille {
 }
 
 impl Guard {
-    /// Thousandths of their full rates that adaptive limits have.
+    /// Returns the fraction of their full rate that adaptive limits allow, in thousandths.
     pub fn permille(&self) -> u64 {
         let of_mode = match self.mode.status.mode {
             Mode::Normal => 1_000,
@@ -118,7 +118,7 @@ impl Guard {
         (of_mode * self.load.0 / 1_000).max(1)
     }
 
-    /// Thousandths that load alone leaves of them.
+    /// Returns the load factor without the mode's factor, in thousandths.
     pub fn load_permille(&self) -> u64 {
         self.load.0
     }
@@ -133,17 +133,17 @@ impl Guard {
         &self.breakers
     }
 
-    /// True if no call changes the size of the next.
+    /// True if call sizes do not adapt.
     pub fn are_sizes_frozen(&self) -> bool {
         self.are_sizes_frozen
     }
 
-    /// The latest changes, the last one last.
+    /// The latest changes, oldest first.
     pub fn changes(&self) -> &VecDeque<GuardChange> {
         &self.changes
     }
 
-    /// Applies an entry; `false` if it was planned from what is no more.
+    /// Applies an entry. Returns `false` if it is stale or the breaker table is full.
     pub(crate) fn apply(&mut self, entry: &GuardEntry) -> bool {
         match entry {
             GuardEntry::Ruled { version, .. } if *version != self.mode.version => return false,
@@ -164,7 +164,7 @@ impl Guard {
         let by = choice.as_ref().map(|choice| choice.by.clone());
         self.mode = ModeRecord { status, since_ms: at_ms, choice, version: self.mode.version + 1 };
 
-        // The end of a choice that the rules agree with changes nothing that anybody would look for.
+        // Do not record the end of an override if the mode stays the same.
         if before != status.mode || by.is_some() {
             self.remember(GuardChange { at_ms, subject: GuardSubject::Mode(before, status.mode), calls, by });
         }
@@ -188,7 +188,7 @@ impl Guard {
             self.breakers.insert(lane.to_owned(), to);
         }
 
-        // One that half opens again lets other probes through.
+        // Record a repeated half-open state too, because it admits new probes.
         if before != to.state || to.state == BreakerState::HalfOpen {
             let subject = GuardSubject::Breaker(lane.to_owned(), before, to.state);
             self.remember(GuardChange { at_ms, subject, calls, by: None });
@@ -197,7 +197,7 @@ impl Guard {
         true
     }
 
-    /// True if another breaker can be kept. Those that nobody has asked for long after their time are closed for it.
+    /// True if another breaker fits. A full table first evicts, and thus closes, breakers long overdue for a probe.
     fn has_room(&mut self, at_ms: i64) -> bool {
         if self.breakers.len() >= MAX_BREAKERS {
             self.breakers.retain(|_, breaker| breaker.until_ms.saturating_add(FORGOTTEN_AFTER_MS) > at_ms);

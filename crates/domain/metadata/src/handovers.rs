@@ -1,4 +1,4 @@
-//! Which leaderships a node hands over, and to whom.
+//! Plans which shard leaderships a node transfers, and to which nodes.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use tollgate_limiter::ShardId;
 use crate::NodeId;
 use crate::placement::Placement;
 
-/// The most leaderships handed over at once to spread them evenly.
+/// Maximum number of concurrent transfers for rebalancing.
 const MOST_TO_SPREAD: usize = 4;
 
-/// A shard that is led here.
+/// A shard that this node leads.
 #[derive(Clone, Debug)]
 pub struct LedShard {
     /// Its number.
     pub shard: ShardId,
-    /// The other nodes that could lead it at once.
+    /// The other nodes that could take over immediately.
     pub successors: Vec<NodeId>,
 }
 
-/// The leaderships that the node `me` is to hand over, where only the nodes in `fit` may lead, each with its next leader.
+/// Returns the shards that node `me` should hand over, each with its next leader. Only nodes in `fit` may lead.
 ///
-/// A node that may lead nothing itself hands over to the best that there is. One that may only spreads leaderships evenly, for which no
-/// node but the right one is worth a handover.
+/// If `me` may not lead, each shard goes to the best available successor. Otherwise the node only rebalances, and
+/// transfers a shard only to its preferred leader.
 pub fn handovers(
     placement: &Placement,
     me: NodeId,
@@ -36,7 +36,7 @@ pub fn handovers(
         let preferred = preferred.get(led.shard as usize).copied().flatten();
         let fits = |node: &&NodeId| if leaves_all { fit.contains(*node) } else { Some(**node) == preferred };
 
-        // Of several the preferred one, else the first.
+        // Choose the preferred leader, or else the lowest node id.
         let to = led.successors.iter().filter(fits).min_by_key(|node| (Some(**node) != preferred, **node))?;
         Some((led.shard, *to))
     };

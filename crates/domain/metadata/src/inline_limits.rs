@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::LimitId;
 
-/// Days after its last use for which a limit counts, once there are as many as may be.
+/// Days after its last use until a limit may be evicted from a full registry.
 const COUNTS_FOR_DAYS: u32 = 2;
 
 /// Use of an inline limit.
@@ -16,7 +16,7 @@ pub struct InlineLimitUse {
     pub limit: LimitId,
     /// Number of days since 1970.
     pub day: u32,
-    /// Largest number of different limits.
+    /// Maximum number of distinct limits.
     pub most: u32,
 }
 
@@ -30,7 +30,7 @@ impl InlineLimits {
         self.0.get(&limit).is_some_and(|last| *last >= day)
     }
 
-    /// True if there is room for the limit, or it is registered.
+    /// True if the limit is registered, or the registry has capacity for it.
     pub fn admits(&self, InlineLimitUse { limit, day, most }: InlineLimitUse) -> bool {
         let most = most as usize;
         self.0.contains_key(&limit)
@@ -38,7 +38,7 @@ impl InlineLimits {
             || self.0.values().filter(|last| counts(**last, day)).count() < most
     }
 
-    /// Registers the use of a limit; false if there are as many others as may be.
+    /// Records the use of a limit. Returns false if the registry is full.
     pub(crate) fn register(&mut self, used: InlineLimitUse) -> bool {
         if !self.admits(used) {
             return false;
@@ -53,7 +53,7 @@ impl InlineLimits {
     }
 }
 
-/// True if a limit that was last used on one day counts on another.
+/// True if a limit last used on day `last` still counts on `day`.
 fn counts(last: u32, day: u32) -> bool {
     last.saturating_add(COUNTS_FOR_DAYS) > day
 }

@@ -1,28 +1,28 @@
-//! Tokens by which nodes have joined. Each lets one node in.
+//! Tracks used join tokens, so that each admits only one node.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::Planted;
 
-/// The most that are remembered. The one that expires first gives way, not each when it expires: nodes may disagree on the time. More nodes than
-/// a cluster may have join in no hour.
+/// Maximum number of tracked tokens, far more than the nodes that join in an hour. On overflow, the token that expires
+/// first is evicted. Expiry alone evicts none, because nodes may disagree on the time.
 const MAX_USED: usize = 1_024;
 
-/// A node that joins by a token.
+/// A node's attempt to join with a token.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct JoinTokenUse {
     /// Number of the token.
     pub token: u128,
-    /// End of the token, in seconds since 1970.
+    /// Expiry of the token, in Unix seconds.
     pub expires_s: u64,
-    /// Time at the node that was asked, likewise.
+    /// Time on the node that received the request, in Unix seconds.
     pub now_s: u64,
-    /// Data of the node that joins.
+    /// Id of the joining node's data directory.
     pub instance: u128,
 }
 
-/// The tokens that were used last, each with the data of the node that it let in.
+/// Recently used tokens, each with the instance id of the node that it admitted.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct UsedJoinTokens(BTreeMap<u128, Used>);
 
@@ -33,7 +33,8 @@ struct Used {
 }
 
 impl UsedJoinTokens {
-    /// True if this lets a node in: the token has not expired, nor let another in. The same node may come again: it may have missed the answer.
+    /// Redeems a token. Returns false if it has expired or another node has used it. The same node may retry, because
+    /// it may have missed the response.
     pub(crate) fn let_in(&mut self, used: &JoinTokenUse) -> bool {
         let JoinTokenUse { token, expires_s, now_s, instance } = *used;
         if expires_s < now_s {

@@ -1,6 +1,7 @@
-//! The cluster's own state, which group 0 replicates: its identity, its nodes, its limits, its alerts, and
-//! how it guards failing upstreams; and what follows from it, as
-//! where each shard should be kept. Pure: the same changes give the same state on every node.
+//! The state that the metadata group replicates: cluster identity, nodes, limits, alerts and upstream protection.
+//!
+//! The crate also derives plans from that state, such as shard placement. It is deterministic: the same changes produce
+//! the same state on every node.
 
 pub mod audit;
 pub mod change;

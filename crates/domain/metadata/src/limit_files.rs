@@ -1,7 +1,7 @@
-//! Limits from the configuration files of the nodes, and which of them take effect.
+//! Merges the limits from the nodes' configuration files into the cluster's limits.
 //!
-//! Only what differs from the file that a node applied last takes effect, so a limit that a call changed survives a restart. The first file of a
-//! node replaces nothing. A file that is older than one applied before changes nothing.
+//! Only differences from a node's last applied file take effect, so a change made through the API survives a restart. A
+//! node's first file replaces no existing limit. A file older than one already applied changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::NodeId;
 /// The limits of a node's configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct LimitFile {
-    /// The limits, no name twice.
+    /// The limits, with unique names.
     pub limits: Vec<Limit>,
     /// Modification time of the file in Unix milliseconds; `None` applies it whatever its age.
     pub modified_ms: Option<i64>,
@@ -66,7 +66,7 @@ impl LimitFiles {
         // Copies of one edit have different times, so the age matters only if something would change.
         if !changes.removed.is_empty() || !changes.put.is_empty() {
             match file.modified_ms {
-                // The way out after a clock was far ahead.
+                // Allows recovery from a modification time far in the future.
                 None if !is_first => self.newest_ms = None,
                 // The same file with other environment variables.
                 same if same == before.modified_ms => {}
@@ -103,7 +103,7 @@ impl LimitFiles {
     }
 }
 
-/// True if `held` is the `written` limit, apart from a cut under load and the figures that a ban keeps.
+/// True if `held` equals `written`, ignoring load scaling and the parameters that a ban preserves.
 fn holds_as(written: &Limit, held: &Limit) -> bool {
     let uncut = held.clone().at_load(1_000);
     written.clone().in_place_of(&uncut) == uncut

@@ -1,4 +1,4 @@
-//! The way of the shards, and of group 0, to the nodes that should keep them: one step at a time.
+//! Plans the steps that move shards and the metadata group to their assigned nodes, one step at a time.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,19 +9,19 @@ use crate::NodeId;
 use crate::state::Duty;
 use crate::view::View;
 
-/// The next thing to do.
+/// One step toward the target placement.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Step {
-    /// Group 0's own members, voters and those that follow.
+    /// Change the voters and learners of the metadata group.
     MoveMeta {
-        /// The nodes that are to vote.
+        /// The target voters.
         voters: BTreeSet<NodeId>,
-        /// The nodes that are only to follow.
+        /// The target learners.
         learners: BTreeSet<NodeId>,
     },
-    /// This node is to lead group 0 no longer.
+    /// Transfer the metadata leadership away from this node.
     LeaveMeta {
-        /// The node that is to lead it.
+        /// The next leader.
         to: NodeId,
     },
     /// A shard's replicas, changed by the node that leads it.
@@ -30,18 +30,18 @@ pub enum Step {
         shard: ShardId,
         /// Its leader.
         leader: NodeId,
-        /// The nodes that are to keep it.
+        /// The target replicas.
         replicas: BTreeSet<NodeId>,
     },
-    /// All that a leaving node kept is elsewhere.
+    /// Remove a leaving node whose replicas have all moved.
     Forget(NodeId),
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MoveMeta { voters, learners } => write!(f, "group 0 to voters {voters:?} and learners {learners:?}"),
-            Self::LeaveMeta { to } => write!(f, "node {to} is to lead group 0"),
+            Self::MoveMeta { voters, learners } => write!(f, "move the metadata group to voters {voters:?} and learners {learners:?}"),
+            Self::LeaveMeta { to } => write!(f, "transfer metadata leadership to node {to}"),
             Self::MoveShard { shard, leader, replicas } => {
                 write!(f, "node {leader} moves shard {shard} to {replicas:?}")
             }
@@ -50,7 +50,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Chooses among the due steps, so that one that keeps failing holds no other up.
+/// Rotates through the due steps, so that a failing step does not block the others.
 #[derive(Debug, Default)]
 pub struct StepRotation {
     /// Due steps that have failed since all were last tried.
@@ -58,7 +58,7 @@ pub struct StepRotation {
 }
 
 impl StepRotation {
-    /// The most urgent step that has not failed; the most urgent of all when each has.
+    /// Returns the most urgent step that has not failed. Starts over once all have failed.
     pub fn choose(&mut self, due: Vec<Step>) -> Option<Step> {
         self.failed.retain(|step| due.contains(step));
         if self.failed.len() >= due.len() {
@@ -73,16 +73,16 @@ impl StepRotation {
     }
 }
 
-/// Group 0 as its leader sees it.
+/// The metadata group's membership, as seen by its leader.
 #[derive(Clone, Debug, Default)]
 pub struct MetaMembers {
     /// The node that leads it.
     pub leader: NodeId,
     /// The nodes that vote.
     pub voters: BTreeSet<NodeId>,
-    /// Those that vote and those that follow.
+    /// Voters and learners.
     pub all: BTreeSet<NodeId>,
-    /// The other voters whose logs are as good as complete.
+    /// The other voters whose logs are nearly up to date.
     pub successors: Vec<NodeId>,
 }
 
@@ -91,23 +91,24 @@ pub struct MetaMembers {
 pub struct KeptShard {
     /// The node that leads it.
     pub leader: NodeId,
-    /// The nodes that keep it, and those that are on their way to.
+    /// The nodes that host a replica, including those still joining.
     pub members: BTreeSet<NodeId>,
-    /// Every one of them knows that these are all.
+    /// True if every member knows this membership.
     pub is_settled: bool,
 }
 
-/// The steps that can be taken now, the most urgent first. A shard that nobody leads is `None`, and moves later.
+/// Returns the steps that can run now, most urgent first. A shard without a leader is `None` in `shards`, and moves
+/// later.
 pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeId>) -> Vec<Step> {
-    debug_assert_eq!(shards.len(), view.placement.shards() as usize, "each shard has a place");
+    debug_assert_eq!(shards.len(), view.placement.shards() as usize, "the placement must cover every shard");
     let voters = view.meta_voters();
 
-    // A leaving node follows group 0 to the end, so that it knows that it leaves; it only does not vote.
+    // A leaving node stays a learner of the metadata group, so that it learns of its own removal.
     let leaving: BTreeSet<NodeId> =
         view.nodes.iter().filter(|(_, member)| member.duty == Duty::Leaving).map(|(node, _)| *node).collect();
     let learners: BTreeSet<NodeId> = view.meta_learners().union(&leaving).copied().collect();
 
-    // A leader that is to go first has another elected: whoever is removed cannot say that the change is committed.
+    // Transfer the leadership first, because a removed leader cannot report that the change has committed.
     if !voters.contains(&meta.leader) {
         let may_lead = |node: &&NodeId| voters.contains(*node) && alive.contains(*node);
         if let Some(to) = meta.successors.iter().filter(may_lead).min() {
@@ -118,12 +119,12 @@ pub fn due_steps(view: &View, meta: &MetaMembers, shards: &[Option<KeptShard>], 
     let wanted: BTreeSet<NodeId> = voters.union(&learners).copied().collect();
     let is_moved = meta.voters == voters && meta.all == wanted;
     if !is_moved && wanted.difference(&meta.all).all(|node| alive.contains(node)) {
-        // A node opens no shard before it is in group 0.
+        // A node opens no shard until it has joined the metadata group.
         let started = alive & &meta.all;
         return [Step::MoveMeta { voters, learners }].into_iter().chain(shard_moves(view, shards, &started)).collect();
     }
 
-    // While a shard has no leader, nobody knows who keeps it.
+    // The membership of a shard without a leader is unknown.
     let keeps_any = |node: NodeId| {
         let keeps = |shard: &KeptShard| shard.members.contains(&node) || !shard.is_settled;
         shards.iter().any(|shard| shard.as_ref().is_none_or(keeps))
@@ -139,7 +140,7 @@ fn shard_moves(view: &View, shards: &[Option<KeptShard>], alive: &BTreeSet<NodeI
         let KeptShard { leader, members, .. } = kept.as_ref()?;
         let wanted = view.placement.replicas(shard).iter().copied();
 
-        // A leader that is to go stays until another leads, so that the leadership is handed over without a loss.
+        // An outgoing leader stays a member until it has handed over, so that no units are lost.
         let replicas: BTreeSet<NodeId> = wanted.chain([*leader]).collect();
         let newcomers_answer = replicas.difference(members).all(|node| alive.contains(node));
         let step = Step::MoveShard { shard, leader: *leader, replicas };

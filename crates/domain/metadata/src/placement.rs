@@ -1,7 +1,7 @@
-//! Which nodes keep which shard, and which of them should lead it: pure functions of who takes part.
+//! Computes each shard's replicas and preferred leader from the cluster's membership.
 //!
-//! Rendezvous hashing (Thaler and Ravishankar, 1998): each shard ranks all nodes by a hash of the pair and is kept by the first of
-//! them. So a node that comes or goes moves only the shards that it gains or loses.
+//! It uses rendezvous hashing (Thaler and Ravishankar, 1998): each shard ranks the nodes by a hash of node and shard,
+//! and the top nodes host it. Adding or removing a node therefore moves only the shards that it gains or loses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,12 +27,12 @@ impl Placement {
         self.replicas.len() as ShardId
     }
 
-    /// The nodes that keep `shard`, best first; none for a shard that there is not.
+    /// Returns the nodes that host `shard`, in rank order; empty for an unknown shard.
     pub fn replicas(&self, shard: ShardId) -> &[NodeId] {
         self.replicas.get(shard as usize).map_or(&[], Vec::as_slice)
     }
 
-    /// Leaders of the shards, so that those who `may` lead have as even a share as can be; `None` where nobody may.
+    /// Returns each shard's preferred leader, balanced across the nodes that `may` lead; `None` if no replica may.
     pub fn leaders(&self, may: impl Fn(NodeId) -> bool) -> Vec<Option<NodeId>> {
         let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
         let pick = |replicas: &Vec<NodeId>| {

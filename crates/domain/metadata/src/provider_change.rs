@@ -1,4 +1,4 @@
-//! Changes of the providers of AI models and of the routes to them.
+//! Changes to LLM providers and routes.
 
 use std::fmt;
 
@@ -26,18 +26,18 @@ pub(crate) enum Refusal {
     Superseded,
 }
 
-/// A change of the providers or the routes, as it stands in the log.
+/// A log entry that changes the providers or routes.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum ProviderChange {
-    /// Adds or replaces the provider of this id, with the limits that it sets, if it is still as it was before.
+    /// Adds or replaces a provider and its limits, unless the provider has changed concurrently.
     Put(String, Box<ProviderUpdate>, Vec<Limit>),
-    /// Removes a provider, its limits, and its places in routes.
+    /// Removes a provider, its limits and its route entries.
     Delete(String),
     /// Adds or replaces a route.
     PutRoute(String, Route),
     /// Removes a route.
     DeleteRoute(String),
-    /// Has no call get an answer of before any more.
+    /// Invalidates cached responses.
     Invalidate(CacheScope),
     /// A node has applied these entries of its configuration.
     Configured(NodeId, Configured),
@@ -56,7 +56,7 @@ impl ProviderChange {
         }
     }
 
-    /// Makes the change; true if it has made something new. There may be `max_limits` in all.
+    /// Applies the change, allowing `max_limits` limits in total. Returns true if it created a provider or route.
     pub(crate) fn apply(&self, catalog: &mut Catalog, limits: &mut Limits, max_limits: usize) -> Result<bool, Refusal> {
         match self {
             Self::Put(id, update, own) => {
@@ -72,7 +72,7 @@ impl ProviderChange {
                 let before = catalog.put_provider(id, after.clone());
                 let before = before.map_err(|_| Refusal::TooManyProviders)?;
 
-                // A limit that stays as it is keeps its version, and one that goes on under its name keeps what was spent of it.
+                // An unchanged limit keeps its version. A changed limit with the same name keeps its usage.
                 remove(limits, &gone);
                 let is_new =
                     |limit: &&Limit| limits.get(limit.name.as_str()).is_none_or(|(_, known)| **known != **limit);
@@ -104,7 +104,7 @@ impl ProviderChange {
     }
 }
 
-/// Limits of a provider that are none of `own`.
+/// Returns the provider's limits that are not in `own`.
 fn outdated(limits: &Limits, provider: &str, own: &[Limit]) -> Vec<LimitName> {
     let names = limits.iter().map(|(_, limit)| &limit.name);
     let of_provider = names.filter(|name| name.provider() == Some(provider));
@@ -124,7 +124,7 @@ impl fmt::Display for ProviderChange {
             Self::Delete(id) => write!(f, "delete provider {id}"),
             Self::PutRoute(name, _) => write!(f, "put route {name}"),
             Self::DeleteRoute(name) => write!(f, "delete route {name}"),
-            Self::Invalidate(scope) => write!(f, "invalidate answers: {scope:?}"),
+            Self::Invalidate(scope) => write!(f, "invalidate cached responses: {scope:?}"),
             Self::Configured(node, _) => write!(f, "node {node} has applied its configuration"),
         }
     }

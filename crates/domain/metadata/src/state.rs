@@ -1,4 +1,4 @@
-//! The cluster's own state, replicated by group 0: its identity, its nodes and its limits.
+//! The state machine of the metadata group: the cluster's identity, nodes and limits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -18,40 +18,40 @@ use crate::join_tokens::{JoinTokenUse, UsedJoinTokens};
 use crate::limit_files::{LimitFile, LimitFiles};
 use crate::provider_change::{ProviderChange, Refusal};
 
-/// The most limits that a cluster may have. Every request is matched against all of them.
+/// Maximum number of limits in a cluster. Every request is matched against all of them.
 pub const MAX_LIMITS: usize = 10_000;
 
-/// The most nodes that a cluster may have. Each talks to all others.
+/// Maximum number of nodes in a cluster. Each node connects to all others.
 pub const MAX_NODES: usize = 64;
 
-/// Changes that are remembered, so that one asked for again is known: more than can be under way at once.
+/// Number of recent changes retained to deduplicate retries. It exceeds the number that can be in flight.
 const REMEMBERED_CHANGES: usize = 4_096;
 
-/// Identity of a cluster. Made once, when it is founded.
+/// The identity of a cluster, created once at bootstrap.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Identity {
-    /// Tells this cluster from all others.
+    /// Unique id of the cluster.
     pub cluster: u128,
     /// Signs reservations.
     pub secret: [u8; 32],
-    /// Number of shards that the buckets are spread over, for ever.
+    /// Number of shards. It never changes.
     pub shards: u32,
-    /// Number of groups that the queues of jobs are spread over, for ever.
+    /// Number of job groups. It never changes.
     pub job_groups: u32,
-    /// On how many nodes each shard, and each group of jobs, is kept.
+    /// Number of replicas of each shard and job group.
     pub replication: u32,
-    /// The nodes that founded it: the first members of every group are chosen among them, by each alike.
+    /// The founding nodes. Each derives the same initial members of every group from this list.
     pub founders: BTreeMap<NodeId, String>,
 }
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Member {
-    /// Where the other nodes reach it.
+    /// The address for connections from other nodes.
     pub peer: String,
-    /// Where its HTTP API is; `None` until it has said so.
+    /// The address of its HTTP API; `None` until the node announces it.
     pub http: Option<String>,
-    /// Tells its data from any other's; `None` until it has said so.
+    /// Unique id of its data directory; `None` until the node announces it.
     pub instance: Option<u128>,
     /// Duty of the node.
     pub duty: Duty,
@@ -60,29 +60,29 @@ pub struct Member {
 /// Duty of a node in the cluster.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Duty {
-    /// It keeps shards and leads some.
+    /// The node hosts shards and may lead them.
     #[default]
     Serving,
-    /// It keeps shards and is to lead none: an operator wants it quiet.
+    /// An operator has drained the node: it hosts shards but should lead none.
     Draining,
-    /// Its shards are moving away; then it is no part of the cluster any more.
+    /// The node is removed from the cluster once its shards have moved.
     Leaving,
 }
 
-/// A change of the cluster's own state, as it stands in the log.
+/// A log entry of the metadata group.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum Command {
-    /// Gives the cluster its identity and its first nodes; void when it has them.
+    /// Sets the cluster's identity and founding nodes, unless they are already set.
     Found(Identity),
-    /// A change by the number that the caller has given it: asked for again, it is not made again.
+    /// A change with a caller-assigned id, which deduplicates retries.
     Change(u128, Change),
-    /// The shards of a node that leaves have all moved.
+    /// Removes a leaving node whose shards have all moved.
     Forget(NodeId),
-    /// An entry of the leader about alerts.
+    /// Updates the alert ledger.
     Alerts(Box<Entry>),
 }
 
-/// A change that can be asked for.
+/// A change that a caller can request.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum Change {
     /// Creates or replaces a limit.
@@ -91,42 +91,42 @@ pub enum Change {
     DeleteLimit(LimitName),
     /// The limits of a node's configuration file: see [`crate::limit_files`].
     ApplyFile(NodeId, LimitFile),
-    /// A node says where it is and which data it has. One that is unknown joins.
+    /// Announces a node's addresses and instance id. An unknown node joins the cluster.
     Introduce { node: NodeId, peer: String, http: String, instance: u128 },
-    /// An operator expects a node, which will introduce itself.
+    /// Registers a node that will introduce itself later.
     AddNode(NodeId, String),
-    /// An operator wants a node to leave.
+    /// Starts removing a node.
     RemoveNode(NodeId),
-    /// An operator wants a node to lead nothing, or to lead again.
+    /// Starts or ends the drain of a node.
     SetDraining(NodeId, bool),
-    /// Somebody wants nobody to be told of some alerts for a while; when that was asked for, in Unix milliseconds.
+    /// Silences alerts. Carries the request time in Unix milliseconds.
     PutSilence(Silence, i64),
-    /// The silence of this number is to end; when that was asked for, in Unix milliseconds.
+    /// Ends the silence with this id. Carries the request time in Unix milliseconds.
     EndSilence(u64, i64),
     /// The mode of the cluster, or the circuit breaker of a lane, changes.
     Guard(GuardEntry),
     /// A request carries an inline limit.
     UseInlineLimit(InlineLimitUse),
-    /// A node joins by a token.
+    /// Redeems a join token.
     UseJoinToken(JoinTokenUse),
-    /// A token of this id lets clients in.
+    /// Adds an API token with this id.
     AddToken(String, Box<Token>),
-    /// The token of this id lets nobody in any more.
+    /// Revokes the API token with this id.
     RevokeToken(String),
-    /// The token of this id was used, in Unix milliseconds.
+    /// Records when a token was last used, in Unix milliseconds.
     NoteTokenUse(String, i64),
-    /// Audit entry of a join token of this number that was made; changes nothing else.
+    /// Records the creation of a join token in the audit log, and changes nothing else.
     NoteJoinToken(u128),
     /// Audit entry of a bucket that its shard has reset; changes nothing else.
     NoteReset(BucketName),
-    /// The providers of AI models, or the routes to them, change.
+    /// Changes the LLM providers or routes.
     Provider(ProviderChange),
-    /// A change that somebody asked for, to be written down with him.
+    /// A change with its author, for the audit log.
     Signed(Box<Signed>),
 }
 
 impl Change {
-    /// True if it changes by what nodes decide: the limits, or who may ask. Such a change is made when no node decides by what was before.
+    /// True if the change affects decisions or authorization. It then completes only once no node uses the old state.
     pub fn is_of_rules(&self) -> bool {
         match self {
             Self::Provider(ProviderChange::Invalidate(_)) => !Planted::OldAnswersLinger.is_made(),
@@ -154,7 +154,7 @@ impl Change {
 /// Result of applying a [`Command`].
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Applied {
-    /// It holds.
+    /// The change was applied.
     Done,
     /// A new limit or node was made.
     Created,
@@ -162,25 +162,25 @@ pub enum Applied {
     UnknownLimit,
     /// There are [`MAX_LIMITS`] already.
     TooManyLimits,
-    /// There are as many inline limits as may be.
+    /// The inline limit registry is full.
     TooManyInlineLimits,
     /// There is no node of this number.
     UnknownNode,
     /// There are [`MAX_NODES`] already.
     TooManyNodes,
-    /// A node of this number has other data.
+    /// The node id is registered with a different data directory.
     OtherData,
     /// Another node has this address.
     AddressTaken,
-    /// The node has said itself that it is elsewhere.
+    /// The node has already announced a different address.
     ElsewhereAlready,
-    /// No other node serves.
+    /// The last node cannot be removed.
     LastNode,
-    /// It was planned from what was no more.
+    /// The change was based on stale state.
     Superseded,
-    /// The join token has expired, or let another node in.
+    /// The join token has expired, or another node has used it.
     TokenSpent,
-    /// The token of whoever asked for it is revoked.
+    /// The author's token has been revoked.
     TokenRevoked,
     /// There is no token of this id.
     UnknownToken,
@@ -192,18 +192,18 @@ pub enum Applied {
     UnknownRoute,
     /// There are [`MAX_PROVIDERS`](tollgate_llm::MAX_PROVIDERS) or [`MAX_ROUTES`](tollgate_llm::MAX_ROUTES) already.
     TooManyProviders,
-    /// Result of an entry of the alerts, a silence among them.
+    /// The result of an alert ledger entry, including silences.
     Alerts(Ledgered),
 }
 
-/// The replicated state of group 0.
+/// The replicated state of the metadata group.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct ClusterState {
     identity: Option<Identity>,
     nodes: BTreeMap<NodeId, Member>,
     limits: Limits,
     files: LimitFiles,
-    /// Results of the latest changes. A network may repeat a request, and a caller without an answer asks again.
+    /// Results of the latest changes, which deduplicate repeated messages and retries.
     made: VecDeque<(u128, Applied)>,
     alerts: Ledger,
     guard: Guard,
@@ -215,9 +215,9 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// Returns whether a change has buckets that there are count otherwise than they do.
+    /// Returns whether a change alters how existing buckets count usage.
     pub fn reshapes(&self, change: &Change) -> bool {
-        // Only another algorithm or other figures change how buckets are counted; flags and labels do not.
+        // Only the algorithm and its parameters affect counting. Flags and labels do not.
         let differs = |limit: &Limit| {
             let known = self.limits.get(limit.name.as_str());
             let algorithm = limit.clone().at_load(self.guard.permille()).algorithm;
@@ -250,8 +250,8 @@ impl ClusterState {
         }
     }
 
-    /// Has each limit of a change keep the order of `by` that it has, if its labels stay the same: the keys of its buckets follow that
-    /// order. The leader does this before it proposes the change, so that all versions apply the entry alike.
+    /// Preserves the order of each limit's `by` if its labels are unchanged, because bucket keys depend on that order.
+    /// The leader calls this before it proposes the change, so that all versions apply the entry identically.
     pub fn keep_label_order(&self, change: &mut Change) {
         let keep = |limit: &mut Limit| {
             if let Some((_, present)) = self.limits.get(limit.name.as_str()) {
@@ -264,7 +264,7 @@ impl ClusterState {
             keep(limit);
         } else if let Change::ApplyFile(node, file) = change {
             for limit in &mut file.limits {
-                // A limit that was not edited must stay as it is recorded, or it would undo what calls have changed since.
+                // An unedited limit must match its recorded form, or it would undo later changes made through the API.
                 let recorded = self.files.recorded(*node, &limit.name);
                 if let Some(recorded) = recorded {
                     order_labels_like(limit, recorded);
@@ -286,28 +286,28 @@ impl ClusterState {
         &self.nodes
     }
 
-    /// The nodes that keep shards, or will.
+    /// The nodes that are not leaving, and so can host shards.
     pub fn staying(&self) -> BTreeSet<NodeId> {
         let stays = |(_, member): &(&NodeId, &Member)| member.duty != Duty::Leaving;
         self.nodes.iter().filter(stays).map(|(node, _)| *node).collect()
     }
 
-    /// The limits that hold.
+    /// The current limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// The tokens that let clients in.
+    /// The API tokens.
     pub fn tokens(&self) -> &Tokens {
         &self.tokens
     }
 
-    /// The providers of AI models, and the routes to them.
+    /// The LLM providers and routes.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// Counts the changes of what nodes decide by: the limits, the tokens, and the providers.
+    /// A version that increases with every change to the limits, tokens or providers.
     pub fn version(&self) -> u64 {
         self.limits.version() + self.tokens.version() + self.catalog.version()
     }
@@ -354,10 +354,10 @@ impl ClusterState {
 
     /// About how many bytes a snapshot takes.
     pub fn encoded_bytes(&self) -> usize {
-        /// Names, patterns and figures of a limit, or of a token.
+        /// Estimated size of a limit or token.
         const BYTES_PER_LIMIT: usize = 256;
 
-        /// Models and a key of a provider, or the places of a route.
+        /// Estimated size of a provider or route.
         const BYTES_PER_PROVIDER: usize = 2_048;
         let texts = self.limits.len() + self.tokens.iter().len();
         let providers = self.catalog.providers().len() + self.catalog.routes().len();
@@ -391,7 +391,7 @@ impl ClusterState {
     fn change(&mut self, change: &Change) -> Applied {
         match change {
             Change::PutLimit(limit) => self.put(limit),
-            // Each arm answers for itself whether anything changed: the entry is applied on every node, and none may fail.
+            // Every node applies the entry, so no arm may fail. Each reports its outcome as a value.
             Change::DeleteLimit(name) if self.limits.remove(name) => Applied::Done,
             Change::DeleteLimit(_) => Applied::UnknownLimit,
             Change::ApplyFile(node, file) => self.apply_file(*node, file),
@@ -440,9 +440,9 @@ impl ClusterState {
         }
     }
 
-    /// Makes a change, and writes down who asked for it.
+    /// Applies a change and records it in the audit log.
     fn change_signed(&mut self, Signed { author, at_ms, change }: &Signed) -> Applied {
-        // The node that was asked may have been cut off when the token was revoked.
+        // The node that accepted the request may have been partitioned when the token was revoked.
         if author.token.as_ref().is_some_and(|token| !self.tokens.has(token)) {
             return Applied::TokenRevoked;
         }
@@ -481,7 +481,7 @@ impl ClusterState {
         applied
     }
 
-    /// One that has introduced itself is where it said.
+    /// Registers an expected node, or updates its address if it has not introduced itself yet.
     fn add_node(&mut self, node: NodeId, peer: &str) -> Applied {
         if self.nodes.iter().any(|(other, member)| *other != node && member.peer == peer) {
             return Applied::AddressTaken;
@@ -512,7 +512,7 @@ impl ClusterState {
             None => Applied::UnknownNode,
             Some(_) if duty == Duty::Leaving && !others => Applied::LastNode,
             Some(member) => {
-                // Nobody stays because somebody else wants it to lead again.
+                // Starting or ending a drain does not cancel a removal.
                 let leaves = member.duty == Duty::Leaving;
                 member.duty = if leaves { Duty::Leaving } else { duty };
                 Applied::Done
@@ -525,7 +525,7 @@ impl ClusterState {
         if self.nodes.remove(&node).is_some() { Applied::Done } else { Applied::UnknownNode }
     }
 
-    /// Has each adaptive limit hold at the part that the mode and the load leave of it.
+    /// Scales each adaptive limit according to the mode and the load.
     fn cut_limits(&mut self) {
         let permille = self.guard.permille();
         let adaptive = self.limits.iter().map(|(_, limit)| limit).filter(|limit| limit.adaptive.is_some());
@@ -537,7 +537,7 @@ impl ClusterState {
     fn put(&mut self, limit: &Limit) -> Applied {
         let limit = &limit.clone().at_load(self.guard.permille());
         match self.limits.get(limit.name.as_str()) {
-            // Putting what is there already changes no version, so nodes need not read the limits again.
+            // An identical limit leaves the version unchanged, so nodes need not reload the limits.
             Some((_, present)) if **present == limit.clone().in_place_of(present) => return Applied::Done,
             Some(_) => {
                 self.limits.put(limit.clone());
@@ -579,10 +579,10 @@ fn order_labels_like(limit: &mut Limit, model: &Limit) {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Found(_) => f.write_str("found the cluster"),
+            Self::Found(_) => f.write_str("bootstrap the cluster"),
             Self::Change(_, change) => write!(f, "{change}"),
             Self::Forget(node) => write!(f, "forget node {node}"),
-            Self::Alerts(_) => f.write_str("write down alerts"),
+            Self::Alerts(_) => f.write_str("update the alert ledger"),
         }
     }
 }
@@ -601,14 +601,14 @@ impl fmt::Display for Change {
             Self::PutSilence(..) => f.write_str("put a silence"),
             Self::EndSilence(silence, _) => write!(f, "end silence {silence}"),
             Self::Guard(_) => f.write_str("change the mode or a circuit breaker"),
-            Self::UseJoinToken(_) => f.write_str("let a node join by a token"),
+            Self::UseJoinToken(_) => f.write_str("redeem a join token"),
             Self::AddToken(id, _) => write!(f, "add token {id}"),
             Self::RevokeToken(id) => write!(f, "revoke token {id}"),
-            Self::NoteJoinToken(token) => write!(f, "note that join token {token:032x} was made"),
-            Self::NoteReset(bucket) => write!(f, "note that a bucket of {} is reset", bucket.limit),
+            Self::NoteJoinToken(token) => write!(f, "record creation of join token {token:032x}"),
+            Self::NoteReset(bucket) => write!(f, "record bucket reset for limit {}", bucket.limit),
             Self::Provider(change) => write!(f, "{change}"),
             Self::Signed(signed) => write!(f, "{} for {}", signed.change, signed.author.name),
-            Self::NoteTokenUse(id, _) => write!(f, "note that token {id} was used"),
+            Self::NoteTokenUse(id, _) => write!(f, "record use of token {id}"),
             Self::UseInlineLimit(_) => f.write_str("register an inline limit"),
         }
     }
@@ -634,7 +634,7 @@ mod tests {
         state.limits().iter().map(|(_, limit)| (limit.name.to_string(), limit.algorithm.capacity())).collect()
     }
 
-    /// A change that nobody asked for before.
+    /// A change with a fresh id.
     fn new(change: Change) -> Command {
         Command::Change(fastrand::u128(..), change)
     }

@@ -1,4 +1,4 @@
-//! The cluster as this node knows it: its nodes, and where they keep the shards.
+//! This node's view of the cluster's membership and shard placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,21 @@ use crate::NodeId;
 use crate::placement::{Placement, ranked};
 use crate::state::{ClusterState, Duty, Member};
 
-/// The most voters of group 0. More would make every change of the limits wait for more disks; the other nodes follow it.
+/// Maximum number of metadata voters. More would make each change wait for more disks. Other nodes are learners.
 const META_VOTERS: usize = 5;
 
-/// Rank of group 0's voters among the nodes: no shard has this number.
+/// The hash input that ranks nodes as metadata voters. No shard has this id.
 const META_RANK: ShardId = ShardId::MAX;
 
-/// Nodes and placement, at one state of group 0.
+/// Membership and placement at one version of the metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct View {
     pub nodes: BTreeMap<NodeId, Member>,
     /// Number of shards.
     pub shards: ShardId,
-    /// Of the shards, and of the groups of jobs behind them.
+    /// Placement of the shards, followed by the job groups.
     pub placement: Placement,
-    /// Those that stay in the cluster.
+    /// The nodes that are not leaving.
     pub staying: BTreeSet<NodeId>,
 }
 
@@ -41,18 +41,18 @@ impl View {
         self.nodes.get(&node).map(|member| member.duty)
     }
 
-    /// Those that should vote in group 0, best first.
+    /// The nodes that should vote in the metadata group.
     pub fn meta_voters(&self) -> BTreeSet<NodeId> {
         meta_voters(&self.staying).into_iter().collect()
     }
 
-    /// Those that should only follow group 0: all nodes need the limits.
+    /// The nodes that should be learners of the metadata group, because every node needs the limits.
     pub fn meta_learners(&self) -> BTreeSet<NodeId> {
         self.staying.difference(&self.meta_voters()).copied().collect()
     }
 }
 
-/// Of these nodes, the voters of group 0, best first.
+/// Selects the metadata voters from `nodes`, in rank order.
 pub fn meta_voters(nodes: &BTreeSet<NodeId>) -> Vec<NodeId> {
     ranked(nodes, META_RANK, META_VOTERS)
 }
