@@ -1,11 +1,11 @@
-//! Keys whose bytes sort as their parts do.
+//! Order-preserving key encoding.
 
-/// A part of a key, or several. The encoded parts sort as the values do, and no encoded text is the beginning of another.
+/// A key or key component. Encoded keys sort like their values, and no encoded string is a prefix of another.
 pub trait Key: Sized {
     /// Appends the encoded key.
     fn encode(&self, bytes: &mut Vec<u8>);
 
-    /// Takes the key from the beginning of `bytes`; `None` if there is none.
+    /// Decodes a key from the front of `bytes` and advances past it. Returns `None` if the encoding is invalid.
     fn decode(bytes: &mut &[u8]) -> Option<Self>;
 }
 
@@ -38,7 +38,7 @@ impl Key for i64 {
     }
 }
 
-/// Ends a text. A zero within is followed by [`ESCAPED`], which sorts behind it.
+/// String terminator. A zero byte within a string is followed by [`ESCAPED`], so it sorts after the terminator.
 const END: [u8; 2] = [0, 1];
 const ESCAPED: u8 = 0xff;
 
@@ -90,7 +90,7 @@ macro_rules! tuple_keys {
 
 tuple_keys!((A, B), (A, B, C), (A, B, C, D));
 
-/// The beginning of all keys.
+/// The empty prefix, which matches all keys.
 impl Key for () {
     fn encode(&self, _bytes: &mut Vec<u8>) {}
 

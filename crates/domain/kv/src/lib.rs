@@ -1,7 +1,8 @@
 //! Typed tables over an ordered map of bytes.
 //!
-//! A replicated state that is too large for memory is kept in such a map. What changes it works on a [`Store`] and does not know whether that is
-//! a file or [`MemoryStore`]. All tables of a state share one map: a key begins with the byte of its [`Table`], and sorts as its parts do.
+//! The map stores replicated state that is too large for memory. State machines access it through [`Store`], backed by
+//! a file or a [`MemoryStore`]. All tables of a state share one map. Each key starts with its [`Table`]'s byte and
+//! sorts by its components.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! The map in memory.
+//! An in-memory implementation of the store.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -29,7 +29,7 @@ impl Read for MemoryStore {
     fn scan(&self, range: Range<&[u8]>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
         if range.start < range.end {
             let mut found = self.0.range::<[u8], _>((Bound::Included(range.start), Bound::Excluded(range.end)));
-            // Breaking off is no failure.
+            // Stopping early is not an error.
             let _ = found.try_for_each(|(key, value)| visit(key, value));
         }
         Ok(())

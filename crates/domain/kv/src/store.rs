@@ -1,8 +1,8 @@
-//! The ordered map of bytes.
+//! Traits for reading and writing an ordered byte map.
 
 use std::ops::{ControlFlow, Range};
 
-/// Why a store did not do what was asked. A replica cannot go on after it: others may have been able to.
+/// A failed store operation. The replica must stop, because the operation may have succeeded on other replicas.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum StoreError {
     /// The disk failed.
@@ -11,7 +11,7 @@ pub enum StoreError {
         /// Description of the failure.
         reason: String,
     },
-    /// A record is not what was written.
+    /// A record is corrupt.
     #[error("a record of table {table} cannot be read: {reason}")]
     Damaged {
         /// The table's byte.
@@ -21,7 +21,7 @@ pub enum StoreError {
     },
 }
 
-/// Takes a key and its value; returns whether to go on.
+/// A callback that receives a key and value, and returns whether to continue the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// A store that can be read.
@@ -32,7 +32,7 @@ pub trait Read {
     /// See [`StoreError`].
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Visits the keys of a range in their order, until `visit` breaks off.
+    /// Visits the keys of a range in order, until `visit` returns `Break`.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -53,6 +53,6 @@ pub trait Store: Read {
     /// See [`StoreError`].
     fn remove(&mut self, key: &[u8]) -> Result<(), StoreError>;
 
-    /// The same store, to be read.
+    /// Returns a read-only view of the store.
     fn as_read(&self) -> &dyn Read;
 }

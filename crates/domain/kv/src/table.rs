@@ -1,4 +1,4 @@
-//! Tables of records.
+//! Typed records with lookups and prefix scans.
 
 use std::marker::PhantomData;
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{Key, Read, Store, StoreError};
 
-/// Records `V` by their keys `K`.
+/// A table that maps keys `K` to records `V`.
 #[derive(Clone, Copy, Debug)]
 pub struct Table<K, V> {
     byte: u8,
@@ -17,9 +17,9 @@ pub struct Table<K, V> {
 }
 
 impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
-    /// The table of this byte, which no other table of the same store has. 255 is none.
+    /// Creates a table whose keys start with `byte`, which must be unique in the store and less than 255.
     pub const fn new(byte: u8) -> Self {
-        assert!(byte < u8::MAX, "a key follows those of the table");
+        assert!(byte < u8::MAX, "the table byte must be less than 255");
         Self { byte, types: PhantomData }
     }
 
@@ -56,7 +56,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         Ok(self.page(store, prefix, None, 1)?.pop())
     }
 
-    /// Up to `most` records whose keys begin with `prefix`, in order, from behind the key `after` on.
+    /// Up to `most` records whose keys begin with `prefix`, in order, starting after `after`.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -78,7 +78,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
         Ok(page)
     }
 
-    /// Visits the records whose keys begin with `prefix`, in order, from behind the key `after` on, until `visit` breaks off.
+    /// Visits the records whose keys begin with `prefix`, in order, starting after `after`, until `visit` breaks.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -116,7 +116,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
 
     fn record(&self, key: &[u8], value: &[u8]) -> Result<(K, V), StoreError> {
         let mut rest = key.get(1..).unwrap_or_default();
-        let key = K::decode(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| self.damaged("no such key"))?;
+        let key = K::decode(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| self.damaged("invalid key encoding"))?;
         Ok((key, self.value(value)?))
     }
 
@@ -134,7 +134,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
 const CONFIGURATION: Configuration<LittleEndian, Fixint> =
     bincode::config::standard().with_little_endian().with_fixed_int_encoding();
 
-/// The first key behind all that begin with `prefix`, whose first byte is not 255.
+/// Returns the smallest key greater than all keys with `prefix`. The prefix must not start with 255.
 fn successor(mut prefix: Vec<u8>) -> Vec<u8> {
     while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
     if let Some(last) = prefix.last_mut() {
