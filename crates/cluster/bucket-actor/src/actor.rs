@@ -11,7 +11,7 @@ use crate::leadership::{BucketArgs, Leadership};
 use crate::msg::BucketMsg;
 use crate::slot::ShardSlot;
 
-/// Interval at which a leader looks after its shard.
+/// Interval of the leader's periodic maintenance.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Keeps a leadership in its slot for as long as the actor lives.
@@ -38,7 +38,7 @@ impl BucketActor {
         Box::pin(async { Ok(Self::spawn_linked(None, Self, (args, slot), supervisor).await?.0) })
     }
 
-    /// Wakes the actor when something waits in its inbox.
+    /// Returns a callback that wakes the actor to drain its inbox.
     pub fn wake(actor: &ActorRef<BucketMsg>) -> Wake {
         let actor = actor.clone();
         Box::new(move || drop(actor.cast(BucketMsg::Drain)))
@@ -71,7 +71,7 @@ impl Actor for BucketActor {
         message: BucketMsg,
         state: &mut BucketState,
     ) -> Result<(), ActorProcessingErr> {
-        state.slot.lock().leadership().ok_or("a decision has panicked")?.handle(message);
+        state.slot.lock().leadership().ok_or("a thread panicked while holding the shard lock")?.handle(message);
 
         Ok(())
     }

@@ -1,17 +1,16 @@
-//! Recovery of the time that has passed since a shard's last stamp, for its next leader.
+//! Recovers the time elapsed since a shard's last stamp, for its next leader.
 //!
-//! A clock that jumps ahead refills buckets that have not refilled. So time counts only as it was seen to pass: by this process, by
-//! this machine since it booted (`ShardClock::witnessed`), or by another replica, or its machine, that was there. Wall clocks are
-//! believed only when every replica says that it saw nothing, because all were started anew. While one is silent, it may know better,
-//! and no time has passed.
+//! A clock that jumps ahead refills buckets too early, so only observed time counts. The witness may be this process,
+//! this machine since it booted (`ShardClock::witnessed`), or another replica or its machine. Wall clocks are trusted
+//! only if every replica reports that it observed nothing, because all have restarted. If there is no witness but a
+//! replica does not respond, the elapsed time counts as zero: that replica may be a witness.
 //!
-//! A replica that saw time pass knows that at least so much did: it counts from when the stamp came, and that may have been long after it was
-//! written. So of all who saw it, who says the most is right.
+//! Each report is a lower bound, because a replica measures from the stamp's arrival, which may be long after the stamp
+//! was written. The largest report therefore wins.
 //!
-//! A clock that is late stays as late for as long as the shard's time goes on. What was spent by it was spent at an earlier time than
-//! it really was, so to set it forward would refill what has not refilled. For that reason nobody is asked any more once the leadership
-//! has begun, and who answers must have applied the stamp that time is counted from: the time since an earlier one, of a leader
-//! whose clock was less late, is not this shard's time any more.
+//! A late clock stays late. Its usage is recorded earlier than it really happened, so advancing the clock would refill
+//! those units too early. Replicas are therefore queried only before the takeover. A response counts only if the
+//! replica has applied the last stamp, because an earlier stamp may come from a leader whose clock was less late.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,14 +24,14 @@ use tollgate_peers::peers::wire::{Request, SeenTime};
 use tollgate_raft::NodeId;
 use tollgate_shard::RecoveredTime;
 
-/// Deadline of the other replicas to answer, how often those are asked again that were silent or behind, and after which pause:
-/// a second in all, in which the shard has no leader, and only where machines were started anew. Most answer the first time.
+/// Query timeout, followed by the attempts and retry delay for unresponsive or lagging replicas. They add up to one
+/// second without a leader, but only after machines have rebooted. Most replicas respond to the first attempt.
 const DEADLINE: Duration = Duration::from_millis(50);
 const TRIES: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks the other replicas how much time has passed since `stamp`, and tells of it once. Where time was seen to pass here, they are asked
-/// only once, as they may have seen more of it.
+/// Queries the other replicas for the time elapsed since `stamp`, and calls `tell` once with the result. A node that is
+/// itself a witness still makes one attempt, because another replica may have observed more time.
 pub(crate) fn ask(
     shard: ShardId,
     stamp: Stamp,
@@ -41,7 +40,7 @@ pub(crate) fn ask(
     is_witnessed: bool,
     tell: impl FnOnce(RecoveredTime) + Send + 'static,
 ) {
-    // A witness on this node need not wait for one that is slow.
+    // A node that is itself a witness need not wait for slow replicas.
     let tries = if is_witnessed { 1 } else { TRIES };
     let mut silent = group.voters();
     silent.remove(&peers.me());
@@ -72,7 +71,7 @@ async fn ask_once(shard: ShardId, nodes: &[NodeId], peers: &Peers) -> BTreeMap<N
     let ask = |node: NodeId| async move {
         let answer = peers.call::<Option<SeenTime>>(node, &Request::ShardTime(shard), DEADLINE).await;
 
-        // A node that does not keep the shard yet has nothing to say.
+        // A node that does not host the shard yet responds with `None`.
         answer.ok().flatten().map(|seen| (node, seen))
     };
     join_all(nodes.iter().copied().map(ask)).await.into_iter().flatten().collect()

@@ -1,4 +1,4 @@
-//! Runs the leadership of one shard: carries out what [`Shard`] decides, and tells it what happens.
+//! Drives the [`Shard`] state machine for one leadership: supplies its inputs and executes its effects.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -35,20 +35,20 @@ pub struct BucketSettings {
     pub leader: LeaderOptions,
     /// Deadline of a request that waits for its grant.
     pub deadline: Duration,
-    /// Nodes that share a limit while the group cannot commit.
+    /// Number of nodes that share a limit while the group cannot commit.
     pub nodes: Arc<AtomicU64>,
 }
 
 pub struct BucketArgs {
     pub shard: ShardId,
     pub group: Arc<ShardGroup>,
-    /// The leadership that this actor decides in. It ends with it.
+    /// The leadership that this actor serves. The actor stops when it ends.
     pub leadership: LeaderId,
     pub inbox: Arc<Inbox>,
-    /// The limits that the shard is to count by.
+    /// The limits that the shard must enforce.
     pub limits: watch::Receiver<Arc<Limits>>,
     pub settings: BucketSettings,
-    /// The node's right to count by the limits that it has.
+    /// The node's lease on its copy of the limits.
     pub lease: Arc<Lease>,
     pub census: Arc<Census>,
     pub peers: Arc<Peers>,
@@ -62,23 +62,23 @@ pub(crate) struct Leadership {
     span: Span,
     pub(crate) myself: ActorRef<BucketMsg>,
     pub(crate) shard: Shard<Reply>,
-    /// Waits until all that earlier leaderships committed is applied.
+    /// The task that waits until all entries committed by earlier leaders are applied.
     catching_up: AbortHandle,
     /// The timer for the next [`BucketMsg::Wake`].
     wake: Option<AbortHandle>,
-    /// True while a [`BucketMsg::Refuse`] is on its way.
+    /// True while a [`BucketMsg::Refuse`] is scheduled.
     is_refusing: bool,
-    /// Callers that wait until the shard counts by the newest limits.
+    /// Callers that wait until the shard enforces the latest limits.
     awaiting_reshape: Vec<oneshot::Sender<()>>,
     /// Set once a handover is requested.
     handover: Option<Handover>,
 }
 
-/// The end of a leadership.
+/// A requested leadership transfer.
 struct Handover {
-    /// The node that is to lead next.
+    /// The next leader.
     to: Option<NodeId>,
-    /// Callers that wait for it.
+    /// Callers that wait for the handover to complete.
     done: Vec<oneshot::Sender<()>>,
 }
 
@@ -89,7 +89,7 @@ impl Handover {
 }
 
 impl Leadership {
-    /// Waits for all that earlier leaderships committed.
+    /// Creates the leadership, and starts waiting for the entries of earlier leaders to be applied.
     pub(crate) fn new(myself: ActorRef<BucketMsg>, args: BucketArgs) -> Self {
         let options = ShardOptions {
             node: args.peers.me(),
@@ -136,7 +136,7 @@ impl Leadership {
                 self.args.inbox.set_standing_queue(self.shard.standing_queue());
             }
 
-            // All that earlier leaderships committed is applied.
+            // All entries committed by earlier leaders are applied.
             BucketMsg::CaughtUp => {
                 let (_, arrival) = self.args.group.state().read_arrival(|_| ());
                 self.step(Input::CaughtUp(seen(arrival)));
@@ -150,7 +150,7 @@ impl Leadership {
         }
     }
 
-    /// Has the shard take an input, and carries out what follows from it.
+    /// Passes an input to the shard and executes the resulting effects.
     fn step(&mut self, input: Input<Reply>) {
         let was_leading = self.shard.is_leading();
         let mut next = Some(input);
@@ -175,11 +175,11 @@ impl Leadership {
         }
     }
 
-    /// Carries out an effect. Returns the request that gives back units for whose answer nobody waits any more.
+    /// Executes an effect. Returns a refund request if a response with units could not be delivered.
     fn carry_out(&mut self, effect: Effect<Reply>) -> Option<ShardCall<Reply>> {
         match effect {
             Effect::Reply(reply, response) => {
-                // Units that nobody hears of go back to the bucket.
+                // Refund the units of an undeliverable response.
                 let request = reply.deliver(response)?.undo()?;
                 return Some(ShardCall { request, waiter: None });
             }
@@ -203,14 +203,14 @@ impl Leadership {
         None
     }
 
-    /// Has the shard process all that waits in the inbox, at one instant.
+    /// Processes all requests in the inbox at a single timestamp.
     fn drain(&mut self) {
         if self.shard.is_leading() {
             let calls = self.args.inbox.drain();
             if calls.is_empty() {
                 return;
             }
-            tracing::debug!(target: LOG_TARGET, requests = calls.len(), "decides a batch of requests");
+            tracing::debug!(target: LOG_TARGET, requests = calls.len(), "deciding request batch");
             self.args.environment.events.on(Event::Deciding { shard: self.args.shard, requests: calls.len() });
             self.step(Input::Requests(calls));
         } else if !self.is_refusing {
@@ -219,9 +219,9 @@ impl Leadership {
         }
     }
 
-    /// Refuses what has waited in vain for the leadership to begin.
+    /// Rejects the requests in the inbox if the shard is still not leading at their deadline.
     fn refuse(&mut self) {
-        debug_assert!(self.is_refusing, "a timer that was not set");
+        debug_assert!(self.is_refusing, "the rejection timer fired without being set");
         self.is_refusing = false;
         if !self.shard.is_leading() {
             self.args.inbox.refuse();
@@ -229,7 +229,7 @@ impl Leadership {
     }
 
     fn propose(&mut self, command: Command) {
-        tracing::trace!(target: LOG_TARGET, %command, "proposes");
+        tracing::trace!(target: LOG_TARGET, %command, "proposing command");
         self.args.environment.events.on(Event::Proposed { shard: self.args.shard });
         let (group, leadership, myself) = (Arc::clone(&self.args.group), self.args.leadership, self.myself.clone());
         tokio::spawn(async move {
@@ -243,7 +243,7 @@ impl Leadership {
             Ok(applied) => self.step(Input::Committed(applied)),
             Err(ProposeError::NotLeader) => self.myself.stop(Some("the leadership has ended".to_owned())),
             Err(ProposeError::Stopped(reason)) => {
-                tracing::error!(target: LOG_TARGET, reason, "the shard can no longer commit on this node");
+                tracing::error!(target: LOG_TARGET, reason, "failed to commit: the shard's Raft group has stopped on this node");
                 self.myself.stop(Some("the group has stopped".to_owned()));
             }
         }
@@ -263,7 +263,7 @@ impl Leadership {
             Milestone::CalendarsCorrected => {
                 // Other nodes notice the gap in the numbers, and forget all denials of the shard.
                 self.args.inbox.invalidate();
-                return tracing::info!(target: LOG_TARGET, "calendar windows are corrected to the wall clock that the nodes agree on");
+                return tracing::info!(target: LOG_TARGET, "realigned calendar windows with the cluster's wall clock");
             }
             Milestone::ClockLate => Event::ClockLate { shard },
             Milestone::TookOver(leadership) => Event::TookOver { shard, leadership },
@@ -303,7 +303,7 @@ impl Leadership {
         self.myself.stop(Some("handed over".to_owned()));
     }
 
-    /// Leaves nobody waiting.
+    /// Cancels pending tasks and responds to all waiting callers.
     pub(crate) fn stopped(&mut self) {
         self.catching_up.abort();
         self.wake.take().iter().for_each(AbortHandle::abort);

@@ -1,4 +1,4 @@
-//! The shards that this node leads. An actor owns each, and threads that have read a request decide under its lock.
+//! Runs the shards that this node leads. An actor owns each shard, and request threads decide directly under its lock.
 
 mod actor;
 mod clock_recovery;

@@ -7,25 +7,26 @@ use tollgate_shard::RecoveredTime;
 
 #[derive(Debug)]
 pub enum BucketMsg {
-    /// From the inbox: something waits there.
+    /// From the inbox: requests are waiting.
     Drain,
     /// From a thread that has decided requests itself.
     Decided,
-    /// From a proposal of this actor: it is committed and applied, or will not be.
+    /// From a proposal task: the proposal was committed and applied, or has failed.
     Completed(Result<Applied, ProposeError>),
-    /// From a timer of this actor: a request's turn has come, or it has waited as long as it may.
+    /// From a timer: a request has reached its turn or its deadline.
     Wake,
-    /// From a timer of this actor: what waits in the inbox since before the leadership has waited as long as it may.
+    /// From a timer: requests that arrived before the takeover have reached their deadline.
     Refuse,
     /// From a timer of this actor, once a second.
     Tick,
-    /// From a task of this actor: all that earlier leaderships committed is applied.
+    /// From the catch-up task: all entries committed by earlier leaders are applied.
     CaughtUp,
     /// From a task of this actor: how much time has passed since the shard's last stamp.
     Recovered(RecoveredTime),
-    /// From the meta actor: the limits have changed. Answered when the shard counts by them; from now on nothing is decided by earlier ones.
+    /// From the meta actor: the limits have changed, and no further decision uses the old ones. The actor replies once
+    /// the shard enforces the new limits.
     Reshape(oneshot::Sender<()>),
-    /// From the supervisor: end the leadership without a loss, in favour of a node if one is named. Answered when that is committed
-    /// or cannot be.
+    /// From the supervisor: end the leadership without losing units, and transfer it to the given node, if any. The
+    /// actor replies once the handover has committed or failed.
     HandOver(Option<NodeId>, oneshot::Sender<()>),
 }

@@ -17,10 +17,10 @@ use tollgate_shard::{Shard, ShardRequest, ShardResponse};
 use crate::leadership::Leadership;
 use crate::msg::BucketMsg;
 
-/// Longest wait of a request thread for a lock. After it, the request goes to the actor and the thread serves others.
+/// Maximum time that a request thread waits for a lock. It then defers the request to the actor and serves others.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// The place of one shard's leadership on this node.
+/// Holds a shard's leadership while this node leads the shard.
 #[derive(Default)]
 pub struct ShardSlot {
     leadership: Mutex<Option<Leadership>>,
@@ -35,7 +35,7 @@ impl ShardSlot {
         self.is_open.load(Ordering::Relaxed)
     }
 
-    /// Locks the shard, and first decides what waits in its inbox, so that no request overtakes an earlier one.
+    /// Locks the shard and drains its inbox first, so that no request overtakes an earlier one.
     #[inline]
     pub fn try_lock(&self) -> Option<LockedShard<'_>> {
         let Some(guard) = self.leadership.try_lock_for(LOCK_TIMEOUT) else {
@@ -52,7 +52,7 @@ impl ShardSlot {
         Some(locked)
     }
 
-    /// The response to a request, if the shard can give it at once. Otherwise the request belongs in the inbox.
+    /// Serves a request immediately if possible. On `None`, the caller must put the request into the inbox.
     pub fn respond(&self, request: &ShardRequest, is_remote: bool) -> Option<ShardResponse> {
         let mut response = None;
         let respond = AssertUnwindSafe(|| {
@@ -67,7 +67,7 @@ impl ShardSlot {
         if self.is_open()
             && (request.acquired().is_some() || matches!(request, ShardRequest::Confirm(_) | ShardRequest::Keep(_)))
         {
-            // After a panic the shard restarts. A response that it gave before still holds.
+            // After a panic the shard restarts. A response produced before the panic remains valid.
             drop(catch_unwind(respond));
         }
         response
@@ -83,7 +83,7 @@ impl ShardSlot {
         *self.leadership.lock() = Some(leadership);
     }
 
-    /// Takes the leadership of this actor. Its successor may have the slot already.
+    /// Removes and returns this actor's leadership, unless a successor already occupies the slot.
     pub(crate) fn vacate(&self, actor: ActorId) -> Option<Leadership> {
         let mut guard = self.leadership.lock();
         let own = guard.take_if(|leadership| leadership.myself.get_id() == actor);
@@ -92,13 +92,13 @@ impl ShardSlot {
     }
 }
 
-/// A locked shard. A panic meanwhile fails its actor, which restarts from committed state.
+/// A locked shard. A panic under the lock fails the shard's actor, which restarts from committed state.
 pub struct LockedShard<'a> {
     guard: MutexGuard<'a, Option<Leadership>>,
     left: Leftover,
 }
 
-/// What direct decisions leave for [`LockedShard::finish`].
+/// Work that direct decisions leave for [`LockedShard::finish`].
 #[derive(Default)]
 struct Leftover {
     decided: usize,
@@ -106,7 +106,7 @@ struct Leftover {
 }
 
 impl LockedShard<'_> {
-    /// Begins decisions at this monotonic time, by this version of the limits; `None` if they are left to the actor.
+    /// Starts direct decisions at this monotonic time and limits version. Returns `None` if the actor must decide.
     #[inline]
     pub fn begin(&mut self, mono_ns: i64, version: u64) -> Option<Deciding<'_>> {
         let Leadership { args, shard, .. } = self.guard.as_mut()?;
@@ -115,7 +115,7 @@ impl LockedShard<'_> {
         Some(Deciding { shard, state, now, left: &mut self.left })
     }
 
-    /// Proposes what the decisions have made due, and unlocks the shard.
+    /// Proposes any command that the decisions have made due, and unlocks the shard.
     #[inline]
     pub fn finish(mut self) {
         let Leftover { decided, needs_step } = self.left;
