@@ -1,4 +1,4 @@
-//! Requests that meet several limits: units of all of them, or of none.
+//! Decides requests that match several limits, by charging either all of the limits or none.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -22,10 +22,10 @@ use crate::reservation::Part;
 use crate::shard_client::{LOOK_AGAIN, ShardClient};
 use crate::verdict::{AcquireError, Verdict};
 
-/// Where a client waits for the verdict on its request.
+/// The channel that delivers a verdict to the client.
 type Client = oneshot::Sender<Result<Verdict, AcquireError>>;
 
-/// The verdict on a request of several limits, which its client may not live to hear: then what it took goes back.
+/// The pending verdict of a multi-limit request. Dropping it unread refunds the request's units.
 pub(crate) struct AwaitedVerdict<'a> {
     all_or_none: &'a Arc<AllOrNone>,
     verdict: oneshot::Receiver<Result<Verdict, AcquireError>>,
@@ -37,7 +37,7 @@ impl Future for AwaitedVerdict<'_> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let verdict = Pin::new(&mut self.verdict).poll(context);
 
-        // The task that decides has failed, or the node stops.
+        // The deciding task has failed, or the node is stopping.
         verdict.map(|verdict| verdict.unwrap_or(Err(AcquireError::Unavailable)))
     }
 }
@@ -52,7 +52,7 @@ impl Drop for AwaitedVerdict<'_> {
     }
 }
 
-/// Takes from all limits of a request or from none.
+/// Charges all limits of a request or none.
 pub struct AllOrNone {
     pub shards: Arc<ShardClient>,
     pub buckets: Arc<BucketClient>,
@@ -61,7 +61,7 @@ pub struct AllOrNone {
 }
 
 impl AllOrNone {
-    /// Decides a request for a client. If the client departs, all that was taken goes back.
+    /// Decides a request. If the client disconnects, all acquired units are refunded.
     pub async fn decide(
         self: &Arc<Self>,
         matched: Vec<Matched>,
@@ -72,8 +72,8 @@ impl AllOrNone {
         let (client, verdict) = oneshot::channel();
         let mut deciding = Arc::clone(self).serve(matched, Vec::new(), options, until, client);
 
-        // Begun here, so that requests reach their buckets in the order in which they came; then in a task of its own, so that a client that
-        // departs leaves no limit charged without the others.
+        // Poll once here, so that requests reach their buckets in arrival order. Continue in a separate task, so that a
+        // disconnect cannot leave only some limits charged.
         if poll_fn(|context| Poll::Ready(deciding.as_mut().poll(context))).await.is_pending() {
             tokio::spawn(deciding);
         }
@@ -81,7 +81,7 @@ impl AllOrNone {
         AwaitedVerdict { all_or_none: self, verdict }.await
     }
 
-    /// Completes an immediate request whose limits have all been asked once.
+    /// Completes an immediate request that has already made one attempt at each limit.
     pub(crate) fn resume(self: &Arc<Self>, asked: Vec<LimitResult>, options: AcquireOptions) -> AwaitedVerdict<'_> {
         let ((client, verdict), matched) =
             (oneshot::channel(), asked.iter().map(|result| result.matched.clone()).collect());
@@ -89,7 +89,7 @@ impl AllOrNone {
         AwaitedVerdict { all_or_none: self, verdict }
     }
 
-    /// The task that decides a request, of which `asked` has the results so far.
+    /// Returns the task that decides a request. `asked` contains the results so far.
     fn serve(
         self: Arc<Self>,
         matched: Vec<Matched>,
@@ -102,7 +102,7 @@ impl AllOrNone {
             let taken = self.acquire_patiently(matched, asked, options, until, &mut client).await;
             let is_admitted = taken.as_ref().is_ok_and(|taken| !taken.iter().any(LimitResult::denies));
             let verdict = match taken {
-                // The client is gone: units that nobody uses are given back.
+                // The client has disconnected, so refund its units.
                 Ok(taken) if is_admitted && client.is_closed() => return self.refund(&taken).await,
                 taken => taken.map(|taken| self.verdict(&taken, options)),
             };
@@ -113,7 +113,7 @@ impl AllOrNone {
         })
     }
 
-    /// Gives back what a verdict took that nobody has heard of.
+    /// Refunds the units of an undelivered verdict.
     async fn refund_verdict(&self, verdict: &Verdict) {
         let refund = |part: &Part| Refund { receipt: part.receipt, hold: None };
         Box::pin(self.refunds.refund_parts(verdict.parts.iter().map(refund))).await;
@@ -123,8 +123,8 @@ impl AllOrNone {
         verdict(taken, options.reserve, |key| self.shards.shard(key))
     }
 
-    /// Takes from all limits or none, waiting for its turn at one after the other as long as the patience lasts and the client has not
-    /// departed.
+    /// Charges all limits or none. Queues at one limit at a time, until the maximum wait ends or the client
+    /// disconnects.
     async fn acquire_patiently(
         &self,
         matched: Vec<Matched>,
@@ -135,12 +135,12 @@ impl AllOrNone {
     ) -> Result<Vec<LimitResult>, AcquireError> {
         loop {
             let taken = match self.acquire_all_or_none(&matched, options, std::mem::take(&mut held)).await {
-                // What others hold may end while it is patient.
+                // Other requests' holds may end within the maximum wait.
                 Err(AcquireError::Contended) if Instant::now() < until && !client.is_closed() => continue,
                 taken => taken?,
             };
 
-            // It waits at the limit that denies longest.
+            // Queue at the limit with the longest `retry_after`.
             let denials = taken.iter().filter(|taken| taken.denies());
             let longest = denials.max_by_key(|taken| taken.status().map_or(0, |status| status.retry_after_ns));
             let Some(status) = longest.and_then(LimitResult::status) else { return Ok(taken) };
@@ -148,11 +148,11 @@ impl AllOrNone {
             let blocking = longest.map(|taken| taken.matched.clone());
             let in_time = duration(status.retry_after_ns) <= left;
 
-            // A permit comes back when its holder is done, which nobody can foretell.
+            // A permit may be released at any time, so waiting is always worthwhile.
             let patient = in_time || blocking.as_ref().is_some_and(|matched| matched.limit.algorithm.is_of_permits());
             let Some(blocking) = blocking.filter(|_| patient && !left.is_zero()) else { return Ok(taken) };
 
-            // While it waits there it holds nothing of the others.
+            // While queued, the request holds no units of the other limits.
             let turn = tokio::select! {
                 biased;
                 () = client.closed() => return Err(AcquireError::Unavailable),
@@ -176,15 +176,15 @@ impl AllOrNone {
         }
     }
 
-    /// Wait of a request for its turn at one limit while nothing of the others is held.
+    /// Returns the options for queueing at one limit while holding no units of the others.
     fn turn_options(&self, options: AcquireOptions, patience: Duration) -> AcquireOptions {
         AcquireOptions { patience, hold_wait: self.buckets.hold_wait(patience), is_held: true, ..options }
     }
 
-    /// Takes from all limits or from none; `held` has the results of those that were asked already.
+    /// Charges all limits or none. `held` contains the results of the limits already attempted.
     ///
-    /// While one of them has no leader, or cannot decide because of what others hold, nothing is kept of the rest: theirs may be about to
-    /// hand over, and wait for what may come back, and others may wait for what is held here. All are asked again, until the deadline.
+    /// If one limit has no leader or is contended, the units of the others are refunded, because open holds delay
+    /// handovers and block other requests. All limits are then retried until the deadline.
     async fn acquire_all_or_none(
         &self,
         matched: &[Matched],
@@ -209,7 +209,7 @@ impl AllOrNone {
 
             self.refund(&taken).await;
 
-            // Where too many wait for what others hold, a bucket answers that at once.
+            // Back off: a bucket with too many hold waiters reports contention immediately.
             if is_unreached || has_waited {
                 self.shards.look_again(pause).await;
                 pause *= 2;
@@ -218,7 +218,7 @@ impl AllOrNone {
             has_waited = is_contended;
         };
 
-        // The deadline has passed without a decision by all.
+        // The deadline passed before all limits decided.
         if rests_on_holds(&taken) {
             self.refund(&taken).await;
             return Err(AcquireError::Contended);
@@ -229,7 +229,7 @@ impl AllOrNone {
             return Err(AcquireError::Overdue);
         }
 
-        // The quorums of those that are left unreached are absent.
+        // Every shard that is still unreachable has lost its quorum.
         let degraded = taken.iter_mut().filter(|taken| taken.is_unreached()).try_for_each(|unreached| {
             *unreached = self.degraded.decide(unreached.matched.clone(), options.tenant)?;
             Ok(())
@@ -240,7 +240,7 @@ impl AllOrNone {
             return Err(error);
         }
 
-        // A denial by one takes from none; without one, what is held has to be confirmed.
+        // One denial refunds all limits. Otherwise the holds must be confirmed.
         if taken.iter().any(LimitResult::denies) {
             self.refund(&taken).await;
         } else if !self.confirm(&mut taken).await {
@@ -256,8 +256,8 @@ impl AllOrNone {
         Ok(taken)
     }
 
-    /// Decides the shadow limits of an admitted request that met the holds of other requests. The request holds nothing any more,
-    /// so it can wait for their outcome. Otherwise a shadow limit would count and report differently from an enforced one.
+    /// Retries the contended shadow limits of an admitted request. Its own holds have ended, so it can wait for those
+    /// of other requests. Otherwise a shadow limit would count and report differently from an enforced one.
     async fn retry_shadows(&self, taken: &mut [LimitResult], options: AcquireOptions) {
         let options = AcquireOptions { hold_wait: self.buckets.hold_wait(Duration::ZERO), ..options };
         for result in taken.iter_mut().filter(|result| matches!(result.answer.outcome, Outcome::Contended(_))) {
@@ -267,12 +267,13 @@ impl AllOrNone {
         }
     }
 
-    /// Asks all limits once, except those in `held`.
+    /// Makes one attempt at each limit that is not in `held`.
     ///
-    /// Limits that this node leads are asked first, which costs no network, and hold their units until all have decided. What other nodes lead is
-    /// asked all at once. If there is only one of those and nothing has denied, its answer decides, and it need not hold.
+    /// Limits led by this node go first, because they need no round trip. They hold their units until all limits have
+    /// decided. Remote limits follow concurrently. A single remote limit needs no hold if all local ones admitted the
+    /// request, because its response is final.
     ///
-    /// Nothing waits here for what others hold: two requests that each hold what the other waits for would wait for ever.
+    /// This never waits for other requests' holds, which could deadlock.
     async fn acquire_each(
         &self,
         matched: &[Matched],
@@ -283,7 +284,7 @@ impl AllOrNone {
         let (here, there): (Vec<_>, Vec<_>) = others.partition(|matched| self.shards.is_led_here(matched.bucket.key));
         let acquire_holding = |matched: &&Matched| self.acquire_holding((*matched).clone(), options);
 
-        // Those that are led here cost no network, and tell whether the others need to hold.
+        // The local results determine whether a remote limit needs a hold.
         let answers = join_all(here.iter().map(acquire_holding)).await;
         let decides = |answer: &Result<LimitResult, AcquireError>| answer.as_ref().is_ok_and(LimitResult::lets_pass);
         let is_last = there.len() == 1 && answers.iter().all(decides);
@@ -295,15 +296,16 @@ impl AllOrNone {
         self.collected(answers.into_iter().chain(remote), held).await
     }
 
-    /// Takes from one limit, whose bucket holds the units until they are confirmed.
+    /// Acquires from one limit, whose bucket holds the units until they are confirmed.
     async fn acquire_holding(&self, matched: Matched, options: AcquireOptions) -> Result<LimitResult, AcquireError> {
         self.buckets.acquire_one(matched, AcquireOptions { is_held: true, ..options }).await
     }
 
-    /// Takes from one limit after the other, waiting at each for the outcome of what others hold there. Once one denies, the rest are asked
-    /// without waiting.
+    /// Acquires from the limits sequentially, waiting at each for other requests' holds to end. After a denial, the
+    /// remaining limits are attempted without waiting.
     ///
-    /// A request that waits so holds only buckets before the one that it waits at, in one order for all nodes, so nobody waits in a circle.
+    /// All nodes order buckets identically, and a waiting request holds only earlier buckets, so waits cannot form a
+    /// cycle.
     async fn acquire_in_order(
         &self,
         matched: &[Matched],
@@ -325,7 +327,7 @@ impl AllOrNone {
         self.collected(answers, Vec::new()).await
     }
 
-    /// Answers of all limits, in the order of their names. If one could not be asked, what was taken of the others goes back.
+    /// Returns the results of all limits, sorted by name. If one has failed, refunds the others and returns its error.
     async fn collected(
         &self,
         answers: impl IntoIterator<Item = Result<LimitResult, AcquireError>>,
@@ -334,7 +336,7 @@ impl AllOrNone {
         let (taken, failed): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
         let mut taken: Vec<_> = taken.into_iter().filter_map(Result::ok).chain(held).collect();
         taken.sort_by(|left, right| left.rank().cmp(&right.rank()));
-        debug_assert!(taken.is_sorted_by(|left, right| left.rank() < right.rank()), "a limit has answered twice");
+        debug_assert!(taken.is_sorted_by(|left, right| left.rank() < right.rank()), "a limit has two results");
         if let Some(error) = failed.into_iter().find_map(Result::err) {
             self.refund(&taken).await;
             return Err(error);
@@ -342,9 +344,10 @@ impl AllOrNone {
         Ok(taken)
     }
 
-    /// Has all holds count for good, and ends those that do; `false` when one has expired, or its node does not answer.
+    /// Confirms all holds, so that their units stay spent. Returns `false` if one has expired or its node does not
+    /// respond.
     ///
-    /// Those that do not expire are confirmed last: until then they can be released.
+    /// Holds that do not expire are confirmed last, so that they can still be released after a failure.
     async fn confirm(&self, taken: &mut [LimitResult]) -> bool {
         let confirm = async |taken: &mut LimitResult| {
             let Some(hold) = taken.hold.filter(|hold| hold.expires) else { return true };
@@ -361,7 +364,7 @@ impl AllOrNone {
         is_confirmed
     }
 
-    /// Asks the bucket actor of another node to have what it holds count for good.
+    /// Confirms a hold with the bucket actor of another node.
     async fn confirm_there(&self, hold: Held, shard: ShardId) -> bool {
         if !self.shards.has_lease() {
             return false;

@@ -1,7 +1,7 @@
 //! Decides a run of immediate requests without a future or task for each.
 //!
-//! All their buckets are asked at once, so each node gets one message. Usually the responses are final. A request that meets
-//! a leader change, contention or a hold that needs a confirmation continues on its own.
+//! All bucket requests are sent together, so each node gets one message. Usually the responses are final. A request
+//! continues separately after a leader change, on contention, or if a hold needs a confirmation.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -24,7 +24,7 @@ use crate::verdict::{AcquireError, Verdict};
 
 type Decided = Result<Verdict, AcquireError>;
 
-/// A run in flight. If it is dropped, because its client has left, it refunds what the first attempts have taken.
+/// A run in flight. If the client disconnects, dropping it refunds the units acquired by the first attempts.
 pub(crate) struct Batch<'a> {
     services: &'a Arc<AllOrNone>,
     requests: &'a [Deferred<'a>],
@@ -32,12 +32,12 @@ pub(crate) struct Batch<'a> {
     asked_at: AskedAt,
     until: Instant,
     replies: Arc<BatchReplies>,
-    /// For each request its place in `results`, and how many of those have not arrived.
+    /// For each request, its range in `results` and the number of outstanding responses.
     entries: Vec<(Range<usize>, usize)>,
     results: Vec<LimitResult>,
     /// One for each request. It is an error until the request is decided.
     verdicts: Vec<Decided>,
-    /// The places of the requests that continue on their own: with one limit, and with several.
+    /// Indexes of the requests that continue separately: `retried` have one limit, `resumed` have several.
     retried: Vec<usize>,
     resumed: Vec<(usize, AwaitedVerdict<'a>)>,
 }

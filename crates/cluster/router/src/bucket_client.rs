@@ -1,4 +1,4 @@
-//! Requests to the bucket of one limit: from its leader, from the cache of denials, or without its quorum.
+//! Acquires units from a single bucket, through its shard leader, the denial cache or degraded mode.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,18 +26,18 @@ use crate::verdict::AcquireError;
 #[derive(Clone, Copy)]
 pub struct AcquireOptions {
     pub patience: Duration,
-    /// Longest wait for the outcome of holds that a denial would rest on.
+    /// Maximum wait for open holds to end, if a denial depends on them.
     pub hold_wait: Duration,
-    /// Other limits are asked, too.
+    /// The request also matches other limits.
     pub is_part: bool,
-    /// The bucket holds what is taken until that is confirmed.
+    /// The bucket holds the acquired units until they are confirmed.
     pub is_held: bool,
     /// The hold may be a lasting one.
     pub may_last: bool,
     /// Version of the limits that the request was matched with.
     pub version: u64,
     pub reserve: Option<ReserveOptions>,
-    /// Lifetime of the reservation; `None` where nothing is taken.
+    /// Lifetime of the reservation; `None` if the request reserves nothing.
     pub ttl_ns: Option<i64>,
     /// A member runs version 0.2.0, which knows neither base keys nor tenants.
     pub has_older_peer: bool,
@@ -45,7 +45,7 @@ pub struct AcquireOptions {
 }
 
 impl AcquireOptions {
-    /// Options of a request that waits for nothing, by this version of the limits.
+    /// Returns the options of a request that never waits, for this limits version.
     pub fn new(version: u64) -> Self {
         let (patience, hold_wait) = (Duration::ZERO, Duration::ZERO);
         Self {
@@ -62,7 +62,7 @@ impl AcquireOptions {
         }
     }
 
-    /// Request to the bucket of one limit, by which it holds what is taken under the name `hold`.
+    /// Builds the shard request for one limit. If `hold` is set, the bucket holds the units under that id.
     pub fn acquire(&self, matched: &Matched, patience_ns: i64, claim: u128, hold: Option<HoldId>) -> ShardRequest {
         let Matched { bucket, ref limit, cost } = *matched;
         self.acquire_resolved(&Resolved { bucket, limit, cost, base: matched.base_key() }, patience_ns, claim, hold)
@@ -103,13 +103,14 @@ impl AcquireOptions {
         }
     }
 
-    /// True if it is one part of several that are all asked again when one of them has no leader.
+    /// True for a part of an immediate multi-limit request. Such parts are retried together if one has no leader.
     fn is_asked_once(&self) -> bool {
         self.is_part && self.patience.is_zero()
     }
 }
 
-/// The units of a bucket that lasting holds may put at risk: `max_loss`, and by default at least what refills during a hold.
+/// Maximum units of a bucket that lasting holds may put at risk: `max_loss`, by default at least the refill during one
+/// hold (up to a tenth of the burst).
 fn lasting_units(limit: &Limit) -> u64 {
     match limit.algorithm {
         Algorithm::TokenBucket(pace) if limit.max_loss.is_none() && limit.unit == Unit::default() => {
@@ -119,7 +120,7 @@ fn lasting_units(limit: &Limit) -> u64 {
     }
 }
 
-/// The instant at which a bucket is asked.
+/// The instant at which a bucket request is sent.
 #[derive(Clone, Copy)]
 pub struct AskedAt {
     /// Epoch of the cached denials.
@@ -127,15 +128,16 @@ pub struct AskedAt {
     mono_ns: i64,
 }
 
-/// A permit that is being asked for. Dropped without a decision, because the deadline has passed or the client has departed, it is given back
-/// by its name: a group may have committed it all the same, and it would stay out for its whole lifetime.
+/// A permit request in flight. If a timeout or disconnect drops it undecided, the permit is released by its claim id.
+/// The shard may have committed the permit anyway, and it would otherwise stay taken until it expires.
 ///
-/// Each attempt has a name, and so a permit, of its own. An answer that comes too late is undone, which must not free the permit in use.
+/// Each attempt has its own claim id, and thus its own permit. Undoing a late response therefore cannot release the
+/// permit in use.
 struct Claim<'a> {
     buckets: &'a BucketClient,
-    /// `None` where no permit is asked for.
+    /// `None` if the request needs no permit.
     bucket: Option<BucketId>,
-    /// Lower half of the last attempt's name; 0 before the first.
+    /// Lower half of the last attempt's claim id; 0 before the first attempt.
     attempt: AtomicU64,
     is_resolved: bool,
 }
@@ -151,7 +153,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Begins an attempt and returns its name; 0 where no permit is asked for.
+    /// Starts an attempt and returns its claim id, or 0 if the request needs no permit.
     fn next_attempt(&self) -> u128 {
         if self.bucket.is_none() {
             return 0;
@@ -180,9 +182,9 @@ impl Drop for Claim<'_> {
     }
 }
 
-/// Asks the buckets of single limits.
+/// Sends requests to individual buckets.
 pub struct BucketClient {
-    /// Tells this incarnation of the node from all others.
+    /// Unique id of this node's current process.
     pub incarnation: u64,
     pub shards: Arc<ShardClient>,
     pub denials: Arc<DenialCache>,
@@ -193,13 +195,13 @@ pub struct BucketClient {
 }
 
 impl BucketClient {
-    /// Takes units from the bucket of one limit. Permits and other units go back if the client departs.
+    /// Acquires units from one limit's bucket. Permits and other units are refunded if the client disconnects.
     pub async fn acquire_one(&self, matched: Matched, options: AcquireOptions) -> Result<LimitResult, AcquireError> {
-        // A limit in shadow tells how it stands even where the cost could never fit.
+        // A shadow limit reports its status even if the cost exceeds its capacity.
         let never_fits = matched.limit.shadow && matched.cost > matched.limit.algorithm.capacity();
         let matched = Matched { cost: if never_fits { 0 } else { matched.cost }, ..matched };
 
-        // Whoever admitted units alone asks for more only when those are charged: else both would fit into what is left.
+        // Charge local fallback usage first, or the leader would admit the same remaining units again.
         let decided = if self.charges.charge_first(&matched).await {
             self.decide(&matched, options).await
         } else {
@@ -207,7 +209,7 @@ impl BucketClient {
         };
 
         let answer = match decided {
-            // A limit in shadow never denies, even if its bucket does not answer.
+            // A shadow limit never denies a request, even if its shard does not respond.
             Ok(answer) if never_fits => return Ok(LimitResult::of(matched, answer.denied())),
             Ok(answer) if matched.limit.shadow => {
                 return Ok(LimitResult::of(matched, answer));
@@ -221,7 +223,7 @@ impl BucketClient {
         self.judge(matched, options, answer)
     }
 
-    /// The result of a limit by the answer of its bucket.
+    /// Converts a bucket's response into the limit's result.
     pub fn judge(
         &self,
         matched: Matched,
@@ -229,7 +231,7 @@ impl BucketClient {
         answer: Answer,
     ) -> Result<LimitResult, AcquireError> {
         match answer.outcome {
-            // All parts are asked again together.
+            // The caller retries all parts together.
             Outcome::Unavailable if options.is_asked_once() => Ok(LimitResult::of(matched, answer)),
             Outcome::Contended(_) if !options.is_part => Err(AcquireError::Contended),
             Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue => {
@@ -247,7 +249,7 @@ impl BucketClient {
         }
     }
 
-    /// Asks the bucket's shard, unless it is known what it would say.
+    /// Sends the request to the bucket's shard, unless it is already known to be denied.
     async fn decide(&self, matched: &Matched, options: AcquireOptions) -> Result<Answer, Overloaded> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
             return Ok(Answer::decided(Outcome::Denied(status), ShardTime::MIN));
@@ -255,20 +257,20 @@ impl BucketClient {
 
         let AcquireOptions { patience, hold_wait, .. } = options;
 
-        // Where the shard is led here, which is the hot path, no clock is read for this.
+        // Avoid reading the clock on the hot path, where this node leads the shard.
         let may_be_known = matched.cost > 0 && patience.is_zero() && !self.shards.is_led_here(matched.bucket.key);
         let asked_at = may_be_known.then(|| self.asked_now());
         if let Some(denied) = asked_at.and_then(|asked_at| self.recall_denial(matched, asked_at)) {
             return Ok(denied);
         }
 
-        // Each attempt tells the shard how much of the patience is left.
+        // Each attempt carries the remainder of the maximum wait.
         let until = (!patience.is_zero()).then(|| Instant::now() + patience);
         let mut claim = Claim::of(self, matched);
         let request = || {
             let patience_ns = until.map_or(0, |until| nanos(until.saturating_duration_since(Instant::now())));
 
-            // Of an attempt without an answer the units may be held still, so the next one has a hold of its own.
+            // An attempt without a response may still hold units, so each attempt gets a new hold id.
             let hold = options.is_held.then(|| self.new_hold());
             options.acquire(matched, patience_ns, claim.next_attempt(), hold)
         };
@@ -286,7 +288,7 @@ impl BucketClient {
             self.shards.ask_patiently(bucket.key, patience, Some(bucket), &request, nobody, unconfirmed).await
         };
 
-        // A permit of which nothing was heard may have been given all the same.
+        // Without a decision, the shard may still have issued the permit.
         claim.is_resolved = asked.as_ref().map_or(true, |answer| answer.is_some_and(|answer| answer.is_decision()));
         let answer = asked?.unwrap_or(Answer::UNAVAILABLE);
         if let Some(asked_at) = asked_at {
@@ -296,12 +298,12 @@ impl BucketClient {
         Ok(answer)
     }
 
-    /// The present instant, as the cache of denials needs it.
+    /// Returns the current time and denial cache epoch.
     pub fn asked_now(&self) -> AskedAt {
         AskedAt { epoch: self.denials.epoch(), mono_ns: self.shards.environment.clock.mono_ns() }
     }
 
-    /// The denial that a bucket led by another node would repeat; `None` where it has to be asked.
+    /// Returns the cached denial of a remote bucket, or `None` if the request must go to the leader.
     pub fn recall_denial(&self, matched: &Matched, asked_at: AskedAt) -> Option<Answer> {
         if self.shards.is_led_here(matched.bucket.key) || !self.shards.lease.is_valid(asked_at.mono_ns) {
             return None;
@@ -311,7 +313,7 @@ impl BucketClient {
         Some(Answer::decided(Outcome::Denied(status), ShardTime::MIN))
     }
 
-    /// Keeps an answer of another node that it would repeat for a while.
+    /// Caches a remote leader's response if it stays valid for some time.
     pub fn remember_denial(&self, matched: &Matched, answer: &Answer, asked_at: AskedAt) {
         let may_hold = matched.cost > 0 && !answer.degraded && !matched.limit.algorithm.is_of_permits();
         if may_hold
@@ -324,13 +326,13 @@ impl BucketClient {
         }
     }
 
-    /// Units denied and status of a bucket of another node, if this node has use for them: a denial, which it repeats; or, if it keeps no
-    /// replica that would know, what is left.
+    /// Returns the denied cost and status to cache for a remote bucket. Denials are always cached. The status after an
+    /// admission is cached only if this node hosts no replica of the shard.
     fn worth_remembering(&self, matched: &Matched, outcome: &Outcome) -> Option<(u64, BucketStatus)> {
         match outcome {
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
-                // A replica that is kept here knows as much.
+                // A local replica already knows the remaining units.
                 let is_kept_here = || self.degraded.open.load().contains_key(&self.shards.shard(matched.bucket.key));
                 (status.remaining < status.limit && !is_kept_here()).then_some((0, *status))
             }
@@ -343,13 +345,14 @@ impl BucketClient {
         }
     }
 
-    /// A new identity for what a bucket holds, or for a permit.
+    /// Returns a new id for a hold or a permit claim.
     pub fn new_hold(&self) -> HoldId {
         HoldId { incarnation: self.incarnation, number: self.next_hold.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// Longest wait of a request for the outcome of holds where it holds nothing itself. The shard answers within the deadline then, after
-    /// which it would count as unreachable, or within the patience of the request. No hold for another node is open longer than [`HOLD_NS`].
+    /// Maximum time that a request without holds waits for other requests' holds. It lets the shard respond within the
+    /// request's maximum wait, or before the deadline at which it would count as unreachable. No remote hold stays open
+    /// longer than [`HOLD_NS`].
     pub fn hold_wait(&self, patience: Duration) -> Duration {
         patience.min(duration(HOLD_NS)).max(self.shards.deadline / 2)
     }

@@ -1,4 +1,4 @@
-//! Charges what this node admitted alone to the buckets, when their groups are back, and forgets what has refilled.
+//! Charges local fallback usage to its buckets once their quorum returns, and evicts refilled fallback buckets.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,13 +13,13 @@ use crate::recovery::Recovery;
 use crate::settler::Settler;
 use crate::shard_client::ShardClient;
 
-/// Poll interval of a node that owes charges to groups without a quorum, and interval of the sweeps of its shares.
+/// Interval at which outstanding charges are retried and fallback buckets are swept.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The most charges that are made at once.
+/// Maximum number of concurrent charges.
 const AT_ONCE: usize = 64;
 
-/// Makes the charges that a node owes and sweeps its shares, as long as it lives.
+/// The background task that sends outstanding charges and sweeps fallback buckets. It stops when dropped.
 pub struct Charging(AbortHandle);
 
 impl Charging {
@@ -63,7 +63,7 @@ impl Charges {
         self.degraded.local.owes() || self.recovery.is_any_held()
     }
 
-    /// Makes every charge that is owed to a bucket whose shard is there.
+    /// Sends the outstanding charges of all reachable shards.
     async fn charge_owed(&self) {
         if !self.degraded.local.owes() {
             return;
@@ -77,8 +77,9 @@ impl Charges {
         }
     }
 
-    /// Charges what is owed to a bucket, if anything is: before this node asks the bucket's group for more. Returns whether nothing is
-    /// owed then. While the quorum counts as absent the charge is not tried: the node goes on alone, though a leader may be there.
+    /// Sends a bucket's outstanding charge before this node acquires more from its shard. Returns whether no charge
+    /// remains. While the quorum counts as absent, the node sends none and stays in local fallback, even if a leader
+    /// exists.
     pub async fn charge_first(&self, matched: &Matched) -> bool {
         let owes = || self.degraded.local.owes_to(matched.bucket);
         if owes() && !self.degraded.is_absent(matched) {
@@ -96,11 +97,11 @@ impl Charges {
         !self.degraded.is_absent(matched) && Box::pin(self.recovery.wait(self.shards.shard(matched.bucket.key))).await
     }
 
-    /// Charges what is owed to a bucket. Without an answer the same charge is made again, which the group does once.
+    /// Sends a bucket's outstanding charge. Without a response, a later call retries the same charge.
     async fn charge(&self, bucket: BucketId) {
         let Some(at) = self.shards.shard_time(bucket.key).await else { return };
 
-        // The same charge may be made several times; its number has the group do it once.
+        // The shard deduplicates retries by this number.
         let number = self.shards.environment.entropy.bits();
         let Some(charge) = self.degraded.local.charge(&self.degraded.limits.load(), bucket, number, at) else { return };
         // After a restart, a charge under a new number would count twice.
@@ -114,7 +115,7 @@ impl Charges {
             Err(SettleFailure::Refused(SettleError::Expired)) => {
                 tracing::warn!(
                     units = charge.actual,
-                    "units that were admitted without a quorum could not be charged in time"
+                    "failed to charge units admitted without a quorum: the charge expired"
                 );
 
                 self.degraded.local.charged(bucket, &charge);

@@ -1,4 +1,4 @@
-//! Decisions while the quorum of a shard is absent, as each limit's `on_unavailable` says.
+//! Applies each limit's `on_unavailable` policy while its shard has no quorum.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,33 +17,34 @@ use crate::local_fallback::{LocalFallback, LocalRequest, UNAVAILABLE_RETRY_NS};
 use crate::shard_client::ShardClient;
 use crate::verdict::{AcquireError, Verdict};
 
-/// Decides without the groups of the shards.
+/// Decides requests without the shards' Raft groups.
 pub struct DegradedMode {
     pub shards: Arc<ShardClient>,
     pub limits: Arc<ArcSwap<Limits>>,
     pub quorums: Arc<QuorumWatch>,
-    /// Replicas that are kept here.
+    /// Replicas hosted on this node.
     pub open: OpenGroups,
     pub denials: Arc<DenialCache>,
-    /// Nodes that share a limit whose shard cannot be reached.
+    /// Number of nodes that share a limit whose shard is unreachable.
     pub nodes: Arc<AtomicU64>,
     pub local: LocalFallback,
     pub journal: Journal,
 }
 
 impl DegradedMode {
-    /// True if no quorum of the bucket's shard has been heard for so long that nodes decide alone.
+    /// True if the quorum of the bucket's shard has been silent long enough for `on_unavailable` to apply.
     pub fn is_absent(&self, matched: &Matched) -> bool {
         self.quorums.is_shard_absent(self.shards.shard(matched.bucket.key))
     }
 
-    /// Decides a request that its shard has not decided in time: without the group only where its quorum is absent. A quorum that is
-    /// slow, or elects a leader, is there, and what it does not decide in time is refused.
+    /// Handles a request that its shard did not decide in time. `on_unavailable` applies only if the quorum is absent.
+    /// If the quorum is merely slow or electing a leader, the request is rejected.
     pub fn undecided(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
         if self.is_absent(&matched) { self.decide(matched, tenant) } else { Err(AcquireError::Overdue) }
     }
 
-    /// Decides a request for whose bucket there is no room. A node's share would need room, too, so `local` refuses.
+    /// Decides a request whose bucket cannot be created because the node is full. `local` rejects the request, because
+    /// a fallback bucket would need capacity too.
     pub fn without_room(&self, matched: Matched) -> Result<LimitResult, AcquireError> {
         match matched.limit.on_unavailable {
             OnUnavailable::Local => Err(AcquireError::NoRoom),
@@ -51,7 +52,7 @@ impl DegradedMode {
         }
     }
 
-    /// Decides as the limit wants it where the quorum of its shard is absent.
+    /// Decides a request according to the limit's `on_unavailable`.
     pub fn decide(&self, matched: Matched, tenant: Option<TenantId>) -> Result<LimitResult, AcquireError> {
         if let Some(status) = matched.limit.ban().or_else(|| matched.limit.too_much_for_now(matched.cost)) {
             let answer = Answer::decided(Outcome::Denied(status), ShardTime::MIN);
@@ -92,15 +93,15 @@ impl DegradedMode {
         Ok(LimitResult::of(matched, Answer { degraded: true, ..Answer::decided(outcome, ShardTime::MIN) }))
     }
 
-    /// Units left in a bucket as far as this node knows: by the replica that is kept here, with all that was granted counted as spent, or
-    /// else by the last answer of its leader. `None` where nothing is known.
+    /// Returns a bucket's remaining units, if known. Uses the local replica and counts all grants as spent. Without a
+    /// replica, uses the leader's last response.
     fn known_left(&self, matched: &Matched) -> Option<u64> {
         let open = self.open.load();
         let Some(group) = open.get(&self.shards.shard(matched.bucket.key)).and_then(KeptGroup::shard) else {
             return self.denials.known_left(matched.bucket, self.shards.environment.clock.mono_ns());
         };
 
-        // A bucket has less by a clock that is late.
+        // A late clock can only underestimate the remaining units.
         let now = known_time(group, &*self.shards.environment.clock)?;
         let Matched { bucket, limit, .. } = matched;
         group.state().read(|state| match matched.base_key() {
@@ -112,7 +113,7 @@ impl DegradedMode {
         })
     }
 
-    /// Decides as all limits want it where nothing can be reached: of the node's shares all or none is taken.
+    /// Applies `on_unavailable` to every limit of a request, charging all of the node's shares or none.
     pub fn decide_all(
         &self,
         matched: impl IntoIterator<Item = Matched>,
@@ -145,7 +146,7 @@ impl DegradedMode {
         }
     }
 
-    /// Gives back what was taken of the node's own shares.
+    /// Refunds the units taken from this node's fallback shares.
     pub fn refund_shares(&self, taken: &[LimitResult]) {
         taken.iter().filter_map(|taken| taken.share).for_each(|share| self.local.refund(&share));
     }

@@ -1,45 +1,46 @@
-//! Denials by other nodes, remembered until the bucket may be asked again: an abused bucket costs no network. And the last known status of
-//! buckets that are nearly spent, for a node that has to decide without them.
+//! Caches denials from remote leaders for their `retry_after`, so that a flooded bucket causes no network traffic.
+//!
+//! The cache also stores the last known status of partly spent buckets, for the local fallback.
 
 use tollgate_limiter::{BucketId, BucketStatus, Key, Planted, ShardId};
 
 use crate::sync::{AtomicU64, Mutex, MutexGuard, Ordering};
 
-/// Places for answers, a power of two. A newer one takes the place of another bucket's: forgetting one costs a question.
+/// Number of cache slots, a power of two. A collision evicts the older entry, which costs one extra request.
 const PLACES: usize = 16_384;
 
-/// Places under one lock.
+/// Number of slots that share a lock.
 const PLACES_PER_LOCK: usize = 256;
 
-/// An answer about a bucket.
+/// A cached response for one bucket.
 #[derive(Clone, Copy, Debug)]
 struct Remembered {
     bucket: BucketId,
-    /// Units that were denied. Fewer may pass earlier, and more later. 0 where the answer was no denial.
+    /// The denied cost, or 0 if the response was not a denial. A smaller cost may pass earlier, a larger one later.
     cost: u64,
     status: BucketStatus,
     asked: RoundTrip,
 }
 
 impl Remembered {
-    /// For how long its denial holds.
+    /// Time for which the denial is valid.
     fn holds_ns(&self) -> i64 {
         let times = if Planted::DenialsOutliveWait.is_made() { 2 } else { 1 };
         self.status.retry_after_ns.saturating_mul(times)
     }
 }
 
-/// When a bucket was asked and its answer heard, on the node's monotonic clock in nanoseconds. It decided in between.
+/// Monotonic times of a request and its response, in nanoseconds. The leader decided between the two.
 #[derive(Clone, Copy, Debug)]
 pub struct RoundTrip {
     pub asked_mono_ns: i64,
     pub heard_mono_ns: i64,
 }
 
-/// The denials that a node has heard of, and how little was left.
+/// A node's cache of remote denials and bucket statuses.
 pub struct DenialCache {
     places: Vec<Mutex<Vec<Option<Remembered>>>>,
-    /// Counts the changes of limits and buckets.
+    /// Incremented on every invalidation.
     epoch: AtomicU64,
 }
 
@@ -51,17 +52,16 @@ impl Default for DenialCache {
 }
 
 impl DenialCache {
-    /// Which changes are known of. To be read before a bucket is asked.
+    /// Returns the invalidation epoch. Read it before sending the request whose response may be cached.
     pub fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::SeqCst)
     }
 
-    /// Remembers that `cost` units of a bucket were denied, or, with a cost of 0, only how it stands, unless something has changed since
-    /// `epoch`.
+    /// Caches a denial of `cost` units, or only the bucket's status if `cost` is 0. Does nothing if `epoch` is stale.
     pub fn remember(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, asked: RoundTrip) {
         let (mut places, place) = self.place(bucket.key);
 
-        // Looked at under the lock, which whoever changes something takes after it has counted the change.
+        // Check under the lock: an invalidation increments the epoch before it takes the lock.
         if epoch != self.epoch() {
             return;
         }
@@ -71,8 +71,10 @@ impl DenialCache {
         places[place] = Some(Remembered { bucket, cost, status, asked });
     }
 
-    /// State of the bucket, if `cost` units are known to be denied now: for `retry_after` since it was asked, the earliest at which it
-    /// can pass. The wait that is told counts from when the answer was heard, the latest.
+    /// Returns the bucket's status if a cached denial of `cost` units is still valid.
+    ///
+    /// The denial expires `retry_after` after the request was sent, the earliest time at which a retry could pass. The
+    /// reported wait counts from the response, which gives the latest such time.
     pub fn recall(&self, bucket: BucketId, cost: u64, mono_ns: i64) -> Option<BucketStatus> {
         let (places, place) = self.place(bucket.key);
         let denial = (*places.get(place)?)?;
@@ -87,8 +89,8 @@ impl DenialCache {
         })
     }
 
-    /// The most units that a bucket is known to have now, if nobody has taken any since it was heard of; `None` where nothing is known, or it
-    /// may be whole again. What refills in between is left out, but for the units that may be asked for again.
+    /// Returns a bucket's remaining units, assuming no usage since the cached response. Returns `None` if the bucket is
+    /// not cached or may be full again. Ignores refill, except that a denied cost is available after its `retry_after`.
     pub fn known_left(&self, bucket: BucketId, mono_ns: i64) -> Option<u64> {
         let (places, place) = self.place(bucket.key);
         let known = (*places.get(place)?)?;
@@ -98,7 +100,7 @@ impl DenialCache {
         (known.bucket == bucket && passed_ns < reset_after_ns).then_some(remaining.max(refilled))
     }
 
-    /// The bucket was changed.
+    /// Invalidates the entry of a bucket that has changed.
     pub fn forget(&self, bucket: BucketId) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         let (mut places, place) = self.place(bucket.key);
@@ -108,13 +110,13 @@ impl DenialCache {
         }
     }
 
-    /// The limits were changed.
+    /// Invalidates all entries after the limits have changed.
     pub fn clear(&self) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         self.places.iter().for_each(|places| places.lock().clear());
     }
 
-    /// Any bucket of a shard may have been changed, one of so many shards.
+    /// Invalidates all entries of `shard`. `shards` is the cluster's shard count.
     pub fn clear_shard(&self, shard: ShardId, shards: u32) {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         for places in &self.places {

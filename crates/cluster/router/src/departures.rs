@@ -1,4 +1,5 @@
-//! Answers that are awaited by somebody who may depart: a client that closes its connection, or a router that asks elsewhere.
+//! Cancels a shard request when its caller stops waiting, because the client disconnected or the router retries
+//! elsewhere.
 
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -11,14 +12,14 @@ use tollgate_peers::peers::outbox::Outbox;
 use tollgate_peers::shard::inbox::Inbox;
 use tollgate_shard::{Requester, ShardRequest, ShardResponse};
 
-/// The answer to a request for units, or to anything else that was asked of a shard.
+/// The pending response to a shard request.
 ///
-/// Dropped before the answer has come, it tells the shard that its asker has departed, which frees the place in the queue at once. Units
-/// of an answer that nobody has read go back at once, too.
+/// Dropping it early cancels the request, which frees its queue position immediately. The units of an unread response
+/// are refunded immediately too.
 pub struct AwaitedAnswer<'a, T: TryFrom<ShardResponse>> {
     receiver: oneshot::Receiver<ShardResponse>,
     asked: AskedOf<'a>,
-    /// The bucket at which the request may wait; `None` for one that is to be done though nobody waits for its answer.
+    /// The bucket at which the request may wait; `None` if the request must complete even without a caller.
     waits_at: Option<BucketId>,
     is_answered: bool,
     kind: PhantomData<fn() -> T>,
@@ -55,7 +56,7 @@ impl<'a, T: TryFrom<ShardResponse>> AwaitedAnswer<'a, T> {
 }
 
 impl<T: TryFrom<ShardResponse>> AwaitedAnswer<'_, T> {
-    /// Tells another node that the answer is still waited for; it drops a request that it does not hear of.
+    /// Sends a heartbeat for a forwarded request. The leader drops waiting requests whose heartbeats stop.
     pub fn keep_waiting(&self) {
         if let (AskedOf::There { outbox, shard, number }, Some(bucket)) = (&self.asked, self.waits_at) {
             outbox.still_waits(*shard, *number, bucket);
@@ -64,14 +65,14 @@ impl<T: TryFrom<ShardResponse>> AwaitedAnswer<'_, T> {
 }
 
 impl<T: TryFrom<ShardResponse>> Future for AwaitedAnswer<'_, T> {
-    /// `None` when there will be no answer.
+    /// `None` if no response will arrive.
     type Output = Option<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
         let answer = Pin::new(&mut self.receiver).poll(context);
         self.is_answered |= answer.is_ready();
 
-        // A response to another kind of request is none.
+        // Treat a response of the wrong type as missing.
         answer.map(|response| T::try_from(response.ok()?).ok())
     }
 }
@@ -82,7 +83,7 @@ impl<T: TryFrom<ShardResponse>> Drop for AwaitedAnswer<'_, T> {
             return;
         }
 
-        // From here on an answer goes back to who sends it.
+        // After this, delivery fails and the sender must undo the response.
         self.receiver.close();
         let unnoticed = self.receiver.try_recv().ok();
         let request = match (unnoticed, self.waits_at) {

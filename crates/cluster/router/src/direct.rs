@@ -21,7 +21,7 @@ use crate::verdict::{LimitVerdict, Verdict, VerdictView};
 /// A request with more limits is deferred. This bounds the memory of a list, and the time under the locks.
 const MAX_LIMITS: usize = 16;
 
-/// The limits of a single request that take no allocation.
+/// Number of limits that a single request can match without allocating.
 const USUAL_LIMITS: usize = 4;
 
 /// The requests of a list, and the verdicts of those that were decided directly.
@@ -33,7 +33,7 @@ pub struct Decisions<'a> {
     buckets: SmallVec<[Resolved<'a>; USUAL_LIMITS]>,
     verdicts: SmallVec<[LimitVerdict<&'a Arc<Limit>>; USUAL_LIMITS]>,
     deferred_keys: KeyFilter,
-    /// What was taken, if a single request needs it for a reservation.
+    /// The acquired parts, if a single request needs them for a reservation.
     parts: Option<Vec<Part>>,
 }
 
@@ -72,7 +72,7 @@ enum EntryState {
 /// The shards that are ready for decisions.
 struct Shards<'a> {
     deciding: SmallVec<[Deciding<'a>; USUAL_LIMITS]>,
-    /// For each shard its place in `deciding`, or a place beyond.
+    /// Each shard's index in `deciding`; out of range if the shard is not ready.
     places: [u8; MAX_SHARDS as usize],
 }
 
@@ -83,7 +83,7 @@ impl<'a> Shards<'a> {
 }
 
 impl<'a> Decisions<'a> {
-    /// No request is decided yet.
+    /// Creates a list in which no request is decided yet.
     #[inline]
     pub fn new(limits: &'a Limits, requests: &'a [Request<'a>]) -> Self {
         Self {
@@ -120,7 +120,7 @@ impl<'a> Decisions<'a> {
         Some(VerdictView { allowed: *allowed, degraded: false, limits: &self.verdicts[buckets.clone()] })
     }
 
-    /// For one request, whose verdict can be settled.
+    /// Creates a list of one request, and records the parts needed to settle it.
     pub(crate) fn with_parts(limits: &'a Limits, request: &'a Request<'a>) -> Self {
         Self { parts: Some(Vec::new()), ..Self::new(limits, std::slice::from_ref(request)) }
     }
@@ -137,7 +137,7 @@ impl<'a> Decisions<'a> {
     /// `valid_time` is called under the locks with the version of the limits. It returns the monotonic time, unless the node
     /// may not decide by that version.
     pub(crate) fn decide_run(&mut self, slots: &[Arc<ShardSlot>], valid_time: &dyn Fn(u64) -> Option<i64>) -> bool {
-        // Limits that the index cannot file take their time for each request.
+        // Limits that cannot be indexed are scanned for every request, so use shorter runs if there are many limits.
         let length = if self.limits.len() > 1_000 { 8 } else { 128 };
         let run = self.entries.len()..self.requests.len().min(self.entries.len() + length);
         let (mut needed, requests) = (ShardSet::default(), self.requests);
@@ -221,7 +221,7 @@ impl<'a> Decisions<'a> {
             }
         }
 
-        // Buckets lie far apart in memory: all are fetched before the first is decided.
+        // Buckets are scattered in memory, so prefetch all of them before the first decision.
         if run.len() > 1 {
             let first_bucket = self.entries[run.start].buckets.start;
             for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
@@ -241,7 +241,7 @@ impl<'a> Decisions<'a> {
         Some(())
     }
 
-    /// Takes from all limits of a request or from none, and returns which. `None` defers it.
+    /// Charges all limits of a request or none, and returns whether it is allowed. `None` defers the request.
     fn decide(&mut self, place: usize, shards: &mut Shards<'_>) -> Option<bool> {
         let (request, range) = (&self.requests[place], self.entries[place].buckets.clone());
         let (buckets, verdicts) = (&self.buckets[range.clone()], &mut self.verdicts[range]);
@@ -273,7 +273,7 @@ impl<'a> Decisions<'a> {
             Some(verdict.allowed || resolved.limit.shadow)
         };
 
-        // The last limit needs no separate check: if the others have room, its decision is that of the request.
+        // The last limit needs no separate check: if the others have capacity, its decision is final.
         let (mut allowed, last) = (true, buckets.len().saturating_sub(1));
         for (index, (resolved, verdict)) in buckets.iter().zip(&mut *verdicts).enumerate() {
             let mode = if allowed && index == last { DecisionMode::Immediate } else { DecisionMode::Check };

@@ -1,7 +1,7 @@
-//! From a request for units to its answer.
+//! Routes acquire requests to shard leaders and combines their responses into a verdict.
 //!
-//! The [`Router`](router::Router) finds the limits that a request meets and asks the bucket of each, on whichever node its shard is led. One that
-//! meets several limits takes units of all of them or of none. Where the quorum of a shard is absent, a limit's `on_unavailable` decides.
+//! The [`Router`](router::Router) matches a request to its limits and sends it to the leader of each bucket's shard. It
+//! charges all matching limits or none. If a shard has no quorum, the limit's `on_unavailable` applies.
 
 pub mod all_or_none;
 mod batch;

@@ -1,4 +1,4 @@
-//! Results of the single limits of a request.
+//! The per-limit results of a request, and their combination into a verdict.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use crate::request::{ReserveOptions, rank, ttl_ns};
 use crate::reservation::Part;
 use crate::verdict::{LimitVerdict, Verdict};
 
-/// Answer of one limit's bucket.
+/// The response of one limit's bucket.
 pub struct LimitResult {
     pub matched: Matched,
     pub answer: Answer,
-    /// The hold of what was taken, until it is confirmed.
+    /// The hold on the acquired units, until it is confirmed.
     pub hold: Option<Held>,
-    /// Receipt of this node's own share.
+    /// Receipt for units taken from this node's fallback share.
     pub share: Option<LocalReceipt>,
 }
 
@@ -24,12 +24,12 @@ pub struct LimitResult {
 #[derive(Clone, Copy)]
 pub struct Refund {
     pub receipt: Receipt,
-    /// The hold of it, unless it was confirmed.
+    /// The hold on the units, unless it was confirmed.
     pub hold: Option<Held>,
 }
 
 impl LimitResult {
-    /// The answer of a bucket, with nothing taken of a local share.
+    /// Wraps a response that took no units from a fallback share.
     pub fn of(matched: Matched, answer: Answer) -> Self {
         Self { matched, answer, hold: answer.held, share: None }
     }
@@ -38,7 +38,7 @@ impl LimitResult {
         (self.answer, self.hold) = (*answer, answer.held);
     }
 
-    /// Its place among the results of a request.
+    /// Returns the key that orders the results of a request.
     pub fn rank(&self) -> (&str, i64, Key) {
         rank(&self.matched.limit, self.matched.bucket.key)
     }
@@ -48,7 +48,7 @@ impl LimitResult {
         matches!(self.answer.outcome, Outcome::Denied(_)) && !self.matched.limit.shadow
     }
 
-    /// True if this limit says neither yes nor no, because others hold what is asked for.
+    /// True if this limit is undecided because other requests hold the requested units.
     pub fn is_contended(&self) -> bool {
         matches!(self.answer.outcome, Outcome::Contended(_)) && !self.matched.limit.shadow
     }
@@ -58,12 +58,12 @@ impl LimitResult {
         !(self.denies() || self.is_contended() || self.is_unreached())
     }
 
-    /// True if nobody leads its shard, though its answer is needed.
+    /// True if the limit is enforced and its shard has no reachable leader.
     pub fn is_unreached(&self) -> bool {
         matches!(self.answer.outcome, Outcome::Unavailable) && !self.matched.limit.shadow
     }
 
-    /// Status of the bucket; `None` when the limit has gone meanwhile.
+    /// Returns the bucket's status, or `None` if the limit was deleted or made no decision.
     pub fn status(&self) -> Option<BucketStatus> {
         match self.answer.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
@@ -73,7 +73,7 @@ impl LimitResult {
         }
     }
 
-    /// Status of the bucket when what was taken has gone back to it, because another limit denies.
+    /// Returns the bucket's status after the refund that follows another limit's denial.
     pub fn status_untaken(&self) -> Option<BucketStatus> {
         let status = match self.answer.outcome {
             Outcome::Admitted(status, _) => self.answer.held.and_then(|held| held.before).unwrap_or_else(|| {
@@ -82,7 +82,7 @@ impl LimitResult {
                 let remaining = status.remaining.saturating_add(units).min(status.limit);
                 BucketStatus { remaining, ..status }
             }),
-            // It has not denied, and its holds may end either way.
+            // This limit has not denied the request, and its holds may end either way.
             Outcome::Contended(status) => BucketStatus { retry_after_ns: 0, ..status },
             Outcome::Denied(_)
             | Outcome::Refused(_)
@@ -95,7 +95,7 @@ impl LimitResult {
         Some(status)
     }
 
-    /// Answer for a limit in shadow whose bucket could not be asked; `None` of a limit that has gone meanwhile.
+    /// Returns a substitute status for a shadow limit whose bucket was unreachable; `None` if the limit was deleted.
     pub fn status_unknown(&self) -> Option<BucketStatus> {
         let has_gone = matches!(self.answer.outcome, Outcome::Refused(Refusal::UnknownLimit));
         let limit = self.matched.limit.algorithm.capacity();
@@ -103,7 +103,7 @@ impl LimitResult {
         (self.matched.limit.shadow && !has_gone).then_some(unknown)
     }
 
-    /// True if the limit was asked and did not deny.
+    /// True if the limit responded and did not deny the request.
     pub fn has_room(&self) -> bool {
         match self.answer.outcome {
             Outcome::Contended(_) => self.is_contended() || Planted::ShadowSkipsHolds.is_made(),
@@ -115,7 +115,7 @@ impl LimitResult {
         self.answer.receipt()
     }
 
-    /// Refund of what was taken; `None` when nothing was.
+    /// Returns the refund of the acquired units, if any.
     pub fn refund(&self) -> Option<Refund> {
         Some(Refund { receipt: self.receipt()?, hold: self.hold })
     }
@@ -125,14 +125,14 @@ impl LimitResult {
     }
 }
 
-/// The verdict on a request by the results of all limits that it meets.
+/// Combines the results of all matching limits into a verdict.
 pub fn verdict(all: &[LimitResult], reserve: Option<ReserveOptions>, shard_of: impl Fn(Key) -> ShardId) -> Verdict {
     let ttl_ns = ttl_ns(all.iter().map(|taken| &*taken.matched.limit), reserve);
     let allowed = !all.iter().any(LimitResult::denies);
     let degraded = all.iter().any(|taken| taken.answer.degraded);
     let parts = if allowed { all.iter().filter_map(|taken| taken.part(ttl_ns)).collect() } else { Vec::new() };
     let limits = all.iter().filter_map(|taken| {
-        // A denied request has taken nothing, so its answer shows each bucket as it was before the request.
+        // A denied request takes no units, so its response shows each bucket as it was before the request.
         let known = if allowed { taken.status() } else { taken.status_untaken() };
         let is_undecided = known.is_none();
         let status = known.or_else(|| taken.status_unknown())?;
@@ -144,14 +144,14 @@ pub fn verdict(all: &[LimitResult], reserve: Option<ReserveOptions>, shard_of: i
     Verdict { allowed, degraded, limits: limits.collect(), ttl_ns, parts }
 }
 
-/// True if a request is neither admitted nor denied, because of what others hold.
+/// True if other requests' holds leave a request neither admitted nor denied.
 pub fn rests_on_holds(taken: &[LimitResult]) -> bool {
     taken.iter().any(LimitResult::is_contended) && !taken.iter().any(LimitResult::denies)
 }
 
-/// Answers of all limits when the patience ran out in the queue of one.
+/// Replaces one limit's result with the denial that ended the wait in its queue.
 pub fn with_turn(mut taken: Vec<LimitResult>, turn: LimitResult) -> Vec<LimitResult> {
-    debug_assert!(turn.denies(), "a turn that was granted is no denial");
+    debug_assert!(turn.denies(), "the queued attempt must be a denial");
     if let Some(place) = taken.iter_mut().find(|taken| taken.matched.bucket == turn.matched.bucket) {
         *place = turn;
     }

@@ -1,7 +1,7 @@
-//! Decisions of a node by itself while no quorum of a shard is heard: its share of what it last knew to be left.
+//! Decides requests locally while a shard has no quorum, from this node's share of the last known remaining units.
 //!
-//! Each of N nodes admits at most 1/N of what was left, and of what refills: a unit costs N here. That usage is charged to the
-//! bucket once, when its group is back. The [`journal`] keeps both across restarts.
+//! Each of N nodes admits at most 1/N of the remaining units and of the refill, by counting each unit N times. That
+//! usage is charged to the bucket once, when the quorum returns. The [`journal`] persists both across restarts.
 
 mod books;
 pub mod journal;
@@ -17,8 +17,8 @@ use tollgate_shard::Answer;
 use self::books::Books;
 use self::journal::Record;
 
-/// After how long a client is to ask again whom only the silence of a shard denied, in nanoseconds: nobody knows when it ends, and
-/// sooner would be a load on a cluster that has enough to do.
+/// The `retry_after` of a denial caused only by an unavailable shard, in nanoseconds. The length of the outage is
+/// unknown, and faster retries would add load to a struggling cluster.
 pub const UNAVAILABLE_RETRY_NS: i64 = 1_000_000_000;
 
 /// The node's shares of all limits.
@@ -30,12 +30,12 @@ pub struct LocalFallback {
     owed: AtomicUsize,
 }
 
-/// A request that is decided alone.
+/// A request to the local fallback.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalRequest {
-    /// Units.
+    /// Requested units.
     pub cost: u64,
-    /// Nodes that share the limit.
+    /// Number of nodes that share the limit.
     pub nodes: u64,
     /// Units left in the bucket as last known to this node; `None` if unknown.
     pub left: Option<u64>,
@@ -45,23 +45,23 @@ pub struct LocalRequest {
     pub tenant: Option<TenantId>,
 }
 
-/// Proof of what was admitted alone.
+/// Receipt for units admitted by the local fallback.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalReceipt {
     of_share: Receipt,
-    /// Of what is to be charged; `None` where that could not be noted.
+    /// Receipt for the usage to charge later; `None` if it could not be recorded.
     of_used: Option<Receipt>,
 }
 
 impl LocalReceipt {
-    /// Units that go back to the share if it is given back.
+    /// Units that a refund would return to the share.
     pub fn units(&self) -> u64 {
         self.of_used.map_or(self.of_share.units, |receipt| receipt.units)
     }
 }
 
 impl LocalFallback {
-    /// Shares of which nothing is taken.
+    /// Creates a fallback with unused shares.
     pub fn new(clock: Arc<dyn Clock>, options: LeaderOptions) -> Self {
         Self { clock, options, books: Mutex::default(), owed: AtomicUsize::new(0) }
     }
@@ -85,9 +85,10 @@ impl LocalFallback {
         self.books.lock().as_ref().is_some_and(|books| !books.changed.is_empty())
     }
 
-    /// Decides whether a request fits into this node's share, and into what is left of the bucket; with what proves that it was taken.
+    /// Admits a request if it fits both this node's share and the bucket's remaining units. Returns a receipt for any
+    /// units taken.
     pub fn decide(&self, limits: &Limits, bucket: BucketId, ask: LocalRequest) -> (Answer, Option<LocalReceipt>) {
-        debug_assert!(ask.nodes > 0, "a node shares a limit with itself at least");
+        debug_assert!(ask.nodes > 0, "at least one node must share the limit");
         let clocks = self.clock.read();
         let mut books = self.books.lock();
         let books = books.get_or_insert_with(|| Books::new(self.options.clone(), limits, clocks));
@@ -97,7 +98,7 @@ impl LocalFallback {
         (Answer { degraded: true, ..Answer::decided(outcome, ShardTime::from_nanos(clocks.wall_ns)) }, receipt)
     }
 
-    /// Gives back what was taken a moment ago for a request that another limit denied.
+    /// Refunds the units just taken for a request that another limit denied.
     pub fn refund(&self, receipt: &LocalReceipt) {
         let clocks = self.clock.read();
         if let Some(books) = &mut *self.books.lock() {
@@ -121,8 +122,8 @@ impl LocalFallback {
         self.books.lock().as_ref().map(|books| books.owed.keys().copied().collect()).unwrap_or_default()
     }
 
-    /// The charge to be made to a bucket, whose shard's clock shows `at`: the one that is being made already, or a new one with this
-    /// number. `None` when all that was admitted has refilled.
+    /// Returns the bucket's charge in flight, or creates one with this `number` at shard time `at`. Returns `None` if
+    /// all admitted units have refilled.
     pub fn charge(&self, limits: &Limits, bucket: BucketId, number: u128, at: ShardTime) -> Option<Settlement> {
         let mut books = self.books.lock();
         let books = books.as_mut()?;
@@ -132,8 +133,8 @@ impl LocalFallback {
         charge
     }
 
-    /// Forgets buckets that are whole, which count against the node's capacity. To be called at intervals: nobody may ask for any more,
-    /// once the quorum is back.
+    /// Evicts full buckets, which count against the node's capacity. Call it periodically, because the fallback gets no
+    /// requests once the quorum is back.
     pub fn sweep(&self) {
         let clocks = self.clock.read();
         if let Some(books) = &mut *self.books.lock() {
@@ -141,7 +142,7 @@ impl LocalFallback {
         }
     }
 
-    /// A charge has been made, or never can be.
+    /// Records that a charge has committed or has failed permanently.
     pub fn charged(&self, bucket: BucketId, charge: &Settlement) {
         if let Some(books) = &mut *self.books.lock() {
             books.charged(bucket, charge, self.clock.read());

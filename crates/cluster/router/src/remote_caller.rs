@@ -19,13 +19,13 @@ pub struct RemoteCaller {
 }
 
 impl RemoteCaller {
-    /// Decides what it can on this thread, and queues the rest for the bucket actors.
+    /// Decides requests on this thread where possible, and queues the rest for the bucket actors.
     pub fn serve(&self, asks: &[RemoteAsk], slots: &[Arc<ShardSlot>], inboxes: &[Arc<Inbox>]) {
         let (incarnation, is_reachable) = (self.incarnation, self.outbox.is_served());
         let mut answers = Vec::with_capacity(asks.len());
         let mut queued: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
         for &RemoteAsk { number, shard, ref request } in asks {
-            tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "request of another node");
+            tracing::debug!(target: "tollgate_node::node::dispatcher", from = self.node, shard, number, "received forwarded request");
 
             // Once a request has to wait, the later ones of its shard stay behind it.
             let slot = slots.get(shard as usize).filter(|_| is_reachable && !queued.contains_key(&shard));

@@ -25,7 +25,7 @@ pub enum RenewError {
     #[error("a permit of the reservation has expired or was released")]
     Expired,
     /// A shard did not commit the renewal in time. A retry is safe.
-    #[error("a shard has no leader that could renew the permit")]
+    #[error("failed to renew the permit: no shard leader is available")]
     Unavailable,
     /// A member cannot decode renewals.
     #[error("permits cannot be renewed until all nodes are upgraded")]

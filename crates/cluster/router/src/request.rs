@@ -1,4 +1,4 @@
-//! Requests for units as a node takes them.
+//! Acquire requests, and their resolution to limits and buckets.
 
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -14,7 +14,7 @@ use tollgate_peers::span::nanos;
 /// A label and its value.
 pub type Label<'a> = (Cow<'a, str>, Cow<'a, str>);
 
-/// A request to pass.
+/// A request to acquire units.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     /// The namespace, first part of every bucket's identity.
@@ -23,15 +23,16 @@ pub struct Request<'a> {
     pub endpoint: &'a str,
     /// All other labels, by their names.
     pub labels: &'a [Label<'a>],
-    /// Costs, one for each unit that limits may count; 0 looks without taking.
+    /// The cost in each unit that limits may count. A cost of 0 only reads the bucket's status.
     pub costs: Costs<'a>,
     /// Its inline limits, beside those of the cluster. No two may have the same bucket.
     pub inline: &'a [InlineLimit],
     /// The tenant whose share of bounded tables it uses; `None` for an unbound caller.
     pub tenant: Option<TenantId>,
-    /// Longest time that the request may queue for its turn.
+    /// Maximum time that the request may wait in a queue.
     pub patience: Duration,
-    /// Options of a reservation that is settled later; `None` for units that are spent for good. Permits are to be settled in any case.
+    /// Options for a reservation that is settled later; `None` spends the units outright. Permits always need a
+    /// settlement.
     pub reserve: Option<ReserveOptions>,
 }
 
@@ -45,7 +46,7 @@ pub struct InlineLimit {
 }
 
 impl InlineLimit {
-    /// The identity of its figures.
+    /// Returns the id derived from the limit's parameters.
     pub fn id(&self) -> LimitId {
         self.id
     }
@@ -92,11 +93,11 @@ pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
 pub struct ReserveOptions {
     /// Time to live; `None` for the shortest that its limits allow.
     pub ttl: Option<Duration>,
-    /// Longest time in which the units may be used; zero for those that are used at once.
+    /// Maximum time within which the units may be used; zero if they are used immediately.
     pub usable: Duration,
 }
 
-/// Lifetime of a reservation that meets no limit, in nanoseconds: as long as one of a limit that says nothing of it.
+/// Lifetime of a reservation that matches no limit, in nanoseconds. It equals the default `ttl` of a limit.
 pub const DEFAULT_TTL_NS: i64 = 600_000_000_000;
 
 impl<'a> Request<'a> {
@@ -120,7 +121,7 @@ impl<'a> Request<'a> {
         static NAME: LazyLock<LimitName> = LazyLock::new(LimitName::inline);
 
         let cost = self.costs.of(&limit.unit)?;
-        // The endpoint counts in any case, whether or not it is a label, too.
+        // The endpoint is always part of the key, so skip a label of that name.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
         let mut labels: SmallVec<[_; 4]> =
             labels.map(|(name, value)| (&**name, Some(Grouping::new(name).normalised(value)))).collect();

@@ -1,8 +1,8 @@
-//! Reservations: proof of what an admitted request took, in the client's hands.
+//! Reservations: client-held proof of the units that an admitted request acquired.
 //!
-//! The shards keep nothing of an open reservation. Its token holds what each bucket gave, signed by the cluster, so it can be settled on any
-//! node and after any failover. One of its parts decides which settlement comes first, the one with the least key; the others follow it.
-//! A reservation that took nothing has a part of nothing, for it to be settled only once.
+//! Shards store nothing about an open reservation. Its signed token lists the units from each bucket, so any node can
+//! settle it, even after a failover. The part with the smallest key decides which settlement wins, and the other parts
+//! follow it. A reservation without units gets an empty part, so that it too is settled only once.
 
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::{Costs, Limit, LimitName, Receipt, Settlement, SettlementId, ShardTime, Unit};
@@ -13,12 +13,12 @@ use crate::request::permit_ttl_ns;
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Reservation {
     pub id: u128,
-    /// Units that were reserved, by what they are.
+    /// The reserved amount of each unit.
     costs: Vec<(Unit, u64)>,
     pub parts: Vec<Part>,
 }
 
-/// Units that one bucket gave.
+/// The units reserved from one bucket.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Part {
     pub receipt: Receipt,
@@ -31,7 +31,7 @@ pub struct Part {
 }
 
 impl Part {
-    /// The part of a reservation with this lifetime that a limit gave `at` a time.
+    /// Creates the part that `limit` admitted at time `at`, for a reservation with lifetime `ttl_ns`.
     pub(crate) fn new(receipt: Receipt, limit: &Limit, at: ShardTime, ttl_ns: i64) -> Self {
         let inline = receipt.bucket.limit.is_inline().then(|| DebtBound::of(limit)).flatten();
         Self {
@@ -48,12 +48,12 @@ impl Part {
     }
 }
 
-/// Bound of the units that a settlement may charge to a bucket beyond what was reserved.
+/// Maximum units that a settlement may charge to a bucket beyond the reserved amount.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct DebtBound {
     pub limit: LimitName,
     pub max_debt: u64,
-    /// True if a settlement of more is charged the bound, instead of being refused.
+    /// True if a larger settlement is capped at the bound instead of rejected.
     pub is_shadow: bool,
 }
 
@@ -65,7 +65,7 @@ impl DebtBound {
     }
 }
 
-/// Units of one kind that a reservation holds, and how many of them were really spent.
+/// The reserved and actual amounts of one unit.
 #[derive(Clone, Debug)]
 pub struct UnitsSpent {
     pub unit: Unit,
@@ -81,13 +81,13 @@ pub struct PartSettlement {
 }
 
 impl Reservation {
-    /// The reservation of units that a request of these costs was given. Units whose names no limit can have are counted by none.
+    /// Creates the reservation for a request with these costs. Drops invalid unit names, which no limit can count.
     pub fn new(id: u128, costs: Costs<'_>, parts: Vec<Part>) -> Self {
         let costs = costs.iter().filter_map(|(unit, cost)| Some((Unit::new(unit).ok()?, cost)));
         Self { id, costs: costs.collect(), parts }
     }
 
-    /// Units of each kind that a request settles it at. Of those that `actuals` does not name, all that were reserved are spent.
+    /// Pairs each reserved unit with its actual usage. A unit missing from `actuals` counts as fully spent.
     pub fn spent(&self, actuals: Costs<'_>) -> Vec<UnitsSpent> {
         let spent = |(unit, reserved): &(Unit, u64)| UnitsSpent {
             unit: unit.clone(),
@@ -102,12 +102,12 @@ impl Reservation {
         self.parts.iter().filter(|part| part.receipt.is_of_permit())
     }
 
-    /// The settlement of each part by a request, at what was really spent; the part that decides comes first.
+    /// Returns each part's settlement at the actual usage. The deciding part comes first.
     pub fn settlements(&self, request: u128, spent: &[UnitsSpent]) -> Vec<PartSettlement> {
         let ttl_ns = self.parts.iter().filter_map(Part::ttl_ns).max();
         let settlement = |Part { receipt, unit, expires, inline }: &Part| {
             let of_unit = spent.iter().find(|spent| spent.unit == *unit);
-            debug_assert!(of_unit.is_some(), "a bucket gave {unit} that nobody asked for");
+            debug_assert!(of_unit.is_some(), "a part holds {unit}, which the request did not reserve");
             // An expired permit must not keep the other parts from being settled.
             let extended = ttl_ns.filter(|_| receipt.is_of_permit()).map(|ttl_ns| receipt.taken().plus(ttl_ns));
             let settlement = Settlement {

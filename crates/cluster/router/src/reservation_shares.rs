@@ -1,10 +1,10 @@
-//! Tenants' shares of the reservations that a node still issues while settlements fill their half of `max_memory`.
+//! Per-tenant quotas for new reservations, which apply once settlements fill their half of `max_memory`.
 
 use std::collections::BTreeMap;
 
 use tollgate_limiter::TenantId;
 
-/// The shares add up to this fraction of `max_memory`, at so many bytes for each limit of a reservation.
+/// The shares add up to `max_memory` divided by this. Each limit of a reservation counts `SETTLEMENT_BYTES`.
 const MEMORY_PART: u64 = 8;
 const SETTLEMENT_BYTES: u64 = 250;
 
@@ -23,7 +23,7 @@ impl ReservationShares {
         Self { free: max_memory / MEMORY_PART / SETTLEMENT_BYTES, held: BTreeMap::new(), expiries: BTreeMap::new() }
     }
 
-    /// Returns whether the tenant's share has room for a reservation of so many limits.
+    /// Returns whether the tenant's share has capacity for a reservation with this many limits.
     pub(crate) fn has_room(&mut self, tenant: TenantId, limits: u64, now_ns: i64) -> bool {
         while let Some(first) = self.expiries.first_entry().filter(|first| first.key().0 <= now_ns) {
             let ((_, owner), count) = first.remove_entry();

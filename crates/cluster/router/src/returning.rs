@@ -1,5 +1,6 @@
-//! Gives permits back that no leader has taken yet. Units that get lost in a handover come back as their bucket refills; a permit would stay
-//! out for its whole lifetime.
+//! Retries permit releases that no leader has confirmed.
+//!
+//! Other units lost in a handover return as their bucket refills, but a permit would stay taken until it expires.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,10 +13,10 @@ use tollgate_limiter::Receipt;
 use crate::refunds::Refunds;
 use crate::unreturned::Unreturned;
 
-/// Pause between two attempts.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Gives back what is unreturned, as long as the node lives.
+/// The background task that retries permit releases. It stops when dropped.
 pub struct Returning(AbortHandle);
 
 impl Returning {
@@ -41,7 +42,7 @@ async fn return_all(unreturned: Arc<Unreturned>, refunds: Weak<Refunds>) {
 
         let Some(refunds) = refunds.upgrade() else { return };
         let refund = async |(receipt, until): (Receipt, Instant)| {
-            // A leader that has taken it back already does nothing.
+            // Releasing a permit is idempotent.
             if !refunds.return_permit(receipt, None).await {
                 unreturned.add_until(receipt, until);
             }

@@ -1,4 +1,4 @@
-//! From a request to its answer: which limits it meets, and who decides.
+//! The entry point of the acquire path: matches a request to its limits and chooses how to decide it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -46,10 +46,10 @@ use crate::token::MAX_MATCHED;
 use crate::unreturned::Unreturned;
 use crate::verdict::{AcquireError, Verdict, VerdictView};
 
-/// The longest that a reset waits for its shard: longer than a deposed leader may spend what was granted to it.
+/// Timeout of a reset. It exceeds the time for which a deposed leader may still spend its grants.
 const RESET_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Attempts to take what a bucket has left.
+/// Maximum attempts to charge external usage against a bucket's remaining units.
 const TAKE_AWAY_ATTEMPTS: u32 = 10;
 
 /// A batch ends at about this many buckets, because it is sent without yielding.
@@ -58,15 +58,15 @@ const MAX_BATCH_BUCKETS: usize = 1_024;
 /// Dependencies of the router.
 pub struct RouterArgs {
     pub me: NodeId,
-    /// Tells this incarnation of the node from all others.
+    /// Unique id of this node's current process.
     pub incarnation: u64,
     pub limits: Arc<ArcSwap<Limits>>,
-    /// Of all shards; those that are led here are served.
+    /// One inbox per shard. Only those of shards that this node leads are served.
     pub inboxes: Arc<[Arc<Inbox>]>,
     pub slots: Arc<[Arc<ShardSlot>]>,
     pub routes: Arc<Routes>,
     pub quorums: Arc<QuorumWatch>,
-    /// The replicas that are kept here.
+    /// Replicas hosted on this node.
     pub open: OpenGroups,
     pub peers: Arc<Peers>,
     pub outboxes: Arc<Outboxes>,
@@ -77,14 +77,14 @@ pub struct RouterArgs {
     pub journal: Journal,
     pub max_memory: u64,
     pub unreturned: Arc<Unreturned>,
-    /// Nodes that share a limit whose shard cannot be reached.
+    /// Number of nodes that share a limit whose shard is unreachable.
     pub nodes: Arc<AtomicU64>,
     /// Deadline of a request to its shard.
     pub deadline: Duration,
     pub environment: Environment,
 }
 
-/// Has each request decided by the shards of the limits that it meets.
+/// Routes each request to the shards of its matching limits.
 pub struct Router {
     limits: Arc<ArcSwap<Limits>>,
     denials: Arc<DenialCache>,
@@ -98,7 +98,7 @@ pub struct Router {
     renewer: Renewer,
     reservation_shares: Mutex<ReservationShares>,
     census: Arc<Census>,
-    /// The node stops: requests no longer wait for their turn.
+    /// Set at shutdown, to reject requests that would queue.
     stopping: watch::Sender<bool>,
 }
 
@@ -106,7 +106,7 @@ impl Router {
     pub fn new(args: RouterArgs) -> Self {
         let RouterArgs { limits, denials, unreturned, open, nodes, census, .. } = args;
 
-        // Each part gets those that it builds on.
+        // Build the components in dependency order.
         let shards = Arc::new(ShardClient {
             me: args.me,
             inboxes: args.inboxes,
@@ -181,7 +181,7 @@ impl Router {
         self.limits.load_full()
     }
 
-    /// Refunds of what was taken.
+    /// The component that sends refunds.
     pub fn refunds(&self) -> &Arc<Refunds> {
         &self.refunds
     }
@@ -213,7 +213,7 @@ impl Router {
         })
     }
 
-    /// Decides what can be decided on this thread. It waits for nothing, but a long list lets other tasks run.
+    /// Decides as many requests as possible on this thread. It never waits, but yields during a long list.
     pub async fn decide_directly(&self, decisions: &mut Decisions<'_>) {
         let mut slice = TimeSlice::default();
         while self.decide_run(decisions) {
@@ -265,7 +265,7 @@ impl Router {
         })
     }
 
-    /// Decides deferred requests. Their order holds at their buckets and in the results.
+    /// Decides deferred requests, preserving their order at each bucket and in the results.
     pub async fn route_many(&self, requests: &[Deferred<'_>]) -> Vec<Result<Verdict, AcquireError>> {
         if requests.len() == 1 && self.may_batch(requests) {
             self.batch(requests).verdicts().await
@@ -304,7 +304,7 @@ impl Router {
         Batch::send(&self.all_or_none, &self.census, run)
     }
 
-    /// Answers all requests that wait for their turn, and those that would have to from here on, that the node is stopping.
+    /// Rejects all queued requests, and later requests that may queue, because the node is stopping.
     pub fn shed_waiting(&self) {
         self.stopping.send_replace(true);
     }
@@ -331,14 +331,14 @@ impl Router {
         verdict
     }
 
-    /// Returns whether there is memory for the settlement of a reservation of so many limits.
+    /// Returns whether there is memory to settle a reservation with this many limits.
     fn may_reserve(&self, request: &Request<'_>, limits: usize) -> bool {
         let clock = &self.shards.environment.clock;
         let has_share = |tenant| self.reservation_shares.lock().has_room(tenant, limits as u64, clock.mono_ns());
         self.census.may_reserve() || request.tenant.is_some_and(has_share)
     }
 
-    /// Decides a request by the limits that it meets.
+    /// Decides a request against its matching limits.
     async fn decide_matched(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
         let has_lease = self.shards.await_lease().await;
         let limits = self.limits.load();
@@ -362,7 +362,7 @@ impl Router {
             return Err(AcquireError::NoRoom);
         }
 
-        // Without a lease, limits may have changed that this node has not heard of.
+        // Without a lease, this node's limits may be stale.
         if !has_lease && !self.degraded.quorums.is_meta_absent() {
             return Err(AcquireError::Overdue);
         }
@@ -377,7 +377,7 @@ impl Router {
                 .iter()
                 .enumerate()
                 .all(|(index, one)| matched[..index].iter().all(|other| other.bucket != one.bucket)),
-            "a request meets one bucket twice"
+            "a request matches one bucket twice"
         );
         let ttl_ns = Some(ttl_ns(matched.iter().map(|matched| &*matched.limit), reserve));
         let options =
@@ -385,7 +385,7 @@ impl Router {
         match matched.pop() {
             None => Ok(self.verdict(&[], reserve)),
             Some(only) if matched.is_empty() => {
-                // A limit in shadow keeps nobody waiting.
+                // A shadow limit never makes a request wait.
                 let patience = Some(request.patience).filter(|_| !only.limit.shadow);
                 let hold_wait = patience.map_or(Duration::ZERO, |patience| self.buckets.hold_wait(patience));
                 let options = AcquireOptions { patience: patience.unwrap_or_default(), hold_wait, ..options };
@@ -399,7 +399,8 @@ impl Router {
         }
     }
 
-    /// A part for a reservation that took nothing, for it to be settled only once: of a bucket that no limit has, in any shard.
+    /// Creates an empty part, so that a reservation without units is settled only once. Its bucket belongs to no limit
+    /// and lies in a random shard.
     async fn part_of_nothing(&self, ttl_ns: i64) -> Part {
         let receipt = Receipt::of_nothing(Key::from_bits(self.shards.environment.entropy.bits()));
         let at = self.shards.shard_time(receipt.bucket.key).await;
@@ -445,12 +446,12 @@ impl Router {
         self.shards.leader(self.shards.shard(key))
     }
 
-    /// Takes units from a bucket that somebody else has admitted without asking it, but no more than it holds.
+    /// Charges a bucket for units admitted outside Tollgate, up to its remaining units.
     pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
         Box::pin(async move { self.take_away(matched, |status| units.min(status.remaining)).await })
     }
 
-    /// Takes units from a bucket until so many are missing in it; none if as many are already.
+    /// Charges a bucket until its usage reaches `missing`. Does nothing if the usage is already that high.
     pub fn charge_up_to(&self, matched: Matched, missing: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
         Box::pin(async move {
             let more = |status: &BucketStatus| missing.saturating_sub(status.limit.saturating_sub(status.remaining));
@@ -459,7 +460,7 @@ impl Router {
     }
 
     async fn take_away(&self, matched: Matched, units: impl Fn(&BucketStatus) -> u64) -> Result<(), AcquireError> {
-        // Others may take what was there a moment ago, and a bucket gives all that is asked for or nothing.
+        // An acquire is all-or-nothing, so retry if concurrent requests take units after the peek.
         for _attempt in 0..TAKE_AWAY_ATTEMPTS {
             let status = self.peek(Matched { cost: 0, ..matched.clone() }).await?;
             let cost = status.as_ref().map_or(0, &units);
@@ -488,12 +489,12 @@ impl Router {
         })
     }
 
-    /// Makes one bucket whole. Waits while a leader that was deposed may still spend from it, for `RESET_DEADLINE` at most.
+    /// Refills one bucket completely. Waits up to `RESET_DEADLINE` while a deposed leader may still spend from it.
     pub fn reset<'a>(&'a self, matched: &'a Matched) -> BoxFuture<'a, Result<(), AcquireError>> {
         Box::pin(async move {
             let bucket = matched.bucket;
 
-            // It may be asked for again, and the first request may come late: a second reset would give what was spent after the first.
+            // The id deduplicates retries and late attempts. A second reset would erase the usage since the first.
             let request = self.shards.environment.entropy.bits();
             let late = Instant::now() + RESET_DEADLINE;
             let nobody = |reset: &Result<(), Unavailable>| reset.is_err();
@@ -509,7 +510,7 @@ impl Router {
     }
 }
 
-/// Refuses a cost that one of the limits can never hold, before any is charged.
+/// Rejects a cost that exceeds any limit's capacity, before any limit is charged.
 fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
     // A ban denies whatever the cost.
     let enforced = matched.iter().filter(|matched| !matched.limit.shadow && !matched.limit.is_ban);

@@ -1,4 +1,4 @@
-//! Settlements of reservations: all parts once, by the request that came first.
+//! Settles each part of a reservation once. Of competing settlements, the first one wins.
 
 use std::iter;
 use std::sync::Arc;
@@ -15,12 +15,11 @@ use crate::renewer::Renewer;
 use crate::reservation::{DebtBound, PartSettlement, Reservation, UnitsSpent};
 use crate::shard_client::ShardClient;
 
-/// For how long and how often a part of a reservation whose shard has no leader is asked to follow a settlement: long enough for one to be
-/// elected.
+/// Duration and interval of the retries for a following part whose shard has no leader. They outlast an election.
 const FOLLOW_FOR: Duration = Duration::from_secs(10);
 const FOLLOW_AGAIN: Duration = Duration::from_millis(250);
 
-/// The most parts that are asked so. One more is settled when the reservation is settled again.
+/// Maximum number of parts retried in the background. Any others complete when the client settles again.
 const MAX_FOLLOWING: usize = 1_024;
 
 /// Outcome of a settlement for the units of one kind.
@@ -28,46 +27,46 @@ const MAX_FOLLOWING: usize = 1_024;
 pub struct Settled {
     /// The unit.
     pub unit: Unit,
-    /// Units that were reserved of each limit that counts them.
+    /// Units reserved from each limit that counts them.
     pub reserved: u64,
     /// Units that were spent.
     pub actual: u64,
-    /// Units that came back, to the limit's bucket that got the fewest.
+    /// Units refunded: the minimum over all buckets.
     pub returned: u64,
-    /// Units that were charged beyond what was reserved, to the limit's bucket that was charged the most. Permits are charged nothing.
+    /// Units charged beyond the reserved amount: the maximum over all buckets. Permits incur no charge.
     pub charged: u64,
 }
 
 /// Why a reservation was not settled.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SettleReservationError {
-    /// This cluster never gave such a reservation.
+    /// This cluster did not issue the reservation.
     #[error("no such reservation")]
     Unknown,
     /// Another request settled it.
-    #[error("the reservation is settled already")]
+    #[error("the reservation is already settled")]
     AlreadySettled,
-    /// It came after the reservation's end.
+    /// The settlement arrived after the reservation expired.
     #[error("the reservation has expired")]
     Expired,
-    /// More was spent than a limit lets a settlement charge.
-    #[error("limit {limit}: a settlement may charge at most {max_debt} {unit} beyond what was reserved")]
+    /// The usage exceeds the reserved amount by more than a limit's `max_debt`.
+    #[error("limit {limit}: a settlement may charge at most {max_debt} {unit} beyond the reserved amount")]
     TooMuchDebt {
         /// The limit.
         limit: LimitName,
-        /// The most that may be charged beyond what was reserved.
+        /// Maximum charge beyond the reserved amount.
         max_debt: u64,
         /// The unit that it counts.
         unit: Unit,
     },
-    /// Nothing was reserved of these units, so no bucket could be charged for them.
-    #[error("nothing was reserved of {unit}: a reservation needs a cost of at least 1 for more to be charged")]
+    /// The reservation has none of this unit, so there is no bucket to charge.
+    #[error("the reservation has no {unit}: reserve at least 1 to charge more at settlement")]
     NothingReserved {
         /// The unit.
         unit: Unit,
     },
-    /// A shard could not commit it: to be tried again.
-    #[error("a shard has no leader that could settle it")]
+    /// A shard could not commit the settlement. The caller should retry.
+    #[error("failed to settle the reservation: no shard leader is available")]
     Unavailable,
 }
 
@@ -75,7 +74,7 @@ pub enum SettleReservationError {
 pub struct Settler {
     shards: Arc<ShardClient>,
     limits: Arc<ArcSwap<Limits>>,
-    /// One permit for each part that is asked to follow a settlement.
+    /// Bounds the number of parts retried in the background.
     following: Arc<Semaphore>,
 }
 
@@ -84,10 +83,11 @@ impl Settler {
         Self { shards, limits, following: Arc::new(Semaphore::new(MAX_FOLLOWING)) }
     }
 
-    /// Settles a reservation, once; tells of each unit that was reserved, requests first.
+    /// Settles a reservation once, and returns the outcome for each reserved unit, `requests` first.
     ///
-    /// The part with the least key decides which request settles it; the others follow that one, whoever asks. So a settlement that is cut
-    /// short is completed when anybody asks again: in the unit of that first part as it was begun, and in others by the figures of who asks.
+    /// The part with the smallest key decides which request wins, and the other parts follow that request. Any retry
+    /// therefore completes an interrupted settlement. It uses the recorded usage for the first part's unit, and its own
+    /// for other units.
     pub async fn settle(
         self: &Arc<Self>,
         reservation: &Reservation,
@@ -118,13 +118,13 @@ impl Settler {
             Ok(decided) => {
                 let followed = self.follow(others, first.settlement.request).await;
 
-                // What a part does that could not follow yet is not told, because it may never come to it.
+                // Report no effect for a part that is still unsettled, because it may never settle.
                 let followed = others.iter().zip(followed).map(|(part, done)| (&part.unit, done.unwrap_or_default()));
                 let parts: Vec<_> = iter::once((&first.unit, decided)).chain(followed).collect();
                 Ok(combined(spent, &parts))
             }
             Err(SettleFailure::Refused(SettleError::AlreadySettled(record))) => {
-                // Whoever settled it may not have come to its end.
+                // The earlier settlement may have been interrupted.
                 self.follow(&as_recorded(first, others, record), record.request).await;
                 Err(SettleReservationError::AlreadySettled)
             }
@@ -132,7 +132,7 @@ impl Settler {
         }
     }
 
-    /// Has parts follow the request that settles their reservation. Those that cannot now are asked again for a while.
+    /// Settles the remaining parts under the winning request. Unavailable parts are retried in the background.
     async fn follow(
         self: &Arc<Self>,
         parts: &[PartSettlement],
@@ -142,7 +142,7 @@ impl Settler {
         join_all(following.map(async |settlement| {
             let settled = self.settle_part(settlement).await;
 
-            // The first part is settled, so the others must follow: those that cannot now are tried until they do.
+            // The first part is settled, so the others must follow.
             if matches!(settled, Err(SettleFailure::Unavailable(_))) {
                 self.follow_later(settlement);
             }
@@ -152,14 +152,14 @@ impl Settler {
         .await
     }
 
-    /// Asks a part to follow until it does, in a task of its own, unless too many are asked so already.
+    /// Retries a part in the background for up to `FOLLOW_FOR`, unless too many retries are running.
     fn follow_later(self: &Arc<Self>, settlement: Settlement) {
-        debug_assert!(settlement.follows, "a part that may decide is not asked behind the caller's back");
+        debug_assert!(settlement.follows, "the deciding part must not be retried in the background");
         let Ok(permit) = Arc::clone(&self.following).try_acquire_owned() else {
             return self.warn_of_unsettled(settlement);
         };
 
-        // Whoever settles does not wait for a shard without a leader.
+        // The caller does not wait for a shard without a leader.
         let settler = Arc::clone(self);
         tokio::spawn(async move {
             let _permit = permit;
@@ -179,11 +179,11 @@ impl Settler {
         let shard = self.shards.shard(settlement.receipt.bucket.key);
         tracing::warn!(
             shard,
-            "part of a reservation not settled: no leader; settling the reservation again completes it"
+            "failed to settle part of a reservation: the shard has no leader; settle the reservation again"
         );
     }
 
-    /// Settles every part as if it were alone: one that is settled already does not count, if another is not.
+    /// Settles each part independently. Ignores parts that were already settled, provided that another part succeeds.
     async fn settle_each<'a>(
         &self,
         parts: &'a [PartSettlement],
@@ -203,7 +203,7 @@ impl Settler {
         asked.ok().flatten().unwrap_or(Err(SettleFailure::Unavailable(Unavailable)))
     }
 
-    /// Refuses a settlement that would charge a bucket more than its limit allows, before anything is settled.
+    /// Rejects a settlement that would exceed a limit's `max_debt`, before any part is settled.
     fn check_debt(&self, reservation: &Reservation, spent: &[UnitsSpent]) -> Result<(), SettleReservationError> {
         let limits = self.limits.load();
         for UnitsSpent { unit, reserved, actual } in spent {
@@ -223,8 +223,8 @@ impl Settler {
         Ok(())
     }
 
-    /// Has no bucket charged more than its limit allows. Inline limits have set their bounds already. Limits in shadow refuse no settlement, and their buckets would be in debt for years
-    /// once they are enforced.
+    /// Caps each part's debt at its limit's `max_debt`. Inline limits already carry their bounds. A shadow limit
+    /// rejects no settlement, so without the cap its buckets could be in debt for years once it is enforced.
     fn bound_debts(&self, parts: &mut [PartSettlement]) {
         let limits = self.limits.load();
         for PartSettlement { settlement, .. } in
@@ -236,7 +236,8 @@ impl Settler {
     }
 }
 
-/// Settlements of the other parts after the first was settled by an earlier request. Of its figures, that in the first part's unit is known.
+/// Returns the other parts' settlements after an earlier request settled the first part. That request's usage is known
+/// only for the first part's unit.
 fn as_recorded(first: &PartSettlement, others: &[PartSettlement], record: SettlementRecord) -> Vec<PartSettlement> {
     let mut others = others.to_vec();
     for other in others.iter_mut().filter(|other| other.unit == first.unit) {

@@ -18,16 +18,16 @@ use tollgate_shard::{Acquire, Answer, Held, Outcome, ShardRequest, ShardResponse
 
 use crate::departures::{AskedOf, AwaitedAnswer};
 
-/// Interval at which a shard without a leader is looked at, if nothing tells of a change before.
+/// Poll interval for a shard without a leader. A route change ends the wait early.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// Heartbeat interval of a request that waits for its turn at another node.
 const STILL_WAITS_EVERY: Duration = Duration::from_millis(500);
 
-/// The way to the leader of each shard.
+/// Sends requests to the leader of each shard.
 pub struct ShardClient {
     pub me: NodeId,
-    /// Inboxes of all shards; those that are led here are served.
+    /// One inbox per shard. Only those of shards that this node leads are served.
     pub inboxes: Arc<[Arc<Inbox>]>,
     pub slots: Arc<[Arc<ShardSlot>]>,
     pub routes: Arc<Routes>,
@@ -41,20 +41,20 @@ pub struct ShardClient {
 
 /// Result of one attempt.
 pub struct Asked<T> {
-    /// `None` where nobody has answered.
+    /// `None` if no response arrived.
     pub answer: Option<T>,
-    /// The other node that was asked.
+    /// The remote node that the request was sent to.
     pub of: Option<NodeId>,
 }
 
-/// Where a shard is led.
+/// The location of a shard's leader.
 pub enum ShardLocation<'a> {
     Here(&'a Inbox),
     There(NodeId),
 }
 
 impl ShardClient {
-    /// Asks the actor of the bucket's shard for something, wherever it is.
+    /// Sends a request to the leader of the key's shard, and retries responses for which `again` is true.
     pub async fn ask<T: TryFrom<ShardResponse>>(
         &self,
         key: Key,
@@ -64,10 +64,11 @@ impl ShardClient {
         self.ask_patiently(key, Duration::ZERO, None, request, again, || None).await
     }
 
-    /// Asks the actor of the bucket's shard for something that may take as long as `patience`, and asks `again` where the answer is
-    /// that nobody leads it there. `None` when nobody answers in time.
+    /// Sends a request that may queue for up to `patience`. `again` identifies the responses of a node that is not the
+    /// leader, which are retried. Returns `None` on timeout.
     ///
-    /// `unconfirmed` names the permit that the last attempt may have been given. It is returned before the next, which it could deny.
+    /// `unconfirmed` returns the permit that the last attempt may have acquired. It is released before the next
+    /// attempt, which it could otherwise block.
     pub async fn ask_patiently<T: TryFrom<ShardResponse>>(
         &self,
         key: Key,
@@ -83,11 +84,11 @@ impl ShardClient {
             return Ok(Some(answer));
         }
 
-        // The rare case has a future of its own, so that the usual one is small.
+        // Box the rare retry path to keep this future small.
         Box::pin(self.ask_again(shard, patience, waits_at, request, again, unconfirmed)).await
     }
 
-    /// Retries a request without an answer until the deadline.
+    /// Retries a request until it gets a final response or the deadline passes.
     async fn ask_again<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
@@ -107,7 +108,7 @@ impl ShardClient {
                 Some(_) | None => Asked { answer: None, of: returned.of },
             };
 
-            // A leader reports a lost return as it does a lost request for units.
+            // A leader reports a lost release with the same response as a lost acquire.
             let is_answered = answer.is_some() || matches!(returned.answer, Some(ShardResponse::Acquired(_)));
             let has_moved = of.is_some() && self.routes.leader(shard) != of;
             if let Some(answer) = answer.filter(|answer| !again(answer)) {
@@ -115,7 +116,7 @@ impl ShardClient {
             }
 
             if !patience.is_zero() && (is_answered || has_moved) && asked.elapsed() > self.deadline {
-                // It was in somebody's hands that long, in a queue: the time without anybody begins anew.
+                // The request spent that time in a leader's queue, so restart the deadline for finding a leader.
                 until = Instant::now() + self.deadline;
             }
         }
@@ -123,7 +124,7 @@ impl ShardClient {
         Ok(None)
     }
 
-    /// Returns a permit, if there is one, to whoever leads the shard now. It is free once the answer is `Done(Ok(()))`.
+    /// Releases the permit, if any, at the current leader. The response `Done(Ok(()))` confirms that it is free.
     async fn return_unconfirmed(
         &self,
         shard: ShardId,
@@ -136,7 +137,7 @@ impl ShardClient {
         returned.unwrap_or(Asked { answer: None, of: None })
     }
 
-    /// Asks whoever leads the shard now. The request may wait at a bucket there: `waits_at`.
+    /// Makes one attempt at the shard's current leader. `waits_at` is the bucket at which the request may wait.
     pub async fn ask_once<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
@@ -156,7 +157,7 @@ impl ShardClient {
                 Asked { answer: answer.await, of: None }
             }
             Some(ShardLocation::There(node)) => {
-                // A future of its own, so that those of requests that are decided here are small.
+                // Box the remote path to keep the futures of local requests small.
                 let answer = Box::pin(self.ask_there(node, shard, patience, waits_at, request())).await?;
                 Asked { answer, of: Some(node) }
             }
@@ -164,7 +165,7 @@ impl ShardClient {
         })
     }
 
-    /// Asks the bucket actor of another node. `None` when there will be no answer.
+    /// Sends a request to the bucket actor of another node. Returns `None` if no response will arrive.
     pub async fn ask_there<T: TryFrom<ShardResponse>>(
         &self,
         node: NodeId,
@@ -180,7 +181,7 @@ impl ShardClient {
         Ok(if patience.is_zero() { answer.await } else { self.answer_of_leader(shard, node, answer).await })
     }
 
-    /// Waits until somebody else leads something, at most for a `pause`.
+    /// Waits up to `pause` for any shard's leader to change.
     pub async fn look_again(&self, pause: Duration) {
         let mut changes = self.routes.changes();
         tokio::select! {
@@ -189,7 +190,7 @@ impl ShardClient {
         }
     }
 
-    /// Waits for the answer of a node to which a request may queue for long; `None` when that leads the shard no more, or has died.
+    /// Waits for the response to a request queued on `node`. Returns `None` if that node dies or loses the leadership.
     async fn answer_of_leader<T: TryFrom<ShardResponse>>(
         &self,
         shard: ShardId,
@@ -205,7 +206,7 @@ impl ShardClient {
                         return None;
                     }
 
-                    // A request that its leader has not heard of for a while is dropped there.
+                    // The leader drops waiting requests whose heartbeats stop.
                     if told.elapsed() >= STILL_WAITS_EVERY {
                         told = Instant::now();
                         answer.keep_waiting();
@@ -215,7 +216,7 @@ impl ShardClient {
         }
     }
 
-    /// Where the shard is led, as far as is known; nowhere while this node has no valid lease for its limits.
+    /// Returns the location of the shard's leader; `None` if it is unknown or this node has no valid lease.
     pub fn locate(&self, shard: ShardId) -> Option<ShardLocation<'_>> {
         if !self.lease.is_valid(self.environment.clock.mono_ns()) {
             self.lease.want();
@@ -242,7 +243,7 @@ impl ShardClient {
         key.shard(self.inboxes.len() as u32)
     }
 
-    /// The node that leads the shard, as far as is known; none while this node has no valid lease for its limits.
+    /// Returns the shard's leader; `None` if it is unknown or this node has no valid lease.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         self.locate(shard).map(|location| match location {
             ShardLocation::Here(_) => self.me,
@@ -250,7 +251,7 @@ impl ShardClient {
         })
     }
 
-    /// Has the bucket actor of a node do something.
+    /// Sends a request to a node's bucket actor without waiting for a response.
     pub fn tell(&self, node: NodeId, shard: ShardId, request: ShardRequest) {
         if node != self.me {
             self.outboxes.to(node).tell(shard, request);
@@ -265,9 +266,9 @@ impl ShardClient {
         self.tell(hold.holder, self.shard(key), ShardRequest::Keep(hold.id));
     }
 
-    /// True if the limits that this node has may be counted by; waits for a lease, as long as for a leader.
+    /// Waits for a valid lease until the request deadline, and returns whether the node has one.
     pub async fn await_lease(&self) -> bool {
-        // The rare case has a future of its own, so that the usual one is small.
+        // Box the rare path to keep this future small.
         self.has_lease() || Box::pin(self.wait_for_lease()).await
     }
 
@@ -275,7 +276,7 @@ impl ShardClient {
         self.lease.is_valid(self.environment.clock.mono_ns())
     }
 
-    /// Waits for the right to count by the limits of this node, at most for the deadline; returns whether it has it.
+    /// Requests a lease and polls until the deadline. Returns whether the node obtained one.
     async fn wait_for_lease(&self) -> bool {
         let until = Instant::now() + self.deadline;
         while Instant::now() < until {
@@ -288,7 +289,7 @@ impl ShardClient {
         false
     }
 
-    /// Time of the shard of a key, by its leader; `None` when nobody answers.
+    /// Reads the clock of the key's shard from its leader. Returns `None` if no leader responds.
     pub async fn shard_time(&self, key: Key) -> Option<ShardTime> {
         let receipt = Receipt::of_nothing(key);
         let look = Acquire {
@@ -306,7 +307,7 @@ impl ShardClient {
             usable_ns: 0,
         };
 
-        // Whatever it answers, it tells the time of the shard.
+        // Any decision carries the shard's time, regardless of its outcome.
         let nobody = |answer: &Answer| matches!(answer.outcome, Outcome::Unavailable);
         let answer = self.ask(key, || ShardRequest::Acquire(look), nobody).await.ok().flatten();
         answer.map(|answer| answer.at).filter(|at| *at > ShardTime::MIN)

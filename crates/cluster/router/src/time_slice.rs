@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::time::Instant;
 
-/// Time after which other tasks have their turn.
+/// Time after which a task yields.
 const SLICE: Duration = Duration::from_millis(2);
 
-/// Requests between two looks at the clock, which costs as much as a simple request.
+/// Requests between clock reads. One read costs as much as a simple request.
 const REQUESTS_PER_LOOK: usize = 8;
 
-/// The time that a task has run since it last gave way.
+/// Tracks how long a task has run since it last yielded.
 #[derive(Default)]
 pub struct TimeSlice {
     requests: usize,
@@ -21,7 +21,7 @@ pub struct TimeSlice {
 }
 
 impl TimeSlice {
-    /// To be called before each request: yields if the slice is used up.
+    /// Yields if the time slice is used up. Call it before each request.
     pub async fn take_turn(&mut self) {
         self.requests += 1;
         if self.requests.is_multiple_of(REQUESTS_PER_LOOK) {
@@ -45,7 +45,7 @@ pub async fn join_in_turns<F: Future>(futures: impl IntoIterator<Item = F>) -> V
         slice.take_turn().await;
         begun.push_back(future);
 
-        // Those that were begun before go on as well.
+        // This also polls the futures started earlier.
         while let Poll::Ready(Some(output)) = poll_fn(|cx| Poll::Ready(begun.poll_next_unpin(cx))).await {
             outputs.push(output);
         }

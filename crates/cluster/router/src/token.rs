@@ -1,4 +1,4 @@
-//! Tokens: what the cluster has given, signed and in the hands of clients.
+//! Signs and verifies the tokens that the cluster issues to clients, such as reservations.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,13 +9,13 @@ use tollgate_raft::codec::{decode, encode};
 /// Bytes of the signature: 128 bits cannot be guessed.
 const SIGNATURE_BYTES: usize = 16;
 
-/// The longest token that is looked at. A reservation takes about 200 characters for each limit, if its unit has the longest name.
+/// Maximum token length. A reservation takes about 200 characters per limit with the longest unit name.
 const MAX_TOKEN_CHARS: usize = 256 << 10;
 
-/// The most limits that one request may meet, so that its reservation fits a token.
+/// Maximum number of limits that a request may match, so that its reservation fits in a token.
 pub(crate) const MAX_MATCHED: usize = 1_000;
 
-/// The token of a value, of characters that stand in any text.
+/// Encodes and signs a value as a URL-safe token.
 pub fn sign(value: &impl Serialize, secret: &[u8; 32]) -> String {
     let mut bytes = encode(value);
     let signature = signature(secret, &bytes);
@@ -23,7 +23,7 @@ pub fn sign(value: &impl Serialize, secret: &[u8; 32]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The value of a token; `None` when this cluster never gave it.
+/// Verifies and decodes a token. Returns `None` if this cluster did not issue it.
 pub fn verify<T: DeserializeOwned>(token: &str, secret: &[u8; 32]) -> Option<T> {
     if token.len() > MAX_TOKEN_CHARS {
         return None;
@@ -40,7 +40,7 @@ fn signature(secret: &[u8; 32], body: &[u8]) -> [u8; SIGNATURE_BYTES] {
     bytes
 }
 
-/// As long as a [`blake3::Hash`], whose comparison takes the same time wherever two differ.
+/// Pads a signature to the size of a [`blake3::Hash`], which compares in constant time.
 fn padded(signature: &[u8]) -> [u8; 32] {
     let mut bytes = [0; 32];
     bytes.iter_mut().zip(signature).for_each(|(to, from)| *to = *from);

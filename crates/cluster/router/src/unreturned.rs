@@ -1,4 +1,4 @@
-//! Permits that are to be given back and that no leader has taken yet.
+//! The retry queue for permit releases that no leader has confirmed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tollgate_limiter::Receipt;
 
-/// Time for which a permit is given back: longer than a shard is without a leader. After that it comes back when it expires.
+/// How long a release is retried, which outlasts an election. After that, the permit is left to expire.
 const RETURN_FOR: Duration = Duration::from_secs(10);
 
-/// The most permits that wait. Those beyond it come back when they expire.
+/// Maximum queue length. Further permits are left to expire.
 const MAX_UNRETURNED: usize = 4_096;
 
-/// The most permits that are given back at once.
+/// Maximum number of concurrent releases.
 const AT_ONCE: usize = 64;
 
-/// Permits to be given back, each until when.
+/// Permits to release, each with its retry deadline.
 #[derive(Debug, Default)]
 pub struct Unreturned {
     permits: Mutex<VecDeque<(Receipt, Instant)>>,
@@ -25,7 +25,7 @@ pub struct Unreturned {
 }
 
 impl Unreturned {
-    /// Adds a permit that nobody wants and no leader has taken back.
+    /// Queues an unused permit for release.
     pub fn add(&self, receipt: Receipt) {
         self.add_until(receipt, Instant::now() + RETURN_FOR);
     }
@@ -38,7 +38,7 @@ impl Unreturned {
         }
     }
 
-    /// Takes out some of those that are not given up yet.
+    /// Drops the permits past their retry deadline, and takes the next batch.
     pub fn take(&self, now: Instant) -> Vec<(Receipt, Instant)> {
         let mut permits = self.permits();
         permits.retain(|(_, until)| *until > now);

@@ -1,4 +1,4 @@
-//! Answers to requests for units.
+//! The verdicts and errors of acquire requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,37 +13,37 @@ use crate::request::DEFAULT_TTL_NS;
 use crate::reservation::{Part, Reservation};
 use crate::token::MAX_MATCHED;
 
-/// The pause before a request asks again for a permit, which comes back with the end of another.
+/// Maximum delay before retrying for a permit, which its holder may release at any time.
 const PERMIT_PAUSE: Duration = Duration::from_secs(1);
 
-/// The answer to a request.
+/// The decision on a request across all of its limits.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// True if it may pass.
+    /// True if the request is allowed.
     pub allowed: bool,
-    /// At least one limit was decided without its group.
+    /// At least one limit was decided without a quorum.
     pub degraded: bool,
-    /// Every limit that the request met, in the order of their names.
+    /// Every matching limit, sorted by name.
     pub limits: Vec<LimitVerdict>,
     /// Time to live of the reservation, in nanoseconds.
     pub ttl_ns: i64,
-    /// Units taken; empty when the request may not pass.
+    /// The acquired units; empty if the request is denied.
     pub parts: Vec<Part>,
 }
 
 impl Verdict {
-    /// A verdict by which nothing is taken.
+    /// Creates a verdict that holds no units.
     pub fn new(allowed: bool, limits: Vec<LimitVerdict>) -> Self {
         Self { allowed, degraded: false, limits, ttl_ns: DEFAULT_TTL_NS, parts: Vec::new() }
     }
 
-    /// Lends a view of it.
+    /// Calls `read` with a borrowed view of the verdict.
     pub fn view<T>(&self, read: impl FnOnce(VerdictView<'_>) -> T) -> T {
         let limits: SmallVec<[_; 4]> = self.limits.iter().map(|decided| decided.with_limit(&decided.limit)).collect();
         read(VerdictView { allowed: self.allowed, degraded: self.degraded, limits: &limits })
     }
 
-    /// True if a permit was given, which is to be returned by settling.
+    /// True if the request acquired a permit, which a settlement must release.
     pub fn holds_permit(&self) -> bool {
         self.limits.iter().any(|limit| limit.limit.algorithm.is_of_permits()) && !self.parts.is_empty()
     }
@@ -53,12 +53,13 @@ impl Verdict {
         self.parts.iter().filter(|part| part.receipt.is_of_permit()).filter_map(Part::ttl_ns).min().map(duration)
     }
 
-    /// The limits that denied the request: one in shadow denies nobody.
+    /// The limits that denied the request, excluding shadow limits.
     pub fn denying(&self) -> impl Iterator<Item = &LimitVerdict> {
         self.limits.iter().filter(|limit| !limit.allowed && !limit.limit.shadow)
     }
 
-    /// Time before the request may pass by the limits that denied it. A permit may come back at any time, so it is asked for each second.
+    /// Returns the longest retry delay of the denying limits. A permit may be released at any time, so its delay is at
+    /// most one second.
     pub fn wait(&self) -> Duration {
         let waits = self.denying().map(|denied| {
             let wait = Duration::from_nanos(denied.status.retry_after_ns.max(0).cast_unsigned());
@@ -67,7 +68,7 @@ impl Verdict {
         waits.max().unwrap_or_default()
     }
 
-    /// The reservation of what was taken for a request of these costs.
+    /// Builds the reservation of the acquired units, for a request with these costs.
     pub fn reservation(&self, id: u128, costs: Costs<'_>) -> Reservation {
         debug_assert!(!self.parts.is_empty(), "a reservation without parts could be settled again and again");
         Reservation::new(id, costs, self.parts.clone())
@@ -79,13 +80,13 @@ impl Verdict {
 pub struct LimitVerdict<L = Arc<Limit>> {
     /// The limit.
     pub limit: L,
-    /// True if it lets the request pass. A limit in shadow may say no and the request passes all the same.
+    /// True if this limit allows the request. A shadow limit's denial does not block the request.
     pub allowed: bool,
     /// Status of the bucket after the decision.
     pub status: BucketStatus,
-    /// The bucket could not be asked in time, so its figures are not known. Only of a limit in shadow, which denies nobody.
+    /// The bucket did not respond in time, so its status is unknown. Set only for shadow limits.
     pub is_undecided: bool,
-    /// Where the bucket is.
+    /// The bucket's shard.
     pub shard: ShardId,
 }
 
@@ -96,7 +97,7 @@ impl<L> LimitVerdict<L> {
     }
 }
 
-/// What responses and metrics show of a [`Verdict`]. It borrows its limits.
+/// A borrowed view of a [`Verdict`], for responses and metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct VerdictView<'a> {
     /// See [`Verdict::allowed`].
@@ -118,42 +119,42 @@ impl VerdictView<'_> {
 /// Why a request was not decided.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum AcquireError {
-    /// The cost is above what a bucket can ever hold.
-    #[error("limit {limit}: a cost above {capacity} {unit} never fits")]
+    /// The cost exceeds a bucket's capacity.
+    #[error("limit {limit}: the cost exceeds the capacity of {capacity} {unit}")]
     NeverFits {
         /// The limit.
         limit: LimitName,
-        /// The most units that a bucket of it holds.
+        /// Maximum units in one of its buckets.
         capacity: u64,
         /// The unit that it counts.
         unit: Unit,
     },
-    /// The request meets this many limits, whose reservation could not be settled.
-    #[error("the request meets {0} limits, and at most {MAX_MATCHED} are allowed: narrow their `match`")]
+    /// The request matches this many limits, too many for a reservation token.
+    #[error("the request matches {0} limits, but at most {MAX_MATCHED} are allowed: narrow their `match`")]
     TooManyMatches(usize),
-    /// The node holds as many buckets as it may.
-    #[error("a node holds as many buckets and settlements as max_buckets or max_memory allows")]
+    /// A node has reached `max_buckets` or `max_memory`.
+    #[error("a node has reached max_buckets or max_memory and cannot store more buckets or settlements")]
     NoRoom,
-    /// Other requests hold what it asks for, and their outcome was not known in time.
-    #[error("contended: other requests hold the units asked for, and were not decided in time")]
+    /// Other requests hold the requested units and were not decided in time.
+    #[error("contended: other requests hold the requested units and were not decided in time")]
     Contended,
-    /// Too many requests are under way.
+    /// Too many requests are in flight.
     #[error("overloaded: {0}")]
     Overloaded(#[from] Overloaded),
-    /// It was not decided within the deadline, though a quorum was heard lately: the cluster is overloaded, or elects a leader. Where a
-    /// shard did not answer in time, its limit may have been charged.
-    #[error("not decided within cluster.deadline: the cluster is overloaded or elects a leader")]
+    /// The deadline passed although a quorum responded recently: the cluster is overloaded or electing a leader. A
+    /// shard that did not respond in time may have charged its limit.
+    #[error("not decided within cluster.deadline: the cluster is overloaded or electing a leader")]
     Overdue,
-    /// A shard has no leader that could answer.
-    #[error("no leader answers for a shard: it is starting, changing or stopping")]
+    /// A shard has no reachable leader.
+    #[error("no shard leader is available: the shard is starting, changing leaders or stopping")]
     Unavailable,
-    /// The node stops before the request had its turn.
-    #[error("the node is stopping: the request has not had its turn, and nothing was taken for it")]
+    /// The node began to shut down while the request was queued.
+    #[error("the node is stopping: the queued request was cancelled and not charged")]
     Stopping,
 }
 
 impl AcquireError {
-    /// A cost above what a bucket of this limit can hold.
+    /// Returns the error for a cost above the capacity of `limit`.
     pub(crate) fn never_fits(limit: &Limit, capacity: u64) -> Self {
         Self::NeverFits { limit: limit.name.clone(), capacity, unit: limit.unit.clone() }
     }

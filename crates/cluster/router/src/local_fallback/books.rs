@@ -1,4 +1,4 @@
-//! The accounts of the local fallback: how much of each share is spent, and what is owed to each bucket.
+//! The accounts of the local fallback: the usage of each share, and the charge owed to each bucket.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
 use super::journal::Record;
 use super::{LocalReceipt, LocalRequest, UNAVAILABLE_RETRY_NS};
 
-/// The most buckets that a node may owe a charge. Beyond that, the fallback rejects requests for other buckets.
+/// Maximum number of buckets with an outstanding charge. Beyond it, the fallback rejects requests for other buckets.
 pub(super) const MAX_OWED: usize = 65_536;
 
 /// A tenant gets another bucket while it has fewer than this many for each one that is free: 7/8 of all at most.
 const OWED_PER_FREE: usize = 7;
 
-/// Lifetime of a charge, in nanoseconds of shard time: the group remembers so long that it was made, so that it is made once.
+/// Lifetime of a charge, in nanoseconds of shard time. The shard deduplicates retries for this long.
 const CHARGE_LIFETIME_NS: i64 = 600_000_000_000;
 
 /// Units admitted by the node without a quorum.
 pub(super) struct Books {
-    /// The limits by which both shards count.
+    /// The limits that `share` and `used` enforce.
     limits: Limits,
-    /// Counts a unit as many times as there are nodes: whether the share is used up.
+    /// Enforces this node's share by counting each unit once per node.
     share: SoloShard,
-    /// Counts a unit once: what of it has not refilled is owed to the bucket.
+    /// Counts each unit once. Units that have not refilled here are owed to the replicated bucket.
     used: SoloShard,
-    /// By [`BucketId::whatever_figures`].
+    /// Buckets that are owed a charge, keyed by [`BucketId::whatever_figures`].
     pub(super) owed: BTreeMap<BucketId, Owed>,
     /// The number of those buckets that each tenant has added since the node started.
     tenants: BTreeMap<TenantId, usize>,
@@ -38,16 +38,16 @@ pub(super) struct Books {
     pub(super) changed: BTreeMap<BucketId, Owed>,
 }
 
-/// A bucket of which something was admitted alone.
+/// A bucket with local fallback usage.
 #[derive(Clone, Copy)]
 pub(super) struct Owed {
-    /// The bucket, by the figures of the last request.
+    /// The bucket, with the limit parameters of the last request.
     bucket: BucketId,
     /// Its bucket in `used`.
     alias: BucketId,
-    /// The limit's algorithm, if it came with a request.
+    /// The limit's algorithm, if the limit is inline.
     inline: Option<Algorithm>,
-    /// The charge that is being made; asked again unchanged until it is answered.
+    /// The charge in flight, which is retried unchanged until the shard responds.
     charge: Option<Settlement>,
     tenant: Option<TenantId>,
 }
@@ -186,7 +186,7 @@ impl Books {
             }
             Outcome::Denied(status) => (Outcome::Denied(own(status)), None),
 
-            // More than the node's share ever holds may pass when the quorum is back.
+            // A cost that exceeds this node's whole share may still pass once the quorum is back.
             Outcome::Refused(Refusal::NeverFits { .. }) => (later(before), None),
             refused => (refused, None),
         }
@@ -230,7 +230,7 @@ impl Books {
         self.spent((alias, inline), clocks).saturating_add(charging)
     }
 
-    /// Units that were taken of a bucket in `used` and have not come back.
+    /// Returns the units of a bucket in `used` that are neither refilled nor refunded.
     fn spent(&mut self, (alias, inline): (BucketId, Option<Algorithm>), clocks: ClockReading) -> u64 {
         let Some(status) = self.used.status(&self.limits, clocks, (alias, inline)) else { return 0 };
         self.algorithm(alias, inline).map_or(0, |algorithm| units_spent(algorithm, &status))
@@ -251,7 +251,7 @@ impl Books {
 
         self.note_change(bucket);
 
-        // Whatever has refilled meanwhile is owed no more.
+        // Units that have refilled are not charged.
         let units = self.spent((alias, inline), clocks);
         if units == 0 {
             self.close_account(account);
@@ -271,7 +271,7 @@ impl Books {
             inline,
         };
 
-        // What is admitted from here on is of the next charge.
+        // Later admissions belong to the next charge.
         self.next_alias += 1;
         let alias = BucketId::new(bucket.limit, spread(self.next_alias));
         self.owed.insert(account, Owed { bucket, alias, inline, charge: Some(charge), tenant });
@@ -305,7 +305,7 @@ fn take(
     answer.map_or(Outcome::Unavailable, |answer| answer.outcome)
 }
 
-/// Units that are missing in a bucket that stands like this.
+/// Returns the spent units of a bucket with this status.
 fn units_spent(algorithm: Algorithm, status: &BucketStatus) -> u64 {
     match algorithm {
         Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => units_within(pace, status.reset_after_ns),
