@@ -1,22 +1,22 @@
-//! Status of a bucket.
+//! The bucket status that a decision reports.
 
 use serde::{Deserialize, Serialize};
 
-/// State of a bucket.
+/// The capacity, remaining units and wait times of a bucket.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct BucketStatus {
-    /// The most units it can hold.
+    /// Capacity of the bucket, in units.
     pub limit: u64,
     /// Units left.
     pub remaining: u64,
-    /// Nanoseconds after which this request, asked again alone, is admitted, [`BucketStatus::NEVER`] for a ban; 0 when it was. A
-    /// request of cost 0 asks for one unit.
+    /// Nanoseconds until a retry would be admitted if no other request arrives. It is 0 for an admitted request and
+    /// [`BucketStatus::NEVER`] for a ban. For a request of cost 0, it is the wait for one unit.
     pub retry_after_ns: i64,
-    /// Nanoseconds after which the bucket is whole again if nobody asks.
+    /// Nanoseconds until the bucket is full if no other request arrives.
     pub reset_after_ns: i64,
 }
 
 impl BucketStatus {
-    /// A wait without an end.
+    /// An infinite wait.
     pub const NEVER: i64 = i64::MAX;
 }

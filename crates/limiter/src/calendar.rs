@@ -9,29 +9,29 @@ use crate::{Planted, ShardTime, Zone};
 /// Nanoseconds in a day; UTC days have no leap seconds on this time scale (POSIX time).
 pub(crate) const DAY_NS: i64 = 86_400_000_000_000;
 
-/// Largest difference between a calendar and the wall clock that is not corrected, in nanoseconds.
+/// Maximum drift between a calendar and the wall clock that needs no correction, in nanoseconds.
 const TOLERANCE_NS: u64 = 5_000_000_000;
 
-/// A window that is over by the wall clock is left to end by itself if the calendar is late by less than this, in nanoseconds.
+/// If the calendar lags the wall clock by less than this many nanoseconds, an overdue window ends without a correction.
 const A_LITTLE_LATE_NS: i64 = DAY_NS / 24;
 
-/// Windows that begin where the calendar of a zone says, not at a multiple of their length.
+/// Aligns windows to the calendar of a time zone instead of to multiples of their length.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(from = "Encoded", into = "Encoded")]
 pub struct Calendar {
     /// Length of the windows.
     pub unit: CalendarUnit,
-    /// Time zone whose midnight they begin at; `None` for that of Coordinated Universal Time.
+    /// Time zone in which windows begin at midnight; `None` for UTC.
     pub zone: Option<Zone>,
     correction: Correction,
 }
 
-/// Difference between the wall clock and a shard's clock, which is never set.
+/// Offset between the wall clock and a shard's clock, which is never adjusted.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 struct Correction {
-    /// Lead of the wall clock, in nanoseconds.
+    /// Nanoseconds by which the wall clock is ahead.
     offset_ns: i64,
-    /// Start of a window, by the wall clock, that had begun before the clock was set back. It does not begin a second time.
+    /// Wall-clock start of a window that began before the clock was set back. That window must not begin twice.
     begun: ShardTime,
 }
 
@@ -39,7 +39,7 @@ impl Correction {
     const NONE: Self = Self { offset_ns: 0, begun: ShardTime::MIN };
 }
 
-/// A calendar as it is stored. The last variant is an extension of the encoding, so only calendars that need it have it.
+/// The stored form of a calendar. The last variant is an encoding extension, so only corrected calendars use it.
 #[derive(Deserialize, Serialize)]
 enum Encoded {
     Day(Option<Zone>),
@@ -82,18 +82,19 @@ pub enum CalendarUnit {
 }
 
 impl Calendar {
-    /// Windows of this length in Coordinated Universal Time.
+    /// Creates a calendar in UTC.
     pub const fn utc(unit: CalendarUnit) -> Self {
         Self::new(unit, None)
     }
 
-    /// Windows of this length in a zone; `None` for Coordinated Universal Time.
+    /// Creates a calendar in `zone`, or in UTC if it is `None`.
     pub const fn new(unit: CalendarUnit, zone: Option<Zone>) -> Self {
         Self { unit, zone, correction: Correction::NONE }
     }
 
-    /// This calendar in a shard whose clock shows `now`, and that has counted by `before`. It follows `wall_ns`, the Unix time that the nodes
-    /// agree on, and else stays as it was corrected.
+    /// Aligns this calendar with `wall_ns`, the Unix time that the nodes agree on at shard time `now`.
+    ///
+    /// `before` is the calendar that the shard currently uses. Without `wall_ns`, the existing correction is kept.
     #[must_use]
     pub fn corrected(self, before: Option<Self>, now: ShardTime, wall_ns: Option<i64>) -> Self {
         let kept = Self { correction: before.unwrap_or(self).correction, ..self };
@@ -103,25 +104,27 @@ impl Calendar {
             return kept;
         }
 
-        // What was spent is carried into the corrected window. A shard that is a little late must not carry a whole month into the next.
+        // Usage carries over into the corrected window. A slightly late shard must not carry a month's usage into the
+        // next.
         let (start, end) = kept.wall_window(now.plus(kept.correction.offset_ns));
         if before.is_some() && wall >= end && offset_ns.saturating_sub(kept.correction.offset_ns) < A_LITTLE_LATE_NS {
             return kept;
         }
 
-        // A clock that is set back over midnight must not refill the day when it gets there again.
+        // If the clock is set back across midnight, the second midnight must not refill the day.
         let begun = if end == kept.correction.begun { end } else { start };
         let is_repeated = before.is_some() && self.wall_window(wall).1 == begun && !Planted::DayBeginsTwice.is_made();
         let begun = if is_repeated { begun } else { ShardTime::MIN };
         Self { correction: Correction { offset_ns, begun }, ..self }
     }
 
-    /// The Unix time, in nanoseconds, by which it was corrected in a shard whose clock shows `now`; `None` if it never was.
+    /// Returns the corrected Unix time at shard time `now`, in nanoseconds, or `None` if the calendar has no
+    /// correction.
     pub fn corrected_wall_ns(self, now: ShardTime) -> Option<i64> {
         (self.correction != Correction::NONE).then(|| now.plus(self.correction.offset_ns).nanos())
     }
 
-    /// The window that holds `at`: its first instant, and the first instant after it.
+    /// Returns the start and the exclusive end of the window that contains `at`.
     pub(crate) fn window(self, at: ShardTime) -> (ShardTime, ShardTime) {
         let Correction { offset_ns, begun } = self.correction;
         let wall = at.plus(offset_ns);
@@ -131,7 +134,7 @@ impl Calendar {
         (at.plus(start.since(wall)), at.plus(end.since(wall)))
     }
 
-    /// The same in Unix time.
+    /// Like `window`, but in Unix time.
     fn wall_window(self, at: ShardTime) -> (ShardTime, ShardTime) {
         let zoned = self.zone.and_then(|zone| self.unit.zoned_window(zone, at));
         let (start, end) = zoned.unwrap_or_else(|| self.unit.utc_window(at));
@@ -141,7 +144,7 @@ impl Calendar {
 }
 
 impl CalendarUnit {
-    /// The longest that a window can be, in nanoseconds, but for an hour by which clocks may be set back within it.
+    /// Returns the maximum window length in nanoseconds, ignoring the extra hour when clocks are set back.
     pub const fn longest_ns(self) -> i64 {
         match self {
             Self::Day => DAY_NS,
@@ -168,7 +171,7 @@ impl CalendarUnit {
         (midnight(first), midnight(next))
     }
 
-    /// `None` at the ends of the calendar.
+    /// Returns the window that contains `at` in `zone`, or `None` outside the supported date range.
     fn zoned_window(self, zone: Zone, at: ShardTime) -> Option<(ShardTime, ShardTime)> {
         let now = Timestamp::from_nanosecond(i128::from(at.nanos())).ok()?;
         let mut first = self.first_day_of(now.to_zoned(zone.rules()).date())?;
@@ -177,7 +180,7 @@ impl CalendarUnit {
             first = self.next(first)?;
             let end_ns = zone.start_of_day_ns(first)?;
 
-            // Where clocks are set back over midnight, a day has begun before its eve is over: then this instant is of the day.
+            // If clocks are set back across midnight, two days overlap. The overlap belongs to the later day.
             if at.nanos() < end_ns {
                 return Some((ShardTime::from_nanos(start_ns), ShardTime::from_nanos(end_ns)));
             }
@@ -227,7 +230,8 @@ fn month_of(day: i64) -> (i64, i64) {
     (year, month)
 }
 
-/// The day, counted from 1970-01-01, on which a month begins; month 13 is January of the next year. Same source.
+/// Returns the first day of a month, counted from 1970-01-01. Month 13 is January of the next year. The source is the
+/// same as for `month_of`.
 fn first_day(year: i64, month: i64) -> i64 {
     let (year, month) = if month > 12 { (year + 1, month - 12) } else { (year, month) };
     let march_year = year - i64::from(month <= 2);

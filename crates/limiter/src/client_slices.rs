@@ -1,44 +1,45 @@
-//! Slices for clients: units of a bucket that are granted ahead, for a client to decide by itself for a moment.
+//! Client slices: units that a client receives in advance and spends locally for a short time.
 //!
-//! A slice is a reservation whose units may be used until a later instant than the one at which they were taken. They begin to refill at that
-//! instant, or count in the window that holds it. So no span of time has more of them than the limit allows, whatever the client does.
+//! A slice is a reservation whose units stay usable until it expires. They start to refill at that instant, or count in
+//! the window that contains it. The limit therefore holds in every time span, whenever the client spends them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Algorithm, BucketStatus, ShardTime};
 
-/// Slices that a limit gives to clients.
+/// A limit's settings for client slices.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ClientSlices {
-    /// Largest share of what a bucket has left that one slice takes, in thousandths.
+    /// Maximum size of a slice, in thousandths of the bucket's remaining units.
     pub max_permille: u32,
-    /// Time in which a slice may be used, in nanoseconds.
+    /// Lifetime of a slice, in nanoseconds.
     pub ttl_ns: i64,
 }
 
-/// Dimensions of a slice.
+/// The size and lifetime of a client slice.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SliceSize {
     /// Number of units.
     pub units: u64,
-    /// Time in which they may be used, in nanoseconds.
+    /// Lifetime of the slice, in nanoseconds.
     pub ttl_ns: i64,
 }
 
-/// Largest part of the time in which a bucket fills that a slice may last, in thousandths. For so long nothing refills of a bucket that was whole.
+/// Maximum lifetime of a slice, in thousandths of the bucket's refill time. A slice taken from a full bucket pauses the
+/// refill for its lifetime.
 const MAX_TTL_PERMILLE: u32 = 250;
 
-/// Shortest slice: clients are told whole milliseconds.
+/// Minimum lifetime of a slice, because clients receive it in whole milliseconds.
 const MIN_TTL_NS: i64 = 1_000_000;
 
 impl ClientSlices {
-    /// The largest slice that a bucket of this status can give; `None` if that is less than a unit or a millisecond.
+    /// Returns the largest slice for a bucket with this status, or `None` if it is below one unit or one millisecond.
     pub fn largest(self, algorithm: &Algorithm, status: BucketStatus) -> Option<SliceSize> {
-        // A share of what is left, so that slices shrink as the bucket empties, and leave its last units to whoever asks.
+        // Slices shrink as the bucket empties, which leaves the last units for ordinary requests.
         let share = scaled(status.remaining, self.max_permille);
         let size = match algorithm {
             Algorithm::TokenBucket(pace) => {
-                // Until its end, the units of a slice take room that a bucket in little use has.
+                // In a nearly full bucket, the slice's lifetime uses up part of the burst.
                 let fills_in = pace.tolerance_ns().unsigned_abs();
                 let longest = scaled(fills_in, self.max_permille.min(MAX_TTL_PERMILLE)).cast_signed();
                 let ttl_ns = self.ttl_ns.min(longest);
@@ -52,7 +53,7 @@ impl ClientSlices {
     }
 }
 
-/// So many thousandths of a number.
+/// Returns `permille` thousandths of `number`.
 fn scaled(number: u64, permille: u32) -> u64 {
     let part = u128::from(number) * u128::from(permille) / 1_000;
     u64::try_from(part).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! The shard clock: only ever moves forward, and continues across leaders and restarts.
+//! The shard clock, which is monotonic across leader changes and restarts.
 
 use std::time::Duration;
 
@@ -9,22 +9,22 @@ use crate::{Planted, ShardTime};
 /// Reading of a node's clocks at one moment.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ClockReading {
-    /// Nanoseconds on the monotonic clock, counted from an origin that `boot` names.
+    /// Nanoseconds on the monotonic clock, from the origin that `boot` identifies.
     pub mono_ns: i64,
-    /// Unix time in nanoseconds. May step at any moment; used only where nothing better is known.
+    /// Unix time in nanoseconds. It can jump at any moment, so it is only a fallback.
     pub wall_ns: i64,
-    /// Identifies the origin of `mono_ns`: two readings compare only when their `boot` is equal.
+    /// Identifies the origin of `mono_ns`. Two readings are comparable only if their `boot` is equal.
     pub boot: u128,
 }
 
 impl ClockReading {
-    /// Time since 1970 by the wall clock; zero if that is set to before.
+    /// Returns the wall-clock time since the Unix epoch, or zero if the clock is set earlier.
     pub fn since_epoch(self) -> Duration {
         Duration::from_nanos(u64::try_from(self.wall_ns).unwrap_or(0))
     }
 }
 
-/// Time of an entry: when it was proposed, by the shard's clock and by its leader's.
+/// The time at which a log entry was proposed, on the shard's clock and on the leader's clocks.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Stamp {
     /// The shard's time.
@@ -35,11 +35,11 @@ pub struct Stamp {
 
 /// The clock of one shard on one node.
 ///
-/// Between the stamps it advances with the monotonic clock alone, so neither an NTP step nor a zone change refills or
-/// starves a bucket; only the *rate* of the node's clock matters.
+/// Between stamps, it follows only the monotonic clock. An NTP step or a time zone change therefore cannot refill or
+/// starve a bucket. Only the *rate* of the node's clock matters.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardClock {
-    /// The latest instant that was told.
+    /// The latest time that this clock has returned.
     latest: ShardTime,
     /// Shard time at `anchor_mono_ns`.
     anchor: ShardTime,
@@ -47,20 +47,20 @@ pub struct ShardClock {
     anchor_mono_ns: i64,
 }
 
-/// Arrival of a shard's last stamp in a process.
+/// Records when and how this process received a shard's latest stamp.
 #[derive(Clone, Copy, Debug)]
 pub struct ArrivalWitness {
-    /// When it came here.
+    /// When the stamp arrived.
     pub at: ClockReading,
-    /// True if it, or one before it, came from the leader who stamped it: then the process was there at that time. What a later leader
-    /// sends may be of any age.
+    /// True if this stamp or an earlier one came directly from the leader that created it, which proves that the
+    /// process was running then. A stamp relayed by a later leader can be of any age.
     pub was_there: bool,
-    /// When the process began to look.
+    /// When the process started to observe the shard.
     pub since: ClockReading,
 }
 
 impl ArrivalWitness {
-    /// This, after what the same process saw `before`: who was there then was there all the time.
+    /// Inherits `was_there` from an earlier observation of the same process, which has been running ever since.
     #[must_use]
     pub fn after(self, before: Option<Self>) -> Self {
         Self { was_there: self.was_there || before.is_some_and(|before| before.was_there), ..self }
@@ -68,15 +68,14 @@ impl ArrivalWitness {
 }
 
 impl ShardClock {
-    /// Starts the clock of a shard that has no stamp yet: at Unix time.
+    /// Starts the clock of a new shard at the current Unix time.
     pub fn start(now: ClockReading) -> Self {
         Self::anchored(ShardTime::from_nanos(now.wall_ns), now.mono_ns)
     }
 
-    /// Continues from the last `stamp`, after this process (and perhaps the whole cluster) was down.
+    /// Continues from the last `stamp` after this process, or the whole cluster, was down.
     ///
-    /// Time away is measured by the monotonic clock when the machine has not rebooted since, else by the wall clock, and
-    /// never counts backwards.
+    /// The downtime is measured on the monotonic clock, or on the wall clock after a reboot. It is never negative.
     pub fn resume(stamp: Stamp, now: ClockReading) -> Self {
         let away_ns = if stamp.reading.boot == now.boot {
             now.mono_ns.saturating_sub(stamp.reading.mono_ns)
@@ -84,18 +83,20 @@ impl ShardClock {
             now.wall_ns.saturating_sub(stamp.reading.wall_ns)
         };
         let resumed = stamp.at.plus(away_ns.max(0));
-        debug_assert!(resumed >= stamp.at, "the shard's time goes on from its last stamp");
+        debug_assert!(resumed >= stamp.at, "shard clock resumed before its last stamp");
         Self::anchored(resumed, now.mono_ns)
     }
 
-    /// Continues from a `stamp` that was seen here, in this process, when the monotonic clock showed `seen_mono_ns`. Time between
-    /// the stamp and its sight is not counted, so the clock may be late and is never early.
+    /// Continues from a `stamp` that this process received at monotonic time `seen_mono_ns`. The transit time is not
+    /// counted, so the clock can be late but never early.
     pub fn seen(stamp: Stamp, seen_mono_ns: i64) -> Self {
         Self::anchored(stamp.at, seen_mono_ns)
     }
 
-    /// Continues from a `stamp` as its time was seen to pass here: by this machine, if it stamped itself and has not booted since, or by
-    /// this process, if it was there. `None` when neither did. At least so much time has passed.
+    /// Continues from `stamp` by the locally observed time, which is a lower bound on the elapsed time.
+    ///
+    /// Returns `None` unless this machine created the stamp since its last boot, or this process was running at that
+    /// time.
     pub fn witnessed(stamp: Stamp, seen: Option<ArrivalWitness>, now: ClockReading) -> Option<Self> {
         if stamp.reading.boot == now.boot {
             return Some(Self::resume(stamp, now));
@@ -109,7 +110,7 @@ impl ShardClock {
         Some(Self::seen(stamp, seen.at.mono_ns))
     }
 
-    /// Takes over a stamp of another node, which was seen here when this node's monotonic clock showed `seen_mono_ns`.
+    /// Catches up with another node's stamp, which this node received at monotonic time `seen_mono_ns`.
     pub fn follow(&mut self, stamp: Stamp, seen_mono_ns: i64) {
         if stamp.at > self.at(seen_mono_ns) {
             self.anchor = stamp.at;
@@ -118,7 +119,7 @@ impl ShardClock {
         debug_assert!(self.at(seen_mono_ns) >= stamp.at, "the clock is behind a stamp that it follows");
     }
 
-    /// The shard's time now; never earlier than any time told before.
+    /// Returns the current shard time, which never decreases.
     pub fn now(&mut self, mono_ns: i64) -> ShardTime {
         let now = self.at(mono_ns);
         debug_assert!(now >= self.latest, "the shard's clock went back from {} to {now}", self.latest);

@@ -1,4 +1,4 @@
-//! Units that limits count, and costs in them.
+//! The units that limits count, and a request's cost in each unit.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,34 +8,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::LimitError;
 
-/// Unit that a limit counts: requests, unless it names another, such as `tokens`.
+/// The unit that a limit counts, such as `tokens`. The default is `requests`.
 #[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct Unit(Option<Arc<str>>);
 
 impl Unit {
-    /// Name of the unit that every request has a cost in.
+    /// Name of the default unit, in which every request has a cost.
     pub const REQUESTS: &str = "requests";
 
-    /// The unit of this name: 1–64 characters of `[A-Za-z0-9_.-]`.
+    /// Creates a unit from its name.
     ///
     /// # Errors
-    /// A name that is empty, longer, or has other characters.
+    /// Returns an error unless the name has 1–64 characters from `[A-Za-z0-9_.-]`.
     pub fn new(name: &str) -> Result<Self, LimitError> {
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
         if !(1..=64).contains(&name.len()) || !name.bytes().all(fits) {
             return Err(LimitError::new("unit", "must be 1 to 64 characters of A-Z a-z 0-9 _ . -"));
         }
 
-        // The default has one form only, so that equal units are equal values.
+        // Normalize the default unit so that equal units compare equal.
         Ok(Self((name != Self::REQUESTS).then(|| name.into())))
     }
 
-    /// Its name.
+    /// Returns the unit's name.
     pub fn as_str(&self) -> &str {
         self.0.as_deref().unwrap_or(Self::REQUESTS)
     }
 
-    /// Its name as text that is shared with this one; `None` for requests.
+    /// Returns the name as a shared string, or `None` for `requests`.
     pub fn shared(&self) -> Option<Arc<str>> {
         self.0.clone()
     }
@@ -47,10 +47,10 @@ impl fmt::Display for Unit {
     }
 }
 
-/// Cost of a request in a unit other than requests, with the name of the unit.
+/// The name of a unit other than `requests`, and a request's cost in that unit.
 pub type UnitCost<'a> = (Cow<'a, str>, u64);
 
-/// Costs of a request, one for each unit that it has a cost in.
+/// The costs of a request, by unit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Costs<'a> {
     requests: Option<u64>,
@@ -58,18 +58,18 @@ pub struct Costs<'a> {
 }
 
 impl<'a> Costs<'a> {
-    /// A cost in requests, `None` where there is none, and those in other units.
+    /// Combines an optional cost in `requests` with the costs in other units.
     pub fn new(requests: Option<u64>, others: &'a [UnitCost<'a>]) -> Self {
-        debug_assert!(others.iter().all(|(unit, _)| unit != Unit::REQUESTS), "requests have a cost of their own");
+        debug_assert!(others.iter().all(|(unit, _)| unit != Unit::REQUESTS), "`others` must not contain requests");
         Self { requests, others }
     }
 
-    /// A cost in requests, and in nothing else.
+    /// Creates a cost in `requests` only.
     pub fn of_requests(cost: u64) -> Self {
         Self { requests: Some(cost), others: &[] }
     }
 
-    /// The cost in requests; 0 where there is none.
+    /// Returns the cost in `requests`, or 0 if it is absent.
     pub fn requests(&self) -> u64 {
         self.requests.unwrap_or(0)
     }
@@ -79,7 +79,7 @@ impl<'a> Costs<'a> {
         self.others
     }
 
-    /// The cost in a unit; `None` where there is none, which is not the same as 0.
+    /// Returns the cost in `unit`, if any. An absent cost differs from a cost of 0.
     pub fn of(&self, unit: &Unit) -> Option<u64> {
         match &unit.0 {
             None => self.requests,
@@ -87,7 +87,7 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// All costs, that in requests first.
+    /// Iterates over all costs, starting with `requests`.
     pub fn iter(&self) -> impl Iterator<Item = (&'a str, u64)> {
         let requests = self.requests.map(|cost| (Unit::REQUESTS, cost));
         requests.into_iter().chain(self.others.iter().map(|(unit, cost)| (&**unit, *cost)))

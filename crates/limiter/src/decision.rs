@@ -1,4 +1,4 @@
-//! The question and the answer of one decision.
+//! The input and outcome of a rate limit decision.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,52 +9,52 @@ use crate::{Algorithm, BucketId, BucketStatus, Consistency, PermitId, Receipt};
 pub struct AcquireInput {
     /// The bucket.
     pub bucket: BucketId,
-    /// Units asked for; 0 takes nothing and asks whether one unit would fit.
+    /// Requested units. A cost of 0 takes nothing and checks whether one unit would fit.
     pub cost: u64,
     /// Guarantee of the limit across crashes.
     pub consistency: Consistency,
-    /// Units of others that wait for their turn at this bucket: while there are any, nobody passes them.
+    /// Units of the requests queued ahead at this bucket. This request cannot overtake them.
     pub ahead: u64,
-    /// The permit that the last decision on this request told it to wait for.
+    /// The permit from the last [`Decision::Wait`] for this request.
     pub permit: Option<PermitId>,
-    /// The longest that a permit may be out, in nanoseconds; `None` for as long as its limit says.
+    /// Maximum lifetime of a permit, in nanoseconds; `None` for the limit's lifetime.
     pub ttl_ns: Option<i64>,
-    /// The requester's own name for the permit, by which one that it never heard of can be given back; 0 for none.
+    /// An id that the caller chooses so that it can release the permit even if the response is lost; 0 for none.
     pub claim: u128,
     /// Algorithm of the limit, if it is inline.
     pub inline: Option<Algorithm>,
-    /// Longest time from now on in which the units may be used, in nanoseconds: 0 unless a client is granted a slice. They refill from then on.
+    /// Nanoseconds for which the units stay usable before they start to refill. It is 0 except for a client slice.
     pub usable_ns: i64,
 }
 
 /// Outcome of an [`AcquireInput`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Decision {
-    /// The units are taken.
+    /// The request was admitted and charged.
     Admitted(BucketStatus, Receipt),
-    /// They do not fit now; nothing has changed.
+    /// The bucket lacks capacity. Nothing was charged.
     Denied(BucketStatus),
-    /// The leader has no right to give them yet, or a change of the limit is being committed: [`Leader::proposal`](crate::Leader::proposal) asks for it, and the request is to
-    /// be decided again when that is committed, with the permit that is named here.
+    /// The units are not granted yet, or a limit change is in flight. Commit the next
+    /// [`Leader::proposal`](crate::Leader::proposal), then decide the request again with this permit, if any.
     Wait(Option<PermitId>),
-    /// It cannot be decided.
+    /// The request was rejected without a decision.
     Refused(Refusal),
 }
 
 /// Why an [`AcquireInput`] was not decided.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum Refusal {
-    /// The cost is above what the bucket can ever hold.
-    #[error("a cost above {capacity} never fits")]
+    /// The cost exceeds the bucket's capacity.
+    #[error("the cost exceeds the limit's capacity of {capacity}")]
     NeverFits {
         /// Capacity of the bucket.
         capacity: u64,
     },
-    /// The node holds as many buckets as it may. Forgetting a spent one would refill it, so a new one is refused.
-    #[error("the node holds as many buckets as max_buckets allows")]
+    /// The node has reached its bucket budget. Evicting a used bucket would refill it, so new buckets are rejected.
+    #[error("no capacity for a new bucket under max_buckets or max_memory")]
     NoRoom,
-    /// The shard knows no such limit (any more).
-    #[error("the limit is gone")]
+    /// The limit does not exist in this shard.
+    #[error("the limit does not exist")]
     UnknownLimit,
 }
 

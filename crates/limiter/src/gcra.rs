@@ -1,23 +1,23 @@
 //! The generic cell rate algorithm (GCRA, ITU-T I.371 annex A) on a virtual time axis.
 //!
-//! A unit of cost takes one interval of the axis, `per / rate`; a request of `n` units at `now` takes
-//! `(v − n·interval, v]` with `v = max(arrival, now) + n·interval`, and fits if `v − now ≤ burst·interval`. If every interval
-//! is handed out at most once, any span of length `s` admits at most `burst + s/interval` units.
+//! Each unit occupies one interval of the axis, `per / rate`. A request for `n` units at `now` occupies `(v −
+//! n·interval, v]` with `v = max(arrival, now) + n·interval`, and fits if `v − now ≤ burst·interval`. If each interval
+//! is spent at most once, any span of length `s` admits at most `burst + s/interval` units.
 //!
-//! The interval is an exact fraction of a nanosecond. Instants of the axis are therefore counted in [`Ticks`], of which a
-//! nanosecond has as many as the reduced fraction's denominator: three units a second refill three units in each second, not
-//! two and a unit that is two nanoseconds late.
+//! The interval is an exact rational number of nanoseconds. The axis therefore counts in [`Ticks`], where the reduced
+//! denominator is the number of ticks per nanosecond. A rate of three per second thus refills in exactly one second,
+//! not two nanoseconds later.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{LimitError, Planted, ShardTime};
 
-/// The longest reach of a bucket (burst × interval) and of a window: 100 years. With the clock ending in 2262, sums of an
-/// instant and two of these still fit 63 bits for a century.
+/// Maximum refill time of a bucket (burst × interval) and maximum window length: 100 years. The clock ends in 2262, so
+/// an instant plus two such spans fits in 63 bits until about 2060.
 pub(crate) const MAX_SPAN_NS: i64 = 100 * 366 * crate::calendar::DAY_NS;
 
-/// The most ticks in a nanosecond. A pace whose reduced fraction needs more has its interval rounded up to a tick, which is
-/// at most 2⁻³² of it.
+/// Maximum ticks per nanosecond. If a pace needs more, its interval is rounded up to a tick, by at most one part in
+/// 2³².
 const MAX_TICKS_PER_NS: i64 = 1 << 32;
 
 /// An instant or a span of one pace's axis, in fractions of a nanosecond (see [`Pace`]).
@@ -29,20 +29,21 @@ pub struct Pace {
     rate: u64,
     per_ns: i64,
     burst: u64,
-    /// Ticks that a unit takes: the numerator of the interval in nanoseconds.
+    /// Ticks per unit: the numerator of the interval in nanoseconds.
     ticks_per_unit: i64,
     /// Ticks in a nanosecond: the denominator of the interval, 1 to 2³².
     ticks_per_ns: i64,
 }
 
 impl Pace {
-    /// `rate` units per `per_ns` nanoseconds, at most `burst` at once.
+    /// Creates a pace of `rate` units per `per_ns` nanoseconds, with a capacity of `burst` units.
     ///
-    /// The pace is exact where `rate` divided by its greatest common divisor with `per_ns` is at most 2³²; beyond that it is
-    /// slower than asked for by at most one part in 2³², and never faster.
+    /// The pace is exact if `rate / gcd(rate, per_ns)` is at most 2³². Otherwise it is slower than requested by at most
+    /// one part in 2³², and never faster.
     ///
     /// # Errors
-    /// Zero or out-of-range numbers, a rate above one unit a nanosecond, and a burst that takes over 100 years to refill.
+    /// Returns an error if an argument is zero or out of range, the rate exceeds one unit per nanosecond, or the burst
+    /// takes over 100 years to refill.
     pub fn new(rate: u64, per_ns: i64, burst: u64) -> Result<Self, LimitError> {
         if rate == 0 {
             return Err(LimitError::new("rate", "must be at least 1"));
@@ -60,9 +61,9 @@ impl Pace {
             return Err(LimitError::new("rate", "must be at most 1000000000 a second"));
         }
 
-        // Ticks are fine enough for a unit to take a whole number of them.
+        // Choose the tick size so that a unit is a whole number of ticks.
         let (ticks_per_unit, ticks_per_ns) = interval(rate as i64, per_ns);
-        debug_assert!(ticks_per_unit >= ticks_per_ns, "a unit takes a nanosecond at least");
+        debug_assert!(ticks_per_unit >= ticks_per_ns, "interval is below one nanosecond");
         let pace = Self { rate, per_ns, burst, ticks_per_unit, ticks_per_ns };
         let longest = i128::from(MAX_SPAN_NS) * i128::from(ticks_per_ns);
         if i128::from(burst) * i128::from(ticks_per_unit) > longest {
@@ -82,7 +83,7 @@ impl Pace {
         self.per_ns
     }
 
-    /// The most units at once; at least 1.
+    /// The number of units in a full bucket; at least 1.
     pub fn burst(self) -> u64 {
         self.burst
     }
@@ -101,7 +102,7 @@ impl Pace {
         self.ceil_ns(self.tolerance())
     }
 
-    /// The instant of this pace's axis at `at`.
+    /// Converts a shard time to ticks.
     pub(crate) fn ticks(self, at: ShardTime) -> Ticks {
         i128::from(at.nanos()) * i128::from(self.ticks_per_ns)
     }
@@ -120,7 +121,7 @@ impl Pace {
         ns.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
     }
 
-    /// Length of `units` on the axis, at most [`MAX_SPAN_NS`] × 2 (a debt beyond that is not told apart).
+    /// Length of `units` on the axis. A large debt saturates at [`MAX_SPAN_NS`] × 2.
     #[inline]
     pub(crate) fn span(self, units: u64) -> Ticks {
         let span = i128::from(self.ticks_per_unit) * i128::from(units);
@@ -149,17 +150,17 @@ impl Pace {
         units
     }
 
-    /// Whole units that a span of the axis holds.
+    /// Converts a span to units, rounding down.
     #[inline]
     pub(crate) fn units(self, span: Ticks) -> u64 {
-        // A division of 64 bits is several times faster.
+        // A 64-bit division is several times faster.
         match u64::try_from(span) {
             Ok(span) => span / self.ticks_per_unit.unsigned_abs(),
             Err(_) => (span / i128::from(self.ticks_per_unit)).clamp(0, i128::from(u64::MAX)) as u64,
         }
     }
 
-    /// The number of units that is nearest to a span of the axis; of two that are equally near, the smaller.
+    /// Converts a span to the nearest number of units. Ties round down.
     pub(crate) fn nearest_units(self, span: Ticks) -> u64 {
         let unit = i128::from(self.ticks_per_unit);
         ((2 * span + unit - 1) / (2 * unit)).clamp(0, i128::from(u64::MAX)) as u64
@@ -170,12 +171,12 @@ impl Pace {
         self.ticks(taken) + self.tolerance()
     }
 
-    /// The arrival after giving back `units` of an interval that ended at `end`.
+    /// Returns the arrival time after refunding `units` of an interval that ends at `end`.
     ///
-    /// The part before `now` has refilled already and is not given back twice: `arrival − min(n·interval, max(0, end − now))`.
+    /// The part before `now` has already refilled and is not refunded: `arrival − min(n·interval, max(0, end − now))`.
     pub(crate) fn refunded(self, arrival: Ticks, end: Ticks, units: u64, now: Ticks) -> Ticks {
         let back = self.span(units).min((end - now).max(0));
-        debug_assert!(back >= 0, "giving back {units} units would charge {back} ticks");
+        debug_assert!(back >= 0, "refunding {units} units would charge {back} ticks");
         arrival - if Planted::NaiveRefund.is_made() { self.span(units) } else { back }
     }
 
@@ -185,8 +186,8 @@ impl Pace {
         interval(self) * i128::from(other.ticks_per_ns) > interval(other) * i128::from(self.ticks_per_ns)
     }
 
-    /// An instant of this axis on that of the pace `new`, which replaces it at `changed`: units stay units, whatever they now
-    /// take. An instant that has passed stays where it is.
+    /// Converts an instant to the axis of the pace `new`, which takes effect at `changed`. The number of spent units is
+    /// preserved. A past instant does not move.
     pub(crate) fn rescaled(self, instant: Ticks, changed: ShardTime, new: Self, rounding: Rounding) -> Ticks {
         let ahead = instant - self.ticks(changed);
         if ahead <= 0 {
@@ -196,9 +197,9 @@ impl Pace {
         let part = (ahead % old_unit) * new_unit;
         let up = i128::from(rounding == Rounding::Up && part % old_unit != 0);
 
-        // Whole units are rescaled apart from the part of one, so that nothing overflows.
+        // Rescale the whole units and the fraction separately to avoid overflow.
         let scaled = (ahead / old_unit).saturating_mul(new_unit).saturating_add(part / old_unit + up);
-        debug_assert!(scaled >= 0, "an instant ahead of the change stays ahead of it");
+        debug_assert!(scaled >= 0, "rescaling moved an instant before the change");
         new.ticks(changed) + scaled.min(new.longest())
     }
 
@@ -210,23 +211,23 @@ impl Pace {
         new.at(self.rescaled(self.ticks(instant), changed, new, Rounding::Up))
     }
 
-    /// The longest span by which the arrival may lie ahead of now (GCRA's τ).
+    /// Maximum lead of the arrival time over now (GCRA's τ).
     pub(crate) fn tolerance(self) -> Ticks {
         i128::from(self.ticks_per_unit) * i128::from(self.burst)
     }
 
-    /// The longest span that is told apart.
+    /// The length at which spans saturate.
     fn longest(self) -> Ticks {
         i128::from(2 * MAX_SPAN_NS) * i128::from(self.ticks_per_ns)
     }
 }
 
-/// Which way a part of a tick goes.
+/// The rounding direction for a fraction of a tick.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Rounding {
-    /// To the earlier instant: for what is given back.
+    /// To the earlier instant, for refunds.
     Down,
-    /// To the later instant: for what counts as spent.
+    /// To the later instant, for usage.
     Up,
 }
 

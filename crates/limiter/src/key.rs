@@ -1,4 +1,4 @@
-//! Identity of a bucket.
+//! Identifiers of limits, buckets and shards.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -7,29 +7,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Algorithm, LimitName, ShardTime};
 
-/// Number of a limit, given once and never again, so that a limit that is deleted and created anew starts afresh.
+/// The id of a limit. Ids are never reused, so a deleted and recreated limit starts with full buckets.
 ///
-/// Inline limits, which requests carry, have no names: equal ones are one limit, known by its figures.
+/// An inline limit's id derives from its algorithm and parameters, so equal inline limits share one id.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LimitId(pub u64);
 
 impl LimitId {
-    /// The first number of inline limits. Those of the cluster are counted from 0.
+    /// The lowest id of an inline limit. Configured limits are numbered from 0.
     const FIRST_INLINE: u64 = 1 << 63;
 
-    /// The inline limit of this algorithm: 63 bits of the BLAKE3 hash over its figures.
+    /// Returns the id of an inline limit: 63 bits of the BLAKE3 hash of its algorithm and parameters.
     pub fn inline(algorithm: &Algorithm) -> Self {
         let hash = blake3::hash(algorithm.figures().as_bytes());
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Self(Self::FIRST_INLINE | u64::from_le_bytes(*bits))
     }
 
-    /// True if requests carry it.
+    /// Returns whether the limit is defined in requests instead of in the cluster.
     pub const fn is_inline(self) -> bool {
         self.0 >= Self::FIRST_INLINE
     }
 
-    /// A horizon as far as it covers the limit: no inline limit, of which each bucket is granted its own.
+    /// Returns the shard's `horizon` if it covers this limit. It does not cover inline limits, which need per-bucket
+    /// grants.
     pub(crate) const fn covered(self, horizon: ShardTime) -> ShardTime {
         if self.is_inline() { ShardTime::MIN } else { horizon }
     }
@@ -43,7 +44,7 @@ impl LimitId {
 #[derive(Clone, Copy, Default, Deserialize, Eq, Hash, PartialEq, Serialize)]
 pub struct Key([u64; 2]);
 
-/// Identity of a bucket within a shard: the limit that it is of, and its key. A key alone names no limit.
+/// Identifies a bucket within a shard by its limit and key. The limit cannot be derived from the key.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct BucketId {
     /// The limit.
@@ -58,7 +59,7 @@ impl BucketId {
         Self { limit, key }
     }
 
-    /// The same for all inline limits by which the bucket may be asked for, and itself for any other.
+    /// Returns an id that is independent of an inline limit's parameters. Other bucket ids are unchanged.
     #[must_use]
     pub const fn whatever_figures(self) -> Self {
         if self.limit.is_inline() { Self { limit: LimitId(LimitId::FIRST_INLINE), key: self.key } } else { self }
@@ -68,7 +69,7 @@ impl BucketId {
 /// Number of a shard, from 0.
 pub type ShardId = u32;
 
-/// The most shards that a cluster may have. Each is a Raft group, and groups share no rounds.
+/// Maximum number of shards in a cluster. Each is a Raft group with its own replication rounds.
 pub const MAX_SHARDS: u32 = 256;
 
 impl Key {
@@ -84,7 +85,7 @@ impl Key {
         limit: &LimitName,
         values: impl IntoIterator<Item = Option<impl AsRef<str>>>,
     ) -> Self {
-        // The usual identity fits the stack.
+        // Typical inputs fit in a stack buffer.
         let (mut short, mut long, mut filled) = ([0; 128], Vec::new(), 0);
         let mut add = |part: Option<&str>| {
             let text = part.unwrap_or("").as_bytes();
@@ -110,7 +111,7 @@ impl Key {
         Self::from_bits(u128::from_le_bytes(*bits))
     }
 
-    /// A key from its 128 bits; the one vacant pattern is moved aside.
+    /// Creates a key from 128 bits. Zero marks vacant slots, so it maps to 1.
     #[inline]
     pub fn from_bits(bits: u128) -> Self {
         let bytes = bits.to_le_bytes();
@@ -132,7 +133,7 @@ impl Key {
         scale(self.0[1].rotate_left(32), shards.max(1) as usize) as ShardId
     }
 
-    /// A slot index below `slots`, from bits that [`Key::shard`] uses little of.
+    /// A slot index below `slots`, independent of [`Key::shard`].
     pub(crate) fn slot(self, slots: usize) -> usize {
         slot_at(self.position(), slots)
     }
@@ -142,13 +143,13 @@ impl Key {
         scale(self.0[1], segments)
     }
 
-    /// Where the key lies in its segment; [`Key::slot`] grows with it.
+    /// The key's position in its segment. [`Key::slot`] is monotonic in this value.
     pub(crate) fn position(self) -> u64 {
         self.0[0]
     }
 }
 
-/// The home slot, of `slots`, of the keys at `position`.
+/// Returns the home slot of `position` in a segment with `slots` slots.
 pub(crate) fn slot_at(position: u64, slots: usize) -> usize {
     scale(position, slots)
 }
@@ -160,7 +161,7 @@ fn scale(hash: u64, buckets: usize) -> usize {
     index
 }
 
-/// The order of its words. The derived comparison is a loop, which takes most of a snapshot's time.
+/// Orders keys by their words. The derived comparison is a loop, which would dominate the time of a snapshot.
 impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {

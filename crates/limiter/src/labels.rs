@@ -1,4 +1,4 @@
-//! Values of a request's labels: whether they fit a limit's `match` ([`Selector`]), and how they count in its `by` ([`Grouping`]).
+//! Matches request labels against a limit's `match` ([`Selector`]) and groups them by its `by` ([`Grouping`]).
 
 mod grouping;
 mod selector;

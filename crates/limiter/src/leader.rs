@@ -1,4 +1,4 @@
-//! Memory of a shard's leader: what it has spent of its grants.
+//! The in-memory state of a shard's leader. It decides requests within the committed grants and proposes new grants.
 
 mod allowances;
 mod arrivals;
@@ -45,36 +45,36 @@ use reshaping::{Reshaping, Spent, spent_beyond_horizon};
 use shares::Owners;
 use spending::{Lowered, Spending};
 
-/// The longest time of a commit by which grants are sized, in nanoseconds. A slower one delays its requests, but must not reserve
-/// more: what is granted ahead is lost in a crash.
+/// Cap on the commit latency used to size grants, in nanoseconds. Slower commits delay requests but must not enlarge
+/// grants, because a crash loses the units granted in advance.
 const MAX_COMMIT_NS: i64 = 100_000_000;
 
-/// The most buckets whose exact state goes with a change of the limits; more go in entries of their own before it.
+/// Maximum number of bucket ceilings in a limit change. The rest go in earlier log entries.
 const MAX_RESHAPE_BUCKETS: usize = 65_536;
 
-/// The most that the refunds take which are handed over, in bytes. Receipts of more buckets count as spent for good.
+/// Maximum bytes of refund history in a handover. Receipts of the remaining buckets become non-refundable.
 const MAX_HANDED_BYTES: usize = 32 << 20;
 
-/// About how many buckets of the state an entry looks at when there is no room for new ones.
+/// Approximate number of buckets that a log entry sweeps when the budget is full.
 const SWEEP_WHEN_FULL: u32 = 65_536;
 
-/// Minimum interval between two such entries, in nanoseconds.
+/// Minimum interval between sweeps for a full budget, in nanoseconds.
 const SWEEP_PAUSE_NS: i64 = 100_000_000;
 
-/// Commit times between two entries that hold only what buckets ask for ahead of their need. One that spends as fast as it refills asks
-/// ten commit times before it would have to wait, unless a tenth of its burst is less.
+/// Minimum interval between log entries that hold only advance grants, in commit latencies. A bucket that spends at its
+/// refill rate requests a grant ten commit latencies ahead, or later if a tenth of its burst caps the grant.
 const COMMITS_PER_EARLY_ENTRY: i64 = 5;
 
-/// Number of limits up to which all are looked at in every step. Of more, in one step of so many.
+/// Up to this many limits are scanned in every step. More are scanned once every `STEPS_PER_LOOK` steps.
 const FEW_LIMITS: usize = 256;
 const STEPS_PER_LOOK: usize = 64;
 
-/// Number of steps since all limits were last looked at.
+/// Number of steps since the last scan of all limits.
 #[derive(Debug, Default)]
 struct Steps(usize);
 
 impl Steps {
-    /// Counts another step. Returns for how many steps the limits are to be looked at in this one; `None` if they are not.
+    /// Counts a step. If a scan is due, returns the number of steps that it covers.
     fn steps_due(&mut self, limits: usize) -> Option<usize> {
         self.0 += 1;
         let is_due = limits <= FEW_LIMITS || self.0 >= STEPS_PER_LOOK;
@@ -82,28 +82,28 @@ impl Steps {
     }
 }
 
-/// Longest pause between two entries that hold only settlements, whose clients wait to be told.
+/// Maximum delay between log entries that hold only settlements, whose clients are waiting for a response.
 const SETTLEMENT_PAUSE_NS: i64 = 5_000_000;
 
-/// The leader's memory of one shard, for one leadership.
+/// Decides a shard's requests and tracks their usage in memory, for one leadership.
 #[derive(Debug)]
 pub struct Leader {
     leadership: u64,
     options: LeaderOptions,
-    /// True once it has seen the state that it took over.
+    /// True after the first sync with the replicated state.
     has_begun: bool,
     limits: BTreeMap<LimitId, Spending>,
     wanted: PendingGrants,
-    /// Settlements that are done here and not yet committed.
+    /// Settlements that are applied in memory but not yet committed.
     settling: BTreeMap<SettlementId, SettlementRecord>,
     resets: Resets,
     /// A change of the limits that is in flight.
     reshaping: Option<Reshaping>,
-    /// Something was spent since the horizon was renewed.
+    /// True if units were spent since the horizon was renewed.
     active: bool,
     /// The limit whose buckets are swept next.
     sweep_next: LimitId,
-    /// Time of the last sweep requested because there was no room.
+    /// Time of the last sweep requested for a full budget.
     swept: ShardTime,
     /// Time of the last proposal.
     proposed: ShardTime,
@@ -111,7 +111,7 @@ pub struct Leader {
     holding: Holding,
     /// Bytes of buckets outside their tables, as of the last tick.
     heap_bytes: u64,
-    /// Steps since the buckets were last counted, and since some were last forgotten.
+    /// Steps since the last bucket count, and since the last eviction pass.
     counting: Steps,
     forgetting: Steps,
     inline_limits: InlineLimits,
@@ -121,7 +121,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// The memory of the leadership with this number, which has spent nothing.
+    /// Creates a leader with no usage for the given leadership number.
     pub fn new(leadership: u64, options: LeaderOptions) -> Self {
         Self {
             leadership,
@@ -146,40 +146,41 @@ impl Leader {
         }
     }
 
-    /// Tells how long a commit takes, in nanoseconds. Grants are sized for at most a tenth of a second of it.
+    /// Sets the commit latency used to size grants, in nanoseconds. It is capped at 100 ms.
     pub fn set_commit_ns(&mut self, commit_ns: i64) {
         let is_capped = !Planted::CommitTimeWithoutCap.is_made();
-        debug_assert!(commit_ns >= 0, "a commit takes time, and not {commit_ns} ns");
+        debug_assert!(commit_ns >= 0, "negative commit latency: {commit_ns} ns");
         self.options.commit_ns = if is_capped { commit_ns.min(MAX_COMMIT_NS) } else { commit_ns };
     }
 
-    /// Sets whether the next [`Leader::proposal`] may hold allowances, and the limits whose `max_loss` bounds them.
-    /// A leader that is never permitted any commits every unit before it gives it.
+    /// Sets whether the next [`Leader::proposal`] may open allowances, and the limits whose `max_loss` bounds them.
+    /// Without allowances, a leader commits every unit before spending it.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
         self.allowances.govern(limits, is_permitted, self.options.horizon_lead_ns);
     }
 
-    /// Withdraws that permission. If it returns true, a proposal has to be committed before the limits can change.
+    /// Disables allowances. Returns `true` if a proposal must commit before the limits can change.
     pub fn close_allowances(&mut self) -> bool {
         self.allowances.suspend()
     }
 
-    /// Catches up with the state. `false` when this leadership is over: then nothing may be decided any more.
+    /// Catches up with the replicated state. Returns `false` if this leadership has ended and must decide no more
+    /// requests.
     ///
-    /// To be called after each command that was applied, before any other call.
+    /// Call this after each applied command, before any other method.
     pub fn sync_with(&mut self, state: &State) -> bool {
         if state.leadership() != self.leadership {
             return false;
         }
 
         if !std::mem::replace(&mut self.has_begun, true) {
-            // The first state has what the leadership before handed over.
+            // The initial state contains the previous leader's handover data.
             self.limits = state.limits().map(|(id, limit)| (id, Spending::new(limit))).collect();
             self.adopt_handed(state);
             self.locate_inline(state);
         }
 
-        // What was spent stays spent, in the terms of the new algorithm.
+        // Convert the existing usage to the new algorithm.
         if let Some(Reshaping { changed, .. }) = self.reshaping.take_if(|change| change.is_applied(state)) {
             for id in &changed {
                 let old = self.limits.remove(id);
@@ -193,7 +194,7 @@ impl Leader {
         true
     }
 
-    /// Takes over what the leadership before has handed over of its receipts.
+    /// Adopts the refunds and resets that the previous leader handed over.
     fn adopt_handed(&mut self, state: &State) {
         let handed = state.handed();
         for (id, generation, key, moved) in &handed.refunds {
@@ -245,7 +246,7 @@ impl Leader {
             return Decision::Refused(Refusal::UnknownLimit);
         };
 
-        // More than a bucket ever holds is no matter of waiting.
+        // Waiting cannot help a cost that exceeds the capacity.
         let algorithm = ask.inline.unwrap_or(granted.algorithm);
         let capacity = algorithm.capacity();
         if ask.cost > capacity {
@@ -275,7 +276,7 @@ impl Leader {
         let decision = decide_by_algorithm(&mut context, &algorithm, spending);
         debug_assert!(
             mode == DecisionMode::Check || is_sound(&decision, ask),
-            "{ask:?} was answered with {decision:?}"
+            "invalid decision {decision:?} for {ask:?}"
         );
         let is_under_horizon = ask.inline.is_none() && algorithm.pace().is_some();
         self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
@@ -286,7 +287,7 @@ impl Leader {
         decision
     }
 
-    /// Has the next entry look for buckets to forget, unless one has done so a moment ago.
+    /// Requests a sweep in the next log entry, unless one was requested recently.
     fn ask_for_sweep(&mut self, now: ShardTime) {
         if now.since(self.swept) >= SWEEP_PAUSE_NS && !Planted::SweepOnlyOnApply.is_made() {
             self.swept = now;
@@ -294,10 +295,10 @@ impl Leader {
         }
     }
 
-    /// Has the processor fetch what decisions on these buckets will look at.
+    /// Prefetches these buckets into the CPU cache.
     ///
-    /// Buckets lie far apart, and a decision on a cold one waits for memory most of its time. To be called with a whole batch
-    /// before it is decided, so that its buckets are waited for together.
+    /// A decision on a cold bucket spends most of its time on cache misses. Call this before deciding a batch so that
+    /// the misses overlap.
     pub fn fetch(&self, buckets: impl Iterator<Item = BucketId>) {
         let mut last: Option<(LimitId, &Spending)> = None;
         let touched = buckets.fold(0, |touched, BucketId { limit, key }| {
@@ -314,15 +315,16 @@ impl Leader {
         self.wanted.is_resetting(bucket)
     }
 
-    /// True if the request has to wait for a change in flight of what it would spend from: what was spent meanwhile would
-    /// count neither before the change nor after it.
+    /// Returns whether the request must wait for a pending limit change or bucket reset. Units spent meanwhile would
+    /// count neither before nor after the change.
     fn is_in_between(&self, ask: &AcquireInput) -> bool {
         let spends_exactly = ask.cost > 0 && ask.consistency == Consistency::Exact;
         let is_changing = || self.reshaping.as_ref().is_some_and(|change| change.changes(ask.bucket.limit));
         spends_exactly && (is_changing() || self.wanted.is_resetting(ask.bucket))
     }
 
-    /// True if a receipt is of a permit that may be out, so that its return takes a commit. That holds until a release is committed.
+    /// Returns whether a receipt may refer to an outstanding permit, whose release needs a commit. This stays true
+    /// until the release commits.
     pub fn may_have_permit(&self, state: &State, receipt: &Receipt) -> bool {
         match receipt.spent {
             SpentAt::Permit(_) => true,
@@ -333,8 +335,9 @@ impl Leader {
         }
     }
 
-    /// Gives back `units` of what `receipt` proves was taken, as far as they have not refilled since, and returns how many that
-    /// were. Nothing comes back of what was given before a leadership that ended without a handover, which counts as spent.
+    /// Refunds up to `units` of a receipt, excluding units that have already refilled. Returns the number refunded.
+    ///
+    /// Except for permits, nothing is refunded if a leadership has since ended without a handover.
     pub fn give_back(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
         let was_moved = self.was_moved(receipt);
         let (Some(granted), Some(spending)) =
@@ -346,7 +349,7 @@ impl Leader {
         let units = units.min(receipt.units);
         let at = Reshaping::adjusted_at(self.reshaping.as_ref(), receipt.bucket.limit, now);
         match receipt.spent {
-            // A permit stands in the replicated state, so any later leader can take it back; it comes back whole.
+            // Permits are replicated, so any later leader can release one. A release is never partial.
             SpentAt::Permit(permit) => {
                 let out = self.wanted.permit_units(receipt.bucket, permit, granted, now);
                 self.wanted.release(receipt.bucket, permit);
@@ -372,26 +375,26 @@ impl Leader {
         }
     }
 
-    /// Another request waits for `units` of a bucket, behind those for which [`Leader::decide`] has said [`Decision::Wait`]: the next
-    /// grant is to cover it, too.
+    /// Adds `units` to the bucket's next grant, for a request queued behind those that got [`Decision::Wait`] from
+    /// [`Leader::decide`].
     pub fn expect(&mut self, bucket: BucketId, units: u64) {
         if self.stands_here(bucket) {
             self.wanted.wait_for(bucket, units, 0);
         }
     }
 
-    /// Gives back a permit that was asked for on behalf of a request that has gone.
+    /// Releases the permit of a cancelled request.
     pub fn release(&mut self, bucket: BucketId, permit: PermitId) {
         self.wanted.release(bucket, permit);
     }
 
-    /// Gives back or charges the difference between what was reserved and what it cost, once.
+    /// Refunds or charges the difference between the reserved and the actual cost, at most once.
     ///
-    /// The effect holds at once; it may be told to the client when the next proposal is committed. Returns how many units came
-    /// back to the bucket, and how many were charged to it.
+    /// The settlement takes effect immediately, but must not be acknowledged until the next proposal commits. Returns
+    /// the units refunded and charged.
     ///
     /// # Errors
-    /// A settlement that was done before, by this request or by another, or that comes too late.
+    /// Returns an error if the reservation has expired, or if this or another request has already settled it.
     pub fn settle(&mut self, state: &State, now: ShardTime, settlement: &Settlement) -> Result<Settled, SettleError> {
         let committed = state.settlement(settlement.id);
         if let Some(record) = committed.filter(|record| record.request == settlement.request) {
@@ -413,15 +416,15 @@ impl Leader {
         // A limit bounds how far a settlement may overdraw its bucket.
         let most = settlement.receipt.units.saturating_add(settlement.max_debt);
         let settled = self.adjust(state, now, settlement, settlement.actual.min(most));
-        debug_assert!(settled.returned <= settlement.receipt.units, "more came back than was reserved: {settled:?}");
-        debug_assert!(settled.charged <= settlement.max_debt, "more was charged than may be: {settled:?}");
+        debug_assert!(settled.returned <= settlement.receipt.units, "refund exceeds the reservation: {settled:?}");
+        debug_assert!(settled.charged <= settlement.max_debt, "charge exceeds max_debt: {settled:?}");
         let record = settlement.record(settled, now);
         self.settling.insert(settlement.id, record);
         self.wanted.settle(settlement.id, record);
         Ok(settled)
     }
 
-    /// Gives back or charges the difference between what a receipt proves and what it really cost.
+    /// Refunds or charges the difference between the receipt's units and the actual cost.
     fn adjust(&mut self, state: &State, now: ShardTime, settlement: &Settlement, actual: u64) -> Settled {
         let receipt = &settlement.receipt;
         let (unused, debt) = (receipt.units.saturating_sub(actual), actual.saturating_sub(receipt.units));
@@ -436,7 +439,7 @@ impl Leader {
         Settled { returned: self.give_back(state, now, receipt, unused), charged: 0 }
     }
 
-    /// Takes units that were used already, whether or not they fit; returns how many were taken.
+    /// Charges units that were already used, even beyond the capacity. Returns the number charged.
     fn charge_debt(&mut self, state: &State, now: ShardTime, settlement: &Settlement, units: u64) -> u64 {
         let bucket = self.holder(state, now, settlement.receipt.bucket);
         let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
@@ -444,7 +447,7 @@ impl Leader {
         };
 
         if let Algorithm::Concurrency { ttl_ns, .. } = settlement.inline.unwrap_or(granted.algorithm) {
-            // Permits that were given without this group: out like all others, though they may not fit.
+            // Permits issued without this Raft group count like any others, even beyond the capacity.
             self.wanted.permit(bucket, units, now.plus(ttl_ns), 0);
             return units;
         }
@@ -459,17 +462,17 @@ impl Leader {
         units
     }
 
-    /// Makes a bucket whole. Holds when the next proposal is committed; until then exact requests for the bucket wait.
+    /// Resets a bucket to full when the next proposal commits. Until then, exact requests for the bucket wait.
     ///
-    /// To be called only when no deposed leader may spend any more what was granted to it ([`State::has_deposed`]): a reset would give
-    /// that once more. Permits are all free at once: those that are out are in use, as are others that were given before the reset.
+    /// Do not call this while a deposed leader may still spend its grants ([`State::has_deposed`]), or those units
+    /// could be spent twice. A reset frees all of the bucket's permits, including those still in use.
     pub fn reset(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
         debug_assert!(!state.has_deposed(now), "a deposed leader may still spend from {bucket:?}");
         let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
             return;
         };
 
-        // From here on the bucket is whole, and older receipts are void.
+        // From now on the bucket is full, and older receipts are void.
         self.wanted.reset(bucket);
         spending.reset(granted, bucket.key);
         if Planted::ResetForgetsReceipts.is_made() {
@@ -478,10 +481,10 @@ impl Leader {
         self.resets.note(bucket, Reset { at: now, until: granted.counts_until(now) });
     }
 
-    /// [`Leader::reset`], unless this leader or an earlier one has done it for the same `request`; then returns `false`.
+    /// Like [`Leader::reset`], but does nothing and returns `false` if any leader has already handled this `request`.
     ///
-    /// A request is repeated when its answer is late, and a second reset would give back what was spent since the first. So it is recorded like a
-    /// settlement, in the same entry as the reset.
+    /// A request is retried if its response is late, and a second reset would erase the usage since the first. The
+    /// request is therefore recorded like a settlement, in the same log entry as the reset.
     pub fn reset_once(&mut self, state: &State, bucket: BucketId, request: u128, now: ShardTime) -> bool {
         let id = SettlementId::new(request, bucket.key);
         if state.is_settled(id) || self.settling.contains_key(&id) {
@@ -494,11 +497,14 @@ impl Leader {
         true
     }
 
-    /// The command that has the shard count by `shapes`; their `version` must be later than the state's. Where too many buckets would
-    /// have to go with it, a command that goes before it: then this is to be called again when that is committed.
+    /// Returns the command that replaces the shard's limits with `shapes`. `version` must be later than the state's.
     ///
-    /// Like a proposal, it must be the only command in flight. Until [`Leader::sync_with`] sees the change applied, exact requests of the
-    /// limits that change wait, and [`Leader::proposal`] gives nothing: figures of the old limits must not meet the new ones.
+    /// If the change needs too many ceilings for one log entry, this returns a preparatory command. Commit it and call
+    /// again.
+    ///
+    /// The command must be the only one in flight. Until [`Leader::sync_with`] sees the change applied, exact requests
+    /// for the changed limits wait and [`Leader::proposal`] returns `None`. This keeps grants for the old limits from
+    /// applying to the new ones.
     pub fn reshape(&mut self, state: &State, stamp: Stamp, version: u64, shapes: Vec<LimitSpec>) -> Command {
         let removed = state.missing_from(&shapes);
         match self.amend(state, stamp, version, shapes, removed) {
@@ -509,7 +515,8 @@ impl Leader {
         }
     }
 
-    /// Like [`Leader::reshape`], but limits that are neither among `shapes` nor `removed` stay as they are, and `version` may be the state's.
+    /// Like [`Leader::reshape`], but changes only the limits in `shapes` and `removed`. `version` may equal the
+    /// state's.
     pub fn amend(
         &mut self,
         state: &State,
@@ -518,7 +525,7 @@ impl Leader {
         mut shapes: Vec<LimitSpec>,
         removed: Vec<LimitId>,
     ) -> Command {
-        assert!(!self.close_allowances(), "the limits change under an open allowance");
+        assert!(!self.close_allowances(), "cannot change limits while an allowance is open");
         self.reshaping = Some(Reshaping::new(state, version, &shapes, &removed, stamp.at));
 
         // Replicas do not look up calendars: their time zone databases may differ.
@@ -528,7 +535,7 @@ impl Leader {
 
         let leadership = self.leadership;
 
-        // Buckets that were spent beyond the horizon need a ceiling of their own, which one command may not have room for.
+        // Buckets spent beyond the horizon need their own ceilings, which may not fit in one command.
         let spent = spent_beyond_horizon(&self.limits, state, stamp.at, &shapes);
         if spent.len() > MAX_RESHAPE_BUCKETS {
             let first = spent.into_iter().take(MAX_RESHAPE_BUCKETS);
@@ -540,24 +547,25 @@ impl Leader {
         Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
     }
 
-    /// Time from which [`Leader::proposal`] grants what buckets ask for ahead of their need; `None` if none does.
+    /// Returns when [`Leader::proposal`] will propose the pending advance grants, or `None` if there are none.
     pub fn next_early_proposal(&self) -> Option<ShardTime> {
         let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
         self.wanted.patience_ns().map(|patience_ns| self.proposed.plus(pause_ns.max(patience_ns)))
     }
 
-    /// Time until which [`Leader::proposal`] can be put off, so that one entry takes more settlements; `None` if a request waits for the next one.
+    /// Returns until when [`Leader::proposal`] can be delayed to batch more settlements. Returns `None` if no
+    /// settlement is pending, or if a request waits for the next log entry.
     pub fn next_settlements(&self) -> Option<ShardTime> {
         let pause_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY).min(SETTLEMENT_PAUSE_NS);
         self.wanted.is_for_settlements().then(|| self.proposed.plus(pause_ns))
     }
 
-    /// Everything that is due, as one command. Not to be called again before [`Leader::grants_committed`] is.
+    /// Returns one command with everything that is due. Call [`Leader::grants_committed`] before proposing again.
     ///
-    /// Grants that buckets ask for ahead of their need wait for some commit times, so that one entry takes more of them.
+    /// Advance grants are delayed by a few commit latencies so that one log entry batches more of them.
     ///
-    /// `None` when nothing is due: whoever waits then waits for nothing, and is to be decided again at once; or when a
-    /// change of the limits is in flight.
+    /// Returns `None` if a limit change is in flight, or if nothing is due. In the latter case, decide any waiting
+    /// requests again immediately.
     pub fn proposal(&mut self, state: &State, stamp: Stamp) -> Option<Command> {
         debug_assert_eq!(state.leadership(), self.leadership, "the leadership is over");
         if self.reshaping.is_some() {
@@ -574,9 +582,9 @@ impl Leader {
         if self.active && self.allowances.is_any_busy() && self.wanted.patience_ns().is_some() {
             horizon = self.next_horizon(state, stamp.at);
         }
-        debug_assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "a horizon lies ahead");
+        debug_assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "horizon is in the past");
 
-        // What the horizon covers needs no ceiling.
+        // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
         let mut grants = self.wanted.take();
         grants.horizon = horizon;
@@ -599,7 +607,7 @@ impl Leader {
         self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
         self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
 
-        // Ceilings that stand too high are lowered in passing.
+        // Piggyback pending ceiling trims on this entry.
         for id in self.wanted.take_trims(!grants.is_empty()) {
             let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
             if let Some(ceiling) = spending.trimmed_ceiling(granted, id.key, &self.options) {
@@ -618,10 +626,10 @@ impl Leader {
         Some(Command::Grant { leadership: self.leadership, stamp, grants })
     }
 
-    /// Adds lower grants for buckets that have much more granted than they need, which a crash would cost them.
+    /// Lowers grants that far exceed their buckets' needs, because a crash would lose the excess.
     fn lower_unused(&mut self, state: &State, now: ShardTime, grants: &mut Grants) {
         for id in self.wanted.take_unused() {
-            // The limit may have gone meanwhile.
+            // The limit may have been deleted.
             let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
             let most = self.allowances.headroom(id.limit, &granted.algorithm, self.options.horizon_lead_ns).most;
             match spending.lowered(granted, id.key, most, id.limit.covered(state.horizon()), &self.options, now) {
@@ -639,8 +647,9 @@ impl Leader {
         }
     }
 
-    /// The command of the last [`Leader::proposal`] is committed and applied. Whoever waits is to be decided again now, whether
-    /// or not it asked in time for that command. Returns the buckets to which permits have come back.
+    /// Records that the last [`Leader::proposal`] is committed and applied. Returns the buckets with released permits.
+    ///
+    /// Decide all waiting requests again afterwards, including those that arrived after the proposal.
     pub fn grants_committed(&mut self, state: &State) -> Vec<BucketId> {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();
@@ -676,9 +685,11 @@ impl Leader {
         self.holding.buckets
     }
 
-    /// Looks at about `keys` buckets and forgets those that are whole: half of them of the limit with the most buckets, half of the
-    /// others by turns. None while a change of the limits is in flight, which counts from when it was proposed: what has refilled
-    /// since may not have by the new pace.
+    /// Scans about `keys` buckets and evicts the full ones. Half of the scan goes to the largest limit, and half
+    /// rotates through the limits.
+    ///
+    /// Does nothing while a limit change is in flight. The change applies from its proposal time, so a bucket that has
+    /// refilled since may not be full at the new pace.
     pub fn forget(&mut self, state: &State, now: ShardTime, keys: usize) {
         let Some(steps) = self.forgetting.steps_due(self.limits.len()).filter(|_| self.reshaping.is_none()) else {
             return;
@@ -693,8 +704,8 @@ impl Leader {
         }
     }
 
-    /// Looks after the shard once a second: forgets resets and buckets in memory, and has the group forget some where the node is nearly
-    /// full, whether or not anybody asks for any.
+    /// Drops expired resets and evicts buckets from memory. If the budget is nearly full, also requests a sweep of the
+    /// replicated state, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
         if self.reshaping.is_none() {
@@ -724,7 +735,7 @@ impl Leader {
         }
     }
 
-    /// Looks at about `keys` buckets of all limits, of each in proportion to how many it has, and forgets those that are whole.
+    /// Scans about `keys` buckets, divided among the limits by size, and evicts the full ones.
     fn forget_of_all(&mut self, state: &State, now: ShardTime, keys: usize) {
         if self.reshaping.is_some() {
             return;
@@ -747,13 +758,13 @@ impl Leader {
         }
     }
 
-    /// Tells the budget how many buckets this shard holds.
+    /// Reports this shard's bucket count to the budget.
     ///
-    /// Nearly every bucket of a limit that stands in the one table stands in the other, or nearly none does: those of a slow pace
-    /// stand in the state alone, those of a fast one in the leader's memory, and what spends ahead in both. So the
-    /// longer table counts; where a limit is used both ways, up to half of its buckets are not counted.
+    /// Slow buckets are only in the replicated table, fast ones only in the leader's table, and those with advance
+    /// grants in both. A limit's buckets are usually of one kind, so the larger table gives the count. With mixed use,
+    /// up to half of them go uncounted.
     pub fn report(&mut self, state: &State) {
-        // New buckets are counted one by one, so the sum may be of a moment ago.
+        // New buckets are counted as they are created, so the total may be slightly stale.
         if self.counting.steps_due(self.limits.len()).is_some() {
             self.count(state);
         }
@@ -764,13 +775,13 @@ impl Leader {
         let settlement_bytes = budget.settlement_bytes(state.settlements());
         let mut holding = Holding { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
 
-        // Both are in order, and of thousands of limits most have no buckets here.
+        // Merge the two sorted maps. With thousands of limits, most have no buckets in this shard.
         let mut used = self.limits.iter().filter(|(_, spending)| spending.len() > 0).peekable();
         for (id, granted) in state.limits() {
             while used.next_if(|(other, _)| **other < id).is_some() {}
             let known = used.next_if(|(other, _)| **other == id).map_or(0, |(_, spending)| spending.len());
 
-            // The leader has entries for those in flight already.
+            // The leader's table already contains the buckets in flight.
             let (asked, in_flight) = self.wanted.new_buckets(id);
             let known = known.saturating_sub(in_flight);
             let buckets = (granted.buckets() - usize::from(granted.has_allowance())).max(known) + asked + in_flight;
@@ -779,11 +790,12 @@ impl Leader {
         budget.replace(&mut self.holding, holding);
     }
 
-    /// Ends the spending: grants that equal exactly what was spent, in commands of at most `most` buckets, and the command that ends
-    /// the leadership. When all are committed in this order, the next leader continues without a loss, receipts included. To be
-    /// called while no other command is in flight.
+    /// Stops spending and returns the commands of a graceful handover. No other command may be in flight.
+    ///
+    /// The commands set the grants to the exact usage, in chunks of at most `most` buckets, and then end the
+    /// leadership. If all commit in order, the next leader loses no units and honours existing receipts.
     pub fn hand_over(mut self, state: &State, stamp: Stamp, most: usize) -> Vec<Command> {
-        debug_assert_eq!(state.leadership(), self.leadership, "only the present leader hands over");
+        debug_assert_eq!(state.leadership(), self.leadership, "only the current leader can hand over");
         let first = self.due_at_handover(state, stamp.at);
         let mut rest = Grants::default();
         for (id, spending) in &self.limits {
@@ -811,7 +823,8 @@ impl Leader {
         commands
     }
 
-    /// The next entry as it is, and beside its settlements their debts: a crash must not keep one without the other.
+    /// Takes the pending log entry and adds the debts of its settlements. A crash must not persist one without the
+    /// other.
     fn due_at_handover(&mut self, state: &State, now: ShardTime) -> Grants {
         let mut due = self.wanted.take();
         if Planted::SettledBeforeDebt.is_made() {
@@ -837,10 +850,10 @@ impl Leader {
                 if bytes <= MAX_HANDED_BYTES {
                     handed.refunds.push(refund);
                 } else if handed.resets.len() < MAX_RESETS {
-                    // Without its refunds, receipts of the bucket cannot be told apart: they are void from here on.
+                    // The bucket's receipts cannot be resolved without its refund history, so void them.
                     handed.resets.push((BucketId::new(*id, key), Reset { at: now, until }));
                 } else {
-                    // Nor can buckets be, when they are too many.
+                    // There are too many buckets to list, so void all receipts.
                     return Handed { void_until: Some(now), ..Handed::default() };
                 }
             }
@@ -856,7 +869,8 @@ impl Drop for Leader {
     }
 }
 
-/// True if a decision is one that its question can have: what was admitted is what was asked for, and what was denied has to wait.
+/// Returns whether a decision is valid for its request. An admission must charge the requested cost, and a denial must
+/// have a retry delay.
 fn is_sound(decision: &Decision, ask: &AcquireInput) -> bool {
     match decision {
         Decision::Admitted(status, receipt) => receipt.units == ask.cost && status.remaining <= status.limit,
@@ -868,7 +882,7 @@ fn is_sound(decision: &Decision, ask: &AcquireInput) -> bool {
 
 /// Decides by the algorithm of the limit.
 fn decide_by_algorithm(context: &mut DecisionContext<'_>, algorithm: &Algorithm, spending: &mut Spending) -> Decision {
-    // The leader's figures are of the state's algorithm, except while a change is being applied.
+    // The leader and the state use the same algorithm, except while a change is being applied.
     match (algorithm, spending) {
         (Algorithm::TokenBucket(pace), Spending::Paced(_, arrivals, refunds)) => {
             context.decide_paced(*pace, paced::Passing::WithinBurst, arrivals, refunds)

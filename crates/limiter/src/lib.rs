@@ -1,26 +1,37 @@
-//! Decides whether a request fits under a limit.
+//! Rate limiting algorithms: decides whether a request fits within a limit.
 //!
-//! Everything here is a function of its arguments: no clock, no randomness, no float, no await, no order that depends
-//! on a hasher's seed. The same commands give the same [`State`] on every replica, bit for bit.
+//! The crate is deterministic. It uses no clock, randomness, floating-point arithmetic or async code, and no order that
+//! depends on a hasher's seed. The same commands produce the same [`State`] on every replica, bit for bit.
 //!
-//! Two halves meet here:
+//! It has two main types:
 //!
-//! - [`State`] is what a shard's replicas agree on. It changes only by [`Command`]s, in log order.
-//! - [`Leader`] is what the one leading node keeps in memory on top of it: what it has spent of the rights that the
-//!   state grants it. It is lost in a crash, and that is safe: a new leader starts from what had been *granted*.
+//! - [`State`] is the replicated state of a shard. Only [`Command`]s change it, in log order.
+//! - [`Leader`] tracks in memory how much of the committed grants the shard's leader has spent. Losing it in a crash is
+//!   safe, because a new leader starts from the grants.
 //!
-//! `tollgate-shard` leads a shard with both.
+//! `tollgate-shard` combines both to lead a shard.
 //!
-//! # Why it never admits too much
+//! # Why limits hold after a crash
 //!
-//! A leader spends only what the state *granted* before, and the next leader counts all of that as spent. A bucket is a
-//! point on the time axis (the virtual scheduling of GCRA, ITU-T I.371 annex A): spending moves it forward, the passing
-//! of time refills it. So a grant is a point too, up to which buckets may be moved:
+//! A leader spends only committed *grants*, and the next leader counts all of them as spent. A bucket's usage is a
+//! point on a time axis, its **arrival time** (the virtual scheduling of GCRA, ITU-T I.371 annex A). Spending advances
+//! that point, and the bucket refills as the clock catches up. A grant is a point up to which an arrival time may
+//! advance:
 //!
-//! - the **horizon** is one for all buckets of a shard, a few seconds ahead of now and renewed while anything is spent;
-//! - a **ceiling** is one bucket's own, for what has to go further than that: a burst, or a slow bucket's next units.
+//! - The **horizon** applies to all buckets of a shard. It lies a few seconds ahead, and is renewed while units are
+//!   spent.
+//! - A **ceiling** applies to one bucket that must advance further, for a burst or for the next units of a slow bucket.
 //!
-//! A bucket may be moved up to the later of the two. A request that would go further waits until a grant has committed.
+//! A bucket may advance to the later of the two. A request that would exceed both waits until a new grant commits.
+//!
+//! # Terms
+//!
+//! - A **paced** limit is a token bucket or a leaky bucket. Window limits are granted units per **slice** of time
+//!   instead.
+//! - A **leadership** lasts from a **takeover** until the next takeover, or until a graceful **handover**.
+//! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
+//! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
+//! - A **peek** is a request of cost 0.
 #![deny(clippy::float_arithmetic, missing_docs)]
 
 mod bucket_status;

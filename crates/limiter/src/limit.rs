@@ -1,4 +1,4 @@
-//! A limit: which requests it matches, what it counts by, and how.
+//! The definition of a limit: the requests that it matches, its bucket keys and its algorithm.
 
 mod stored;
 
@@ -10,34 +10,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BucketStatus, Calendar, ClientSlices, LimitError, Pace, Quota, Selector, Unit, Zone};
 
-/// The name of a limit: 1–64 characters of `[A-Za-z0-9_.-]`, so that it can stand in a path, a header and a metric.
+/// The name of a limit: 1–64 characters from `[A-Za-z0-9_.-]`, which are safe in a URL path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LimitName(Arc<str>);
 
 impl LimitName {
-    /// Checks and takes a name.
+    /// Validates a limit name.
     ///
     /// # Errors
-    /// A name that is empty, longer than 64 characters, has other characters or begins with a dot, which a path would swallow.
+    /// Returns an error if the name is empty, exceeds 64 characters or contains an invalid character. A leading dot is
+    /// also invalid, because URL paths drop dot segments.
     pub fn new(name: impl Into<String>) -> Result<Self, LimitError> {
         let name = name.into();
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
         if (1..=64).contains(&name.len()) && name.bytes().all(fits) && !name.starts_with('.') {
             Ok(Self(name.into()))
         } else {
-            Err(LimitError::new("name", "must be 1 to 64 characters of A-Z a-z 0-9 _ . -, the first not a dot"))
+            Err(LimitError::new("name", "must be 1 to 64 characters of A-Z a-z 0-9 _ . - and not start with a dot"))
         }
     }
 
-    /// The name of a limit that a provider of AI models sets: `provider/<id>/<what>`. No other limit has a slash in its name.
+    /// Returns the name of an LLM provider's limit: `provider/<id>/<kind>`. User-defined names cannot contain a slash.
     ///
     /// # Errors
-    /// An id or a kind that could be no name, or that are too long together.
+    /// Returns an error if `provider` or `kind` is not a valid name, or if the result exceeds 64 characters.
     pub fn of_provider(provider: &str, kind: &str) -> Result<Self, LimitError> {
         let (provider, kind) = (Self::new(provider)?, Self::new(kind)?);
         let name = format!("provider/{provider}/{kind}");
         if name.len() > 64 {
-            return Err(LimitError::new("id", "is too long: the names of its limits must have at most 64 characters"));
+            return Err(LimitError::new("id", "is too long: the provider's limit names would exceed 64 characters"));
         }
         Ok(Self(name.into()))
     }
@@ -55,7 +56,7 @@ impl LimitName {
         Ok(Self(format!("request/{}", Self::new(name)?).into()))
     }
 
-    /// The provider that sets the limit, if one does.
+    /// Returns the provider's id if this is a provider's limit.
     pub fn provider(&self) -> Option<&str> {
         let (provider, _) = self.0.strip_prefix("provider/")?.split_once('/')?;
         Some(provider)
@@ -66,7 +67,7 @@ impl LimitName {
         &self.0
     }
 
-    /// The name as text that is shared with this one.
+    /// Returns the name as a shared string.
     pub fn shared(&self) -> Arc<str> {
         Arc::clone(&self.0)
     }
@@ -84,30 +85,30 @@ impl fmt::Display for LimitName {
     }
 }
 
-/// A named rule.
+/// A named rule that caps the usage of matching requests.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(from = "stored::StoredLimit", into = "stored::StoredLimit")]
 pub struct Limit {
-    /// Its name, unique in the cluster.
+    /// The limit's name, unique in the cluster.
     pub name: LimitName,
-    /// Only requests with this prefix; `None` for all.
+    /// The prefix that a request must have; `None` matches any prefix.
     pub prefix: Option<String>,
-    /// Only requests for which every one of these holds.
+    /// Label conditions, all of which a request must satisfy.
     pub selectors: Vec<Selector>,
-    /// Unit that it counts: it takes a request's cost in it, and meets no request that has none.
+    /// The unit that the limit counts. A request without a cost in this unit does not match.
     pub unit: Unit,
-    /// One bucket for each combination of the values of these labels; empty for one bucket in all.
+    /// The labels whose values select a bucket. If empty, matching requests share one bucket.
     pub by: Vec<String>,
-    /// Requests of all prefixes share its buckets, which else have their own for each prefix.
+    /// True if all prefixes share the buckets. Otherwise each prefix has its own.
     pub spans_prefixes: bool,
-    /// The algorithm by which it counts. Under a ban, the algorithm by which its buckets go on to refill: the one before the ban where there was
-    /// a limit of that kind.
+    /// The algorithm in effect. During a ban, buckets keep refilling by it. A ban inherits it from the limit that it
+    /// replaces, if both are of the same kind.
     pub algorithm: Algorithm,
-    /// The algorithm at full rate, of a limit that is cut while the cluster is under load; `None` for any other.
+    /// The full-rate algorithm of an adaptive limit, whose rate is reduced under load; `None` for other limits.
     pub adaptive: Option<Box<Algorithm>>,
-    /// Others decide by it, too, outside of the cluster: so a request is decided there first.
+    /// True if limiters outside the cluster share this limit. The shared backend then decides a request first.
     pub is_shared: bool,
-    /// The rate is 0: every request that the limit matches is denied, whatever its bucket holds.
+    /// True if the rate is 0. Every matching request is denied, regardless of its bucket.
     pub is_ban: bool,
     /// Guarantee across crashes.
     pub consistency: Consistency,
@@ -117,23 +118,24 @@ pub struct Limit {
     pub shadow: bool,
     /// Lifetime of a reservation, in nanoseconds.
     pub reservation_ttl_ns: i64,
-    /// The most units that a settlement may charge beyond what was reserved; `None` for ten times what a bucket holds.
+    /// Maximum units that a settlement may charge beyond its reservation; `None` for ten times the capacity.
     pub max_debt: Option<u64>,
-    /// The most units that a bucket may spend before they are committed; `None` for the default of [`Limit::max_loss`].
+    /// Maximum units that a bucket may spend before they commit; `None` for the default of [`Limit::max_loss`].
     pub max_loss: Option<u64>,
-    /// Slices for clients; `None` if each request is decided here.
+    /// Settings for client slices; `None` disables them.
     pub slices: Option<ClientSlices>,
 }
 
-/// A settlement may charge so many times what a bucket holds beyond what was reserved, unless the limit says otherwise: an estimate may be
-/// far off, and a mistyped cost must not block a bucket for years.
+/// The default `max_debt`, as a multiple of the capacity. An estimate can be far off, but a mistyped cost must not
+/// block a bucket for years.
 const MAX_DEBT_IN_BURSTS: u64 = 10;
 
 impl Limit {
-    /// Lifetime of a reservation in nanoseconds, unless a limit says otherwise: longer than a call to a slow upstream with its retries.
+    /// Default lifetime of a reservation, in nanoseconds. It outlasts a slow upstream call and its retries.
     pub const RESERVATION_TTL_NS: i64 = 600 * 1_000_000_000;
 
-    /// A limit of all requests together that is as documented where nothing else is said: exact, and with reservations of ten minutes.
+    /// Creates a limit that matches all requests, with the defaults: no `by`, exact consistency and ten-minute
+    /// reservations.
     pub fn new(name: LimitName, algorithm: Algorithm) -> Self {
         Self {
             name,
@@ -156,13 +158,14 @@ impl Limit {
         }
     }
 
-    /// The most units that a bucket may spend before they are committed, which a failover under load costs every bucket.
-    /// The default is 1 % of the capacity, and 0 for money.
+    /// Returns the maximum units that a bucket may spend before they commit. A failover under load can cost every
+    /// bucket that many. The default is 1% of the capacity, or 0 for `cost_micros`.
     pub fn max_loss(&self) -> u64 {
         self.max_loss.unwrap_or(if self.unit.as_str() == "cost_micros" { 0 } else { self.algorithm.capacity() / 100 })
     }
 
-    /// The most units that a settlement may charge beyond what was reserved; `None` where it charges none, as with permits.
+    /// Returns the maximum units that a settlement may charge beyond its reservation, or `None` for a concurrency
+    /// limit.
     pub fn max_debt(&self) -> Option<u64> {
         let most = self.max_debt.unwrap_or_else(|| self.algorithm.capacity().saturating_mul(MAX_DEBT_IN_BURSTS));
         (!self.algorithm.is_of_permits()).then_some(most)
@@ -170,7 +173,7 @@ impl Limit {
 }
 
 impl Limit {
-    /// The same limit, cut to so many thousandths of its full rate if it is adaptive.
+    /// Scales an adaptive limit to `permille` thousandths of its full rate. Other limits are unchanged.
     #[must_use]
     pub fn at_load(mut self, permille: u64) -> Self {
         if let Some(full) = &self.adaptive {
@@ -179,8 +182,8 @@ impl Limit {
         self
     }
 
-    /// The same limit in the place of `present`: a ban, whose document says nothing of how buckets refill, keeps how the limit counts, so that
-    /// they are as the time passed says when it is lifted.
+    /// Prepares this limit to replace `present`. A ban defines no refill rate, so it inherits an algorithm of the same
+    /// kind. Its buckets then refill normally until the ban is lifted.
     #[must_use]
     pub fn in_place_of(mut self, present: &Self) -> Self {
         let is_alike = std::mem::discriminant(&self.algorithm) == std::mem::discriminant(&present.algorithm);
@@ -190,14 +193,14 @@ impl Limit {
         self
     }
 
-    /// Status of every bucket for a cost that fits only when the limit is no longer cut; `None` for any other.
+    /// Returns a denial if `cost` exceeds an adaptive limit's reduced capacity but fits its full capacity.
     pub fn too_much_for_now(&self, cost: u64) -> Option<BucketStatus> {
         let limit = self.algorithm.capacity();
         let denied = BucketStatus { limit, remaining: 0, retry_after_ns: BucketStatus::NEVER, reset_after_ns: 0 };
         (cost > limit && cost <= self.full_capacity()).then_some(denied)
     }
 
-    /// The most units that a request can ever take at once.
+    /// Returns the maximum cost of one request, ignoring any reduction under load.
     pub fn full_capacity(&self) -> u64 {
         self.adaptive.as_deref().unwrap_or(&self.algorithm).capacity()
     }
@@ -212,37 +215,37 @@ impl Limit {
 /// Algorithm of a limit.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Algorithm {
-    /// A bucket that refills at a steady pace; requests pass at once while it holds enough (GCRA).
+    /// A bucket that refills at a steady rate, and admits requests immediately while it has enough units (GCRA).
     TokenBucket(Pace),
-    /// Requests pass one after the other at a steady pace; up to the burst may queue for their turn.
+    /// Admits requests one at a time at a steady rate. Up to the burst may queue.
     LeakyBucket(Pace),
-    /// At most so many units in any span of the window's length.
+    /// Admits at most the quota in any span of the window's length.
     SlidingWindow(Quota),
-    /// At most so many units in each window, windows following each other without overlap.
+    /// Admits at most the quota in each of a series of non-overlapping windows.
     FixedWindow(Quota, Option<Calendar>),
-    /// At most so many permits in use at once.
+    /// Caps the number of permits in use concurrently.
     Concurrency {
-        /// Permits in all; at least 1.
+        /// Total number of permits; at least 1.
         permits: u64,
-        /// Lifetime of a permit that nobody releases, in nanoseconds.
+        /// Nanoseconds after which an unreleased permit expires.
         ttl_ns: i64,
     },
 }
 
 impl Algorithm {
-    /// True if it counts permits, which come back when their holders are done.
+    /// Returns whether this is a concurrency limit, whose holders release their permits.
     pub fn is_of_permits(&self) -> bool {
         matches!(self, Self::Concurrency { .. })
     }
 
-    /// The algorithm as it is configured: without the correction of its calendar, which each shard makes by itself.
+    /// Returns the algorithm as configured, without the shard's calendar correction.
     #[must_use]
     pub fn uncorrected(self) -> Self {
         let Self::FixedWindow(quota, Some(calendar)) = self else { return self };
         Self::FixedWindow(quota, Some(Calendar::new(calendar.unit, calendar.zone)))
     }
 
-    /// Its pace, if it has one: windows and permits have none.
+    /// Returns the pace of a token bucket or leaky bucket.
     pub(crate) fn pace(&self) -> Option<Pace> {
         match self {
             Self::TokenBucket(pace) | Self::LeakyBucket(pace) => Some(*pace),
@@ -250,7 +253,7 @@ impl Algorithm {
         }
     }
 
-    /// Name of its kind.
+    /// Returns the name of the algorithm, such as `token_bucket`.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::TokenBucket(_) => "token_bucket",
@@ -261,7 +264,7 @@ impl Algorithm {
         }
     }
 
-    /// Its figures as text, the same on every node and in every version.
+    /// Formats the parameters for hashing. The text must be identical on every node and in every version.
     pub(crate) fn figures(&self) -> String {
         let pace = |pace: &Pace| format!("{}/{} {}", pace.rate(), pace.per_ns(), pace.burst());
         let quota = |quota: &Quota| format!("{}/{}", quota.units(), quota.window_ns());
@@ -274,21 +277,21 @@ impl Algorithm {
                     calendar.map(|Calendar { unit, zone, .. }| format!("{unit:?} {}", zone.map_or("", Zone::name)));
                 format!("fixed_window {} {}", quota(of), calendar.unwrap_or_default())
             }
-            // Permits that are out count by whatever figure: all are in one table.
+            // Outstanding permits count under any capacity, so they all share one table.
             Self::Concurrency { .. } => "concurrency".to_owned(),
         }
     }
 
-    /// The given part of it in thousandths, at most all and at least one unit.
+    /// Scales the algorithm to `permille` thousandths, between one unit and its full size.
     fn cut(self, permille: u64) -> Self {
         if permille >= 1_000 {
             return self;
         }
 
-        // Of figures that cannot be cut so far, the uncut ones are a limit still.
+        // If the scaled parameters are invalid, the original ones still enforce a limit.
         let part = |units: u64| (u128::from(units) * u128::from(permille) / 1_000).max(1) as u64;
         let pace = |pace: Pace| {
-            // A rate of a few units is cut by a longer time, so that nothing is lost to rounding.
+            // Lengthen the period so that a small rate loses nothing to rounding.
             let longer = pace.rate().checked_mul(permille).zip(pace.per_ns().checked_mul(1_000));
             let cut = longer.and_then(|(rate, per_ns)| Pace::new(rate, per_ns, part(pace.burst())).ok());
             cut.or_else(|| Pace::new(part(pace.rate()), pace.per_ns(), part(pace.burst())).ok()).unwrap_or(pace)
@@ -303,7 +306,7 @@ impl Algorithm {
         }
     }
 
-    /// The most units that a request can ever take at once: a greater cost never fits.
+    /// Returns the capacity of a bucket, which is the maximum cost of one request.
     pub fn capacity(&self) -> u64 {
         match self {
             Self::TokenBucket(pace) | Self::LeakyBucket(pace) => pace.burst(),
@@ -312,7 +315,7 @@ impl Algorithm {
         }
     }
 
-    /// The time in which a spent bucket is whole again, in nanoseconds.
+    /// Returns the time that an empty bucket takes to refill, in nanoseconds.
     pub fn window_ns(&self) -> i64 {
         match self {
             Self::TokenBucket(pace) | Self::LeakyBucket(pace) => pace.tolerance_ns(),
@@ -328,22 +331,23 @@ impl Algorithm {
 /// Guarantee across crashes.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Consistency {
-    /// Nothing is admitted that was not granted by the shard first: no crash lets more through.
+    /// Admits only units covered by a committed grant, so the limit holds across crashes.
     #[default]
     Exact,
-    /// Decided from memory and replicated behind: a crash may let a little more through, nothing ever waits.
+    /// Decides in memory and replicates afterwards. Requests never wait for a grant, but a crash can admit slightly too
+    /// much.
     Eventual,
 }
 
 /// Fallback while the shard cannot commit.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum OnUnavailable {
-    /// The node's share of the limit, marked as degraded.
+    /// Each node enforces its share of the limit, and marks responses as degraded.
     #[default]
     Local,
-    /// Nothing is admitted.
+    /// Denies all requests.
     Deny,
-    /// Everything is admitted, marked as degraded.
+    /// Admits all requests, and marks responses as degraded.
     Allow,
 }
 

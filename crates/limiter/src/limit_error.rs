@@ -1,12 +1,12 @@
-//! Errors of limits.
+//! The validation error for limits.
 
-/// A part of a limit that cannot be, and why.
+/// An invalid field in a limit.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct LimitError {
-    /// The key of the limit's document that is wrong.
+    /// The name of the invalid field in the limit document.
     pub field: &'static str,
-    /// Description of the mistake.
+    /// Why the value is invalid.
     pub problem: String,
 }
 

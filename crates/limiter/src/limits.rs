@@ -1,4 +1,4 @@
-//! The limits of a cluster, and which of them a request meets.
+//! Stores a cluster's limits and matches requests against them.
 
 mod index;
 
@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use self::index::{Candidates, Index};
 use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted};
 
-/// Number of changes that are remembered. A shard that is further behind is sent all limits.
+/// Number of changes to retain. A shard that is further behind receives all limits.
 const REMEMBERED_CHANGES: usize = 1_024;
 
-/// Requests that a version of the limits matches without an index. While limits change rapidly, none is worth building.
+/// Number of requests to match before building an index, so that rapid limit changes do not waste builds.
 const UNINDEXED_REQUESTS: u32 = 64;
 
-/// The places of a list so short that checking each limit is faster than an index.
+/// The indices of a list so short that a linear scan is faster than a lookup.
 const UNINDEXED: [u32; 4] = [0, 1, 2, 3];
 
 /// All limits, at one version.
@@ -26,14 +26,14 @@ pub struct Limits {
     version: u64,
     next_id: u64,
     by_name: BTreeMap<LimitName, (LimitId, Arc<Limit>)>,
-    /// The change that led to each of the last versions, with the limit as it is since. Not stored.
+    /// The limit that each recent version changed, with its new definition. Not persisted.
     #[serde(skip)]
     changes: VecDeque<(LimitId, Option<Arc<Limit>>)>,
     #[serde(skip)]
     compiled: Arc<Compiled>,
 }
 
-/// What is derived from one version of the limits when it is first needed. No result depends on when that is.
+/// Lazily computed caches for one version of the limits. Results do not depend on when they are filled.
 #[derive(Debug, Default)]
 struct Compiled {
     listed: OnceLock<Vec<Listed>>,
@@ -46,7 +46,7 @@ struct Compiled {
 struct Listed {
     id: LimitId,
     limit: Arc<Limit>,
-    /// For a limit without `by`, the first prefix that it has matched, and the key for that.
+    /// For a limit without `by`, the first matched prefix and its cached key.
     only_key: OnceLock<(String, Key)>,
 }
 
@@ -63,7 +63,7 @@ impl Listed {
     }
 }
 
-/// A limit that a request meets, and the bucket of it.
+/// A limit that matches a request, with the request's bucket and cost.
 #[derive(Clone, Debug)]
 pub struct Matched {
     /// The bucket.
@@ -87,7 +87,7 @@ impl Matched {
 }
 
 impl Limits {
-    /// Counts the changes: two equal versions of one cluster have equal limits.
+    /// Returns the version, which each change increments. Within a cluster, equal versions have equal limits.
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -97,7 +97,7 @@ impl Limits {
         self.by_name.get(name).map(|(id, limit)| (*id, limit))
     }
 
-    /// The limit with this number; there are a few hundred at most.
+    /// Finds a limit by id, with a linear search.
     pub fn with_id(&self, id: LimitId) -> Option<&Arc<Limit>> {
         self.by_name.values().find(|(other, _)| *other == id).map(|(_, limit)| limit)
     }
@@ -112,12 +112,13 @@ impl Limits {
         self.by_name.len()
     }
 
-    /// True if there are none.
+    /// Returns whether there are no limits.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// Creates or replaces a limit. A replaced limit keeps its number, and so its buckets; see [`Limit::in_place_of`] for a ban.
+    /// Creates or replaces a limit. A replaced limit keeps its id and its buckets. For bans, see
+    /// [`Limit::in_place_of`].
     pub fn put(&mut self, limit: Limit) {
         let fresh = LimitId(self.next_id);
         let entry = self.by_name.entry(limit.name.clone());
@@ -127,12 +128,12 @@ impl Limits {
         } else {
             *present = Arc::new(limit.in_place_of(present));
         }
-        debug_assert!(id.0 < self.next_id, "{id:?} was never given");
+        debug_assert!(id.0 < self.next_id, "{id:?} was never assigned");
         let (id, limit) = (*id, Arc::clone(present));
         self.note_change(id, Some(limit));
     }
 
-    /// Removes a limit; `false` when there is none of this name.
+    /// Removes a limit. Returns `false` if it does not exist.
     pub fn remove(&mut self, name: &LimitName) -> bool {
         let Some((id, _)) = self.by_name.remove(name) else { return false };
         self.note_change(id, None);
@@ -148,17 +149,18 @@ impl Limits {
         self.changes.push_back((id, limit));
     }
 
-    /// The limits that were put since `version`, and as `None` those that were removed; `None` if that is too long ago.
+    /// Returns the limits changed since `version`, where removed ones map to `None`. Returns `None` if `version` is
+    /// outside the retained history.
     pub fn changed_since(&self, version: u64) -> Option<BTreeMap<LimitId, Option<&Limit>>> {
         let count = usize::try_from(self.version.checked_sub(version)?).ok()?;
         let changes = self.changes.range(self.changes.len().checked_sub(count)?..);
         Some(changes.map(|(id, limit)| (*id, limit.as_deref())).collect())
     }
 
-    /// The limits that a request with this prefix, these costs and these labels meets, in the order of their names.
+    /// Returns the limits that match a request's prefix, costs and labels, ordered by name.
     ///
-    /// `label` gives the value of a label, `endpoint` among them. A label that a limit counts by and the request lacks
-    /// counts as a value of its own, so that leaving a label out does not evade the limit.
+    /// `label` looks up a label's value, including `endpoint`. A missing `by` label counts as a distinct value, so
+    /// omitting it does not evade the limit.
     pub fn matching<'a>(
         &'a self,
         prefix: &'a str,
@@ -213,13 +215,13 @@ impl Limits {
 }
 
 impl Limit {
-    /// True if a request with this prefix and these labels counts, provided that it has a cost in the limit's unit.
+    /// Returns whether the prefix and labels match. The request must also have a cost in the limit's unit.
     fn meets<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.prefix.as_deref().is_none_or(|only| only == prefix)
             && self.selectors.iter().all(|selector| label(&selector.label).is_some_and(|value| selector.takes(value)))
     }
 
-    /// The bucket of a request with this prefix and these labels.
+    /// Returns the bucket key for a request's prefix and labels.
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
         // No request has an empty prefix.
         let prefix = if self.spans_prefixes { "" } else { prefix };
@@ -231,7 +233,7 @@ impl Limit {
         self.by.iter().map(|entry| Grouping::new(entry))
     }
 
-    /// True if buckets differ by this label.
+    /// Returns whether the buckets are keyed by this label.
     pub fn counts_by(&self, label: &str) -> bool {
         self.groupings().any(|by| by.label == label)
     }

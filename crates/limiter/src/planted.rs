@@ -1,107 +1,107 @@
-//! Mistakes in the limiter and the cluster.
+//! Bugs that the simulation plants in the limiter and the cluster to verify that its checks detect them.
 
 tollgate_planted_bugs::planted! {
-    /// A takeover does not count as spent what the leader before could have spent up to its horizon.
+    /// A takeover does not count the previous leader's horizon as spent.
     TakeoverIgnoresHorizon = "takeover-ignores-horizon",
-    /// A takeover does not count as spent what the leader before could have spent up to its ceilings.
+    /// A takeover does not count the previous leader's ceilings as spent.
     TakeoverIgnoresCeilings = "takeover-ignores-ceilings",
-    /// Units are given while the grant for them is under way.
+    /// Units are spent before their grant commits.
     SpendsBeforeCommit = "spends-before-commit",
-    /// A node that led before it was restarted goes on without taking over.
+    /// A restarted leader continues without a takeover.
     LeadsOnAfterRestart = "leads-on-after-restart",
     /// Shard time follows the wall clock.
     WallClock = "wall-clock",
-    /// All that was reserved comes back, whatever has refilled meanwhile.
+    /// A refund includes units that have already refilled.
     NaiveRefund = "naive-refund",
-    /// Holds for a request of several limits never run out, nor are they released.
+    /// The holds of a request with several limits never expire and are never released.
     HoldNeverReleased = "hold-never-released",
-    /// A leader, or former leader, of the cluster sends before its claim is committed.
+    /// A current or former metadata leader sends a notification before its claim commits.
     SendsBeforeClaim = "sends-before-claim",
-    /// A message that may have arrived does not say so.
+    /// A resent notification is not marked as a possible duplicate.
     RepeatsUnmarked = "repeats-unmarked",
-    /// Denials are remembered over a change of the limits.
+    /// Cached denials survive a limit change.
     DenialsOutliveChange = "denials-outlive-change",
-    /// Frames that the network repeats are processed again.
+    /// Duplicated network frames are processed again.
     RepeatsAreDone = "repeats-are-done",
     /// A snapshot lacks the ceilings.
     SnapshotWithoutCeilings = "snapshot-without-ceilings",
-    /// The limit that is swept next comes out of a hash map.
+    /// The sweep order of limits depends on a hash map.
     HashMapOrder = "hash-map-order",
-    /// A node that decides alone takes the whole limit for its share.
+    /// A node in local fallback uses the entire limit as its share.
     ShareIsTheWhole = "share-is-the-whole",
-    /// A node that decides alone lets everything pass.
+    /// A node in local fallback admits every request.
     AloneAllows = "alone-allows",
-    /// A denial is remembered twice as long as it holds.
+    /// A denial is cached for twice its retry delay.
     DenialsOutliveWait = "denials-outlive-wait",
-    /// A settlement is remembered by the leader that did it, and by no other.
+    /// Settlement records are not replicated.
     SettledForgotten = "settled-forgotten",
     /// Receipts from before a reset are honoured.
     ResetForgetsReceipts = "reset-forgets-receipts",
-    /// A handover commits that a reservation is settled before the debt of it.
+    /// A handover commits a settlement before its debt.
     SettledBeforeDebt = "settled-before-debt",
-    /// Grants are sized by commits however long they take.
+    /// The commit latency used to size grants has no cap.
     CommitTimeWithoutCap = "commit-time-without-cap",
-    /// Buckets are forgotten only when something is committed.
+    /// Buckets are swept only when other traffic causes a commit.
     SweepOnlyOnApply = "sweep-only-on-apply",
-    /// Every part of a reservation decides for itself which of two settlements comes first.
+    /// Each part of a reservation independently picks the winner of two competing settlements.
     TwoWinnersOfASettlement = "two-winners-of-a-settlement",
-    /// A limit takes the cost in requests, whatever it counts.
+    /// A limit charges the cost in `requests`, regardless of its unit.
     EveryUnitIsRequests = "every-unit-is-requests",
-    /// A circuit breaker half opens without an entry, so each node that decides has probes of its own.
+    /// A circuit breaker becomes half-open without a commit, so each deciding node sends its own probes.
     ProbesPerNode = "probes-per-node",
-    /// A new leader of the cluster decides the mode anew, by the calls that it has heard of so far.
+    /// A new metadata leader recomputes the mode from only the calls reported to it.
     ModeLostAtTakeover = "mode-lost-at-takeover",
-    /// A change of the tokens is answered when it is committed, whatever other nodes know of it.
+    /// An API token change is acknowledged on commit, before other nodes apply it.
     RevokedTokensLinger = "revoked-tokens-linger",
-    /// A join token lets in whoever comes.
+    /// A join token can be reused by other nodes.
     JoinTokenForAll = "join-token-for-all",
     /// A provider that is deleted leaves its limits behind.
     ProviderLimitsLinger = "provider-limits-linger",
-    /// A change of a provider is made whatever was changed since its author looked.
+    /// A provider update overwrites concurrent changes.
     LastChangeWins = "last-change-wins",
-    /// An invalidation of answers is answered when it is committed, whatever other nodes know of it.
+    /// A response cache invalidation is acknowledged on commit, before other nodes apply it.
     OldAnswersLinger = "old-answers-linger",
-    /// A bucket that is asked for with other figures forgets what it has spent.
+    /// An inline bucket loses its usage when a request has different parameters.
     OtherFiguresForget = "other-figures-forget",
-    /// Units of a slice refill from when they are taken, and not from its end.
+    /// A client slice starts to refill when it is taken instead of when it expires.
     SlicesRefillEarly = "slices-refill-early",
     /// Nodes whose machines have the same boot id compare their monotonic clocks.
     EqualBootsShareAClock = "equal-boots-share-a-clock",
-    /// A leader of group 0 gives leases by a confirmation from before its machine was suspended.
+    /// The metadata leader issues leases based on a confirmation from before its machine was suspended.
     StaleLeaseAfterSuspend = "stale-lease-after-suspend",
-    /// A takeover forgets what was granted of fixed windows.
+    /// A takeover drops the grants of fixed windows.
     WindowForgottenAtTakeover = "window-forgotten-at-takeover",
     /// A handover leaves the horizon where it was, and so costs as much as a failover.
     LossyHandover = "lossy-handover",
     /// A calendar whose clock is set back over midnight refills at midnight again.
     DayBeginsTwice = "day-begins-twice",
-    /// A node takes part with data that is older than its peers remember.
+    /// A node rejoins with data that is older than its peers remember.
     CopiedDataDirectory = "copied-data-directory",
     /// The generation of a node's data rises only when it starts.
     GenerationCountsStarts = "generation-counts-starts",
-    /// A node takes part in Raft before it has asked its peers if its data is an old copy.
+    /// A node participates in Raft before checking with its peers whether its data is stale.
     VotesBeforeCheckIn = "votes-before-check-in",
     /// Leases are held on a clock that stops while the machine is suspended.
     ClockStopsInSuspend = "clock-stops-in-suspend",
     /// Only a suspend of many seconds is noticed.
     ShortSuspendsUnnoticed = "short-suspends-unnoticed",
-    /// The time that a paused virtual machine has missed is made up for twice, as by its host and by the node.
+    /// A virtual machine's pause is counted twice, by its host and by the node.
     PauseCountedTwice = "pause-counted-twice",
-    /// A new leader makes up for the time that its machine was paused, even if that was before the last stamp.
+    /// A new leader counts its machine's pause as elapsed time, even if it preceded the last stamp.
     OldPauseCountedAgain = "old-pause-counted-again",
     /// A bucket actor that has panicked is not started again.
     FailedActorStays = "failed-actor-stays",
     /// A node that takes over from itself, as after a panic, counts nothing up to the horizon as spent.
     OwnTakeoverIsFree = "own-takeover-is-free",
-    /// Other nodes remember denials over a correction of the calendar.
+    /// Denials cached on other nodes survive a calendar correction.
     DenialsOutliveCorrection = "denials-outlive-correction",
-    /// Every request renews the horizon, also one that is denied.
+    /// Every request renews the horizon, even a denied one.
     DenialsAreCommitted = "denials-are-committed",
     /// A request joins its queue at the front.
     QueueIsAStack = "queue-is-a-stack",
-    /// A leaky bucket lets its burst pass at once.
+    /// A leaky bucket admits its entire burst immediately.
     LeakyBucketBursts = "leaky-bucket-bursts",
-    /// Receipts from before a handover give nothing back.
+    /// Receipts from before a handover get no refund.
     HandoverVoidsReceipts = "handover-voids-receipts",
     /// Inline limits with different periods share a bucket.
     InlineLimitsShare = "inline-limits-share",
@@ -109,9 +109,9 @@ tollgate_planted_bugs::planted! {
     ShortestTtlForAll = "shortest-ttl-for-all",
     /// A renewal is acknowledged without extending the permit.
     RenewalIgnored = "renewal-ignored",
-    /// A restart forgets what the node admitted without a quorum.
+    /// A restart loses the usage that the node admitted without a quorum.
     RestartRefillsShare = "restart-refills-share",
-    /// Each node without a quorum admits up to everything that it knew to be left.
+    /// Each node without a quorum admits the entire last known remainder.
     ShareIsAllThatIsLeft = "share-is-all-that-is-left",
     /// When a quorum returns, a node decides before its peers have charged their shares.
     ChargesNotAwaited = "charges-not-awaited",
@@ -119,9 +119,9 @@ tollgate_planted_bugs::planted! {
     TenantsHaveNoShares = "tenants-have-no-shares",
     /// A clean restart voids the reservations of inline limits.
     RestartVoidsInline = "restart-voids-inline",
-    /// A shadow limit that meets the holds of other requests is not decided again.
+    /// A shadow limit's denial that depends on other requests' holds is not decided again.
     ShadowSkipsHolds = "shadow-skips-holds",
-    /// A request that is decided where it was read passes the queue of its bucket.
+    /// A request on the direct path overtakes its bucket's queue.
     DirectOvertakes = "direct-overtakes",
     /// A lasting hold is refunded when its time is over, although its request may have been admitted.
     LastingHoldRefunded = "lasting-hold-refunded",
@@ -133,6 +133,6 @@ tollgate_planted_bugs::planted! {
     AllowanceCarriedOver = "allowance-carried-over",
     /// A takeover ignores the horizon of an inline limit.
     InlineHorizonForgotten = "inline-horizon-forgotten",
-    /// Every request passes. The simulation plants it only for seeds that 100 divides.
+    /// Every request is admitted. The simulation plants this only for seeds divisible by 100.
     Canary = "canary",
 }

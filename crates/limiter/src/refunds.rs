@@ -1,4 +1,4 @@
-//! Displacement of what was spent, by refunds before it.
+//! Tracks how far refunds shift later usage on the time axis, so that units that have refilled are not also refunded.
 
 use std::collections::BTreeMap;
 
@@ -7,46 +7,47 @@ use serde::{Deserialize, Serialize};
 use crate::gcra::Ticks;
 use crate::{Key, Table};
 
-/// Runs of refunds of one bucket that are told apart. Beyond it the first are taken for one, as if all of it had been given back of
-/// the first of them; then less comes back of what lies between.
+/// Maximum number of refund runs per bucket. Beyond it, the two earliest merge as if the first had both refunds.
+/// Receipts between them then get smaller refunds.
 const MAX_RUNS: usize = 32;
 
-/// Refunds to the buckets of one paced limit, as far as a receipt may still depend on them.
+/// The refund history of one paced limit's buckets, retained while a receipt may depend on it.
 ///
-/// A refund lowers the arrival, so all that was spent behind the refunded interval moves towards now. An older receipt of
-/// such spending still names the end that it once had; to give it back by that end would give back what has refilled by
-/// now (burst 10: reserve 5 and 5, refund the first, spend 5 three seconds later, refund the second: 14 in a second). So
-/// receipts name ends as they would be had nothing been given back, and from these is subtracted what was given back of
-/// intervals that ended before.
+/// A refund lowers the arrival time, which shifts all later intervals towards now. Their receipts still hold the old
+/// ends, so refunding by those ends would return units that have already refilled. For example, with a burst of 10:
+/// reserve 5 and 5, refund the first, spend 5 three seconds later, and refund the second. That admits 14 in one second.
 ///
-/// Each generation of a limit has an axis of its own, so each has its own refunds. Those of an earlier generation change no more.
+/// Receipts therefore hold the *nominal* end, as if nothing had been refunded. The actual end is the nominal end minus
+/// the refunds of all earlier intervals.
+///
+/// Each generation of a limit has its own axis and history. The history of an earlier generation never changes.
 #[derive(Debug, Default)]
 pub(crate) struct Refunds {
     generations: BTreeMap<u32, Table<Moved>>,
 }
 
-/// Refunds of one bucket. In a bucket that is always in use nothing of it may ever be forgotten, and what is given back adds up: a
-/// month's burst that is reserved and given back some thousand times is more than 64 bits of nanoseconds.
+/// The refund history of one bucket. It never expires while the bucket is in constant use, so refunds accumulate.
+/// Refunding a month's burst a few thousand times would overflow 64 bits of nanoseconds.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Moved {
     /// Refunded intervals, the earliest first.
     runs: Vec<Run>,
-    /// The latest end that a receipt names.
+    /// The latest nominal end in any receipt.
     until: Ticks,
     /// The slices that clients were granted, if any.
     sliced: Option<Sliced>,
 }
 
-/// Bounds of all slices that clients were granted of a bucket.
+/// Upper bounds over all client slices of a bucket.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 struct Sliced {
-    /// The end of the last one's interval, as its receipt names it.
+    /// The nominal end of the last slice's interval.
     end: Ticks,
-    /// The latest instant at which any of them may be used.
+    /// The latest instant at which any slice may be used.
     last_use: Ticks,
 }
 
-/// Refunds of intervals that lie one behind the other, as receipts name them. Of what ended within, nobody has a receipt any more.
+/// A run of adjacent refunded intervals, in nominal time. No outstanding receipt ends inside it.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 struct Run {
     start: Ticks,
@@ -56,25 +57,25 @@ struct Run {
     back: Ticks,
 }
 
-/// Units that come back.
+/// One refund to a paced bucket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Refund {
-    /// The end of their interval, as its receipt names it.
+    /// The nominal end of the refunded interval.
     pub(crate) end: Ticks,
-    /// The bucket's arrival before.
+    /// The bucket's arrival time before the refund.
     pub(crate) arrival: Ticks,
-    /// By how much that goes back.
+    /// How far the refund lowers the arrival time.
     pub(crate) back: Ticks,
 }
 
 impl Refunds {
-    /// The end of what is spent now, in this generation, as its receipt names it.
+    /// Converts the actual end of a newly spent interval to the nominal end for its receipt.
     pub(crate) fn end_in_receipt(&mut self, generation: u32, key: Key, end: Ticks) -> Ticks {
         let moved = self.generations.get_mut(&generation).and_then(|buckets| buckets.get_mut(key));
         moved.map_or(end, |moved| moved.name(end))
     }
 
-    /// Notes that what is spent now, up to `end`, is a slice that its client may use until `last_use`.
+    /// Records that the newly spent interval up to `end` is a client slice, usable until `last_use`.
     pub(crate) fn note_slice(&mut self, generation: u32, key: Key, end: Ticks, last_use: Ticks) {
         debug_assert!(end > last_use, "a slice refills only after its last use");
         let moved = self.generations.entry(generation).or_default().get_or_insert_with(key, Moved::default);
@@ -82,40 +83,40 @@ impl Refunds {
         moved.sliced = Some(Sliced { end: moved.name(end), last_use });
     }
 
-    /// The instant from which on an interval can be refunded whose receipt names `end`.
+    /// Returns the earliest refundable instant of the interval with the nominal end `end`.
     ///
-    /// The part before `now` has refilled. A refund also moves all later intervals towards now, and a slice among them must not begin to refill
-    /// while its client may still use it.
+    /// The part before `now` has refilled. A refund also shifts later intervals towards now, and a client slice among
+    /// them must not start to refill while it is still usable.
     pub(crate) fn refundable_from(&self, generation: u32, key: Key, end: Ticks, now: Ticks) -> Ticks {
         let sliced = self.generations.get(&generation).and_then(|buckets| buckets.get(key)?.sliced);
         sliced.filter(|sliced| sliced.end > end).map_or(now, |sliced| sliced.last_use.max(now))
     }
 
-    /// Where the interval ends by now whose receipt names `end`.
+    /// Converts a receipt's nominal end to the interval's actual end.
     pub(crate) fn end_now(&self, generation: u32, key: Key, end: Ticks) -> Ticks {
         let moved = self.generations.get(&generation).and_then(|buckets| buckets.get(key));
         end.saturating_sub(moved.map_or(0, |moved| moved.back_before(end)))
     }
 
-    /// The bucket's arrival goes back at `now`, as the refund says.
+    /// Records a refund at `now`.
     pub(crate) fn note(&mut self, generation: u32, key: Key, refund: Refund, now: Ticks) {
         let Refund { end, arrival, back } = refund;
         let buckets = self.generations.entry(generation).or_default();
         let moved = buckets.get_or_insert_with(key, Moved::default);
         moved.join_refilled(now);
 
-        // Nothing that was spent before, when no end was noted, ends later than the bucket's spending does.
+        // The arrival time bounds the ends of all receipts that predate this history.
         moved.name(arrival);
         moved.insert(end, back);
     }
 
-    /// The bucket is whole: receipts from before count for nothing.
+    /// Drops a bucket's history after a reset, which voids its earlier receipts.
     pub(crate) fn reset(&mut self, key: Key) {
         self.generations.values_mut().for_each(|buckets| drop(buckets.remove(key)));
     }
 
-    /// Looks at about `keys` buckets of each generation and forgets those of which every receipt names an end that has passed, as
-    /// `has_passed` says of an end and its generation. Generations without refunds are forgotten, too.
+    /// Scans about `keys` buckets per generation, and drops those whose latest nominal end satisfies `has_passed`. Also
+    /// drops empty generations.
     pub(crate) fn forget(&mut self, keys: usize, has_passed: impl Fn(u32, Ticks) -> bool) {
         for (generation, buckets) in &mut self.generations {
             buckets.sweep(keys, |_, moved| has_passed(*generation, moved.until));
@@ -130,28 +131,28 @@ impl Refunds {
             .flat_map(|(generation, buckets)| buckets.iter().map(move |(key, moved)| (*generation, key, moved)))
     }
 
-    /// Takes over what an earlier leadership has noted.
+    /// Adopts a bucket's history from an earlier leader.
     pub(crate) fn adopt(&mut self, generation: u32, key: Key, moved: Moved) {
         self.generations.entry(generation).or_default().insert(key, moved);
     }
 }
 
 impl Moved {
-    /// The bytes that it takes in an entry.
+    /// Size in a log entry, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let sliced = 1 + self.sliced.map_or(0, |_| size_of::<Sliced>());
         size_of::<u64>() + size_of::<Ticks>() + size_of::<Run>() * self.runs.len() + sliced
     }
 
-    /// The position that a receipt calls `end`.
+    /// Converts an actual end to a nominal end, and extends `until` to it.
     fn name(&mut self, end: Ticks) -> Ticks {
         let named = end + self.back();
-        debug_assert!(named >= end, "refunds move what is spent now towards now, and never away");
+        debug_assert!(named >= end, "nominal end precedes the actual end");
         self.until = self.until.max(named);
         named
     }
 
-    /// All that was given back.
+    /// The sum of all refunds.
     fn back(&self) -> Ticks {
         sum(self.runs.iter())
     }
@@ -161,8 +162,8 @@ impl Moved {
         sum(self.runs.iter().take_while(|run| run.first_end < end))
     }
 
-    /// Makes one of the first runs as long as the second has refilled: of what ends before it nothing comes back any more, and all that
-    /// ends behind it is moved by both.
+    /// Merges the first two runs while the second has refilled. This is lossless: earlier intervals cannot be refunded,
+    /// and later ones are shifted by both runs.
     fn join_refilled(&mut self, now: Ticks) {
         while matches!(self.runs[..], [first, second, ..] if second.end - first.back <= now) {
             self.join_as_one(0);
@@ -177,7 +178,8 @@ impl Moved {
                 || runs.get(place).is_some_and(|next| run.end == next.start)
         };
 
-        // What is joined to its neighbour takes no room, so the vector never has more than it may.
+        // A run that merges with a neighbour needs no slot. Otherwise free one first, so the vector never exceeds its
+        // cap.
         if self.runs.len() == MAX_RUNS && !is_joined(&self.runs) {
             self.join_as_one(0);
         }
@@ -196,7 +198,7 @@ impl Moved {
         debug_assert!(self.runs.len() <= MAX_RUNS, "{} runs of refunds", self.runs.len());
     }
 
-    /// Makes one of the run at `place` and the next, if nothing lies between them.
+    /// Merges the run at `place` with the next one if they are adjacent.
     fn join(&mut self, place: usize) {
         if matches!(self.runs[place..], [run, next, ..] if run.end == next.start) {
             self.join_as_one(place);
@@ -210,9 +212,9 @@ impl Moved {
 }
 
 impl Run {
-    /// Adds the run behind it.
+    /// Merges the following run into this one.
     fn absorb(&mut self, next: Self) {
-        debug_assert!(self.back >= 0 && next.back >= 0, "a refund gives back: {self:?}, {next:?}");
+        debug_assert!(self.back >= 0 && next.back >= 0, "negative refund: {self:?}, {next:?}");
         self.end = self.end.max(next.end);
         self.back += next.back;
     }

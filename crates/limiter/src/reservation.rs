@@ -4,31 +4,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Algorithm, BucketId, Key, LimitId, PermitId, ShardTime};
 
-/// Proof of what a decision took from one bucket.
+/// Records the units that a decision took from one bucket, so that they can be refunded or settled.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Receipt {
     /// The bucket.
     pub bucket: BucketId,
     /// Units taken.
     pub units: u64,
-    /// Where they were taken.
+    /// The interval, slice or permit that holds the units.
     pub spent: SpentAt,
-    /// When they were taken.
+    /// When the units were taken.
     pub(crate) taken: ShardTime,
-    /// The leadership that gave them. If it, or one after it, ended without a handover, they count as spent for good: a later one
-    /// cannot tell them from what might have been spent unseen.
+    /// The leadership that issued the receipt. If it or a later one ends without a handover, the units become
+    /// non-refundable, because a successor cannot distinguish them from unrecorded usage.
     pub(crate) leadership: u64,
     /// Generation of the limit: the number of changes of its algorithm.
     pub(crate) generation: u32,
 }
 
 impl Receipt {
-    /// Proof that nothing was taken, of a bucket that no limit has: limits are numbered from 0.
+    /// Creates an empty receipt. Its limit id is unused, because limits are numbered from 0.
     pub fn of_nothing(key: Key) -> Self {
         Self::without_units(BucketId::new(LimitId(u64::MAX >> 1), key), SpentAt::Nothing)
     }
 
-    /// Gives back the permit of a bucket that was asked for by this name, if it is out.
+    /// Creates a receipt that releases the permit requested with the id `claim`, if that permit is outstanding.
     pub fn of_claim(bucket: BucketId, claim: u128) -> Self {
         Self::without_units(bucket, SpentAt::Claim(claim))
     }
@@ -37,7 +37,7 @@ impl Receipt {
         Self { bucket, units: 0, spent, taken: ShardTime::MIN, leadership: 0, generation: 0 }
     }
 
-    /// Time in which the units may be used, in nanoseconds from when they were taken, where they are wanted for `usable_ns`.
+    /// Returns for how many nanoseconds the units stay usable after they were taken, at most the requested `usable_ns`.
     pub fn usable_ns(&self, usable_ns: i64) -> i64 {
         match self.spent {
             SpentAt::Slice { last_use, .. } => last_use.since(self.taken).min(usable_ns),
@@ -50,7 +50,7 @@ impl Receipt {
         self.taken
     }
 
-    /// True if it gives back a permit, which outlives the leadership that gave it.
+    /// Returns whether the receipt is for a permit. Permits outlive the leadership that issued them.
     pub fn is_of_permit(&self) -> bool {
         matches!(self.spent, SpentAt::Permit(_) | SpentAt::Claim(_))
     }
@@ -59,15 +59,15 @@ impl Receipt {
 /// Where units were taken.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum SpentAt {
-    /// An interval of the virtual time axis, that ended here.
+    /// An interval of the virtual time axis.
     Interval {
-        /// Its end on the axis of the limit's pace, in fractions of a nanosecond, if nothing had ever been given back to the bucket. What
-        /// was given back adds up, so this may lie beyond all time.
+        /// The interval's end in fractions of a nanosecond, as if the bucket had never had a refund. Refunds
+        /// accumulate, so this can exceed the clock's range.
         end: i128,
     },
-    /// A slice of a window, that begins here.
+    /// A slice of a window.
     Slice {
-        /// Its start.
+        /// The start of the slice.
         start: ShardTime,
         /// The latest instant at which the units may be used.
         last_use: ShardTime,
@@ -76,30 +76,30 @@ pub enum SpentAt {
     Permit(PermitId),
     /// Nothing was taken (a peek).
     Nothing,
-    /// Perhaps a permit, of which the requester knows only its own name for it.
+    /// A permit that may have been issued, identified only by the id that the caller chose.
     Claim(u128),
 }
 
-/// Why a settlement was not done.
+/// Why a settlement was rejected.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum SettleError {
-    /// It was done before, perhaps by the same request.
-    #[error("the reservation is settled already")]
+    /// The reservation is already settled, possibly by the same request.
+    #[error("the reservation is already settled")]
     AlreadySettled(SettlementRecord),
-    /// It is done and not committed yet, perhaps by the same request.
+    /// A settlement is applied but not yet committed, possibly from the same request.
     #[error("the reservation is being settled")]
     UnderWay(SettlementRecord),
-    /// It came after the reservation's end.
+    /// The reservation has expired.
     #[error("the reservation has expired")]
     Expired,
 }
 
-/// Identifies the settlement of one bucket's part of a reservation: done once, whoever asks again.
+/// Identifies the settlement of one bucket's part of a reservation, so that retries apply it only once.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct SettlementId(Key);
 
 impl SettlementId {
-    /// The settlement of `bucket`'s part of the reservation with this number.
+    /// Returns the id for `bucket`'s part of a reservation.
     pub fn new(reservation: u128, bucket: Key) -> Self {
         Self(Key::from_bits(reservation ^ bucket.bits()))
     }
@@ -112,39 +112,40 @@ impl SettlementId {
 /// Outcome of a settlement at one bucket.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Settled {
-    /// Units that came back, to the nearest whole one. What has refilled since, has expired or was lost with a leader does not.
+    /// Units refunded, rounded to the nearest unit. Excludes units that have refilled, expired or were lost in a
+    /// failover.
     pub returned: u64,
-    /// Units that were charged beyond what was reserved.
+    /// Units charged beyond the reservation.
     pub charged: u64,
 }
 
 /// One bucket's part of a settlement.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Settlement {
-    /// Which one.
+    /// The id that deduplicates this settlement.
     pub id: SettlementId,
     /// Receipt of the reservation.
     pub receipt: Receipt,
-    /// Real cost.
+    /// The actual cost.
     pub actual: u64,
-    /// Expiry of the reservation; `None` if the shard could not be asked for its clock.
+    /// Expiry of the reservation; `None` if the shard's clock was unavailable.
     pub expires: Option<ShardTime>,
-    /// The request that settles. Asked again, because an answer was lost, it is the same, and gets the same answer.
+    /// The id of the settling request. A retry after a lost response has the same id and gets the same result.
     pub request: u128,
-    /// Another part of the reservation has decided that this request settles it: this part follows, also after its end.
+    /// True if another part of the reservation has accepted this request. This part then settles even after its expiry.
     pub follows: bool,
-    /// The most units that it may charge beyond what was reserved. More is not refused here, and not charged.
+    /// Maximum units to charge beyond the reservation. Any excess is ignored, not rejected.
     pub max_debt: u64,
     /// Algorithm of the limit, if it is inline and the shard may not know it yet.
     pub inline: Option<Algorithm>,
 }
 
-/// A settlement that was done, as a shard remembers it.
+/// A shard's record of a completed settlement.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct SettlementRecord {
-    /// The request that did it.
+    /// The id of the settling request.
     pub request: u128,
-    /// The actual cost that the settlement named.
+    /// The actual cost that the settlement reported.
     pub actual: u64,
     /// Units returned and charged.
     pub settled: Settled,
@@ -152,12 +153,12 @@ pub struct SettlementRecord {
     pub(crate) until: ShardTime,
 }
 
-/// Time for which a settlement is remembered after the reservation's end, in nanoseconds: longer than a request is repeated, and than the clocks
-/// of two shards are apart, of which one decides and the other follows.
+/// How long a settlement record outlives its reservation, in nanoseconds. It exceeds the retry period of a request, and
+/// the clock skew between the deciding shard and a following one.
 const REMEMBERED_NS: i64 = 600_000_000_000;
 
-/// For how long a settlement is remembered of which the reservation's end is not known, in nanoseconds: a day, the longest that a client
-/// may ask for.
+/// The lifetime assumed for a reservation with an unknown expiry, in nanoseconds: a day, the maximum that a client can
+/// request.
 const REMEMBERED_WITHOUT_END_NS: i64 = 86_400_000_000_000;
 
 impl SettlementRecord {
@@ -168,7 +169,7 @@ impl SettlementRecord {
 }
 
 impl Settlement {
-    /// True if it comes after the reservation's end.
+    /// Returns whether the settlement must be rejected because the reservation has expired.
     pub(crate) fn is_late(&self, now: ShardTime) -> bool {
         !self.follows && self.expires.is_some_and(|expires| expires <= now)
     }
@@ -177,7 +178,7 @@ impl Settlement {
     pub(crate) fn record(&self, settled: Settled, now: ShardTime) -> SettlementRecord {
         let end = self.expires.unwrap_or_else(|| now.plus(REMEMBERED_WITHOUT_END_NS));
         let until = end.max(now).plus(REMEMBERED_NS);
-        debug_assert!(until >= now, "a settlement is remembered for a while");
+        debug_assert!(until >= now, "settlement record expires in the past");
         SettlementRecord { request: self.request, actual: self.actual, settled, until }
     }
 }

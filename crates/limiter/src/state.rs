@@ -1,4 +1,4 @@
-//! Replicated state of a shard.
+//! The replicated state of a shard, and how commands change it.
 
 mod command;
 mod limit_state;
@@ -13,12 +13,11 @@ pub(crate) use limit_state::{Allowance, KEPT_NS, LimitState};
 
 use crate::{Algorithm, BucketId, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table};
 
-/// About how many buckets of the largest limit, and of another one, each entry lets the state look at, to forget what no longer
-/// matters.
+/// Approximate number of buckets that each log entry sweeps for expired grants, in the largest limit and in one other.
 const SWEEP_KEYS: usize = 512;
 
-/// For how long after a takeover a leader that was cut off may still spend what was granted to it, in nanoseconds: the lease of
-/// `tollgate-node` under which a node counts by the limits, and what clocks may differ by in their rate.
+/// How long after a takeover a partitioned leader may still spend its grants, in nanoseconds. This is the metadata
+/// lease of `tollgate-node` plus a margin for clock drift.
 pub const DEPOSED_SPENDS_NS: i64 = 2_600_000_000;
 
 /// The replicated state of one shard.
@@ -26,9 +25,9 @@ pub const DEPOSED_SPENDS_NS: i64 = 2_600_000_000;
 pub struct State {
     /// The latest stamp.
     stamp: Stamp,
-    /// Counts takeovers and handovers; the present leadership's number.
+    /// The current leadership number. Each takeover and handover increments it.
     leadership: u64,
-    /// The first leadership whose receipts still count: all since then were handed over without a loss.
+    /// The earliest leadership whose receipts are still valid. Every leader change since was a handover.
     lossless_since: u64,
     /// The node that took over last; `None` before the first takeover.
     node: Option<u64>,
@@ -39,12 +38,12 @@ pub struct State {
     /// Refunds and resets handed over by the leadership `handed_by`, until its successor has adopted them.
     handed_by: u64,
     handed: Handed,
-    /// Up to when a leader may spend from any bucket of a paced limit.
+    /// The arrival time up to which a leader may spend from any bucket of a paced limit.
     horizon: ShardTime,
-    /// Version of the cluster's limits that `limits` is of.
+    /// The version of the cluster's limits that `limits` reflects.
     limits_version: u64,
     limits: BTreeMap<LimitId, LimitState>,
-    /// Settlements that were done, until they need not be remembered.
+    /// Records of completed settlements, retained until they expire.
     settled: Table<SettlementRecord>,
     /// The limit whose table is swept next.
     sweep_next: LimitId,
@@ -56,32 +55,32 @@ impl State {
         (self.leadership > 0).then_some(self.stamp)
     }
 
-    /// The present leadership's number.
+    /// Returns the current leadership number.
     pub fn leadership(&self) -> u64 {
         self.leadership
     }
 
-    /// Up to when a leader may spend from any bucket of a paced limit.
+    /// Returns the arrival time up to which a leader may spend from any bucket of a paced limit.
     pub fn horizon(&self) -> ShardTime {
         self.horizon
     }
 
-    /// Version of the cluster's limits that this shard counts by.
+    /// Returns the version of the cluster's limits that this shard enforces.
     pub fn limits_version(&self) -> u64 {
         self.limits_version
     }
 
-    /// Returns whether buckets still count as spent what an earlier leadership may have spent up to its horizon. Leaders
-    /// set the horizon `lead_ns` ahead.
+    /// Returns whether buckets still count an earlier leader's horizon as spent. Leaders set the horizon `lead_ns`
+    /// ahead.
     pub fn is_recovering(&self, now: ShardTime, lead_ns: i64) -> bool {
         let horizon = self.recovery_horizon(now, lead_ns);
 
-        // The first test spares an idle shard the walk over its limits.
+        // The first check lets an idle shard skip the scan of its limits.
         now < self.horizon.plus(lead_ns) && self.limits.values().any(|limit| limit.recovers(horizon, now))
     }
 
-    /// Returns whether a change to `shapes` would rescale what buckets count as spent only until the horizon of an earlier leadership
-    /// has passed: counted by a slower pace, those moments would become hours.
+    /// Returns whether a change to `shapes` would rescale the usage assumed from an earlier leader's horizon. A slower
+    /// pace could stretch those seconds of recovery to hours.
     pub fn would_prolong_recovery(&self, shapes: &[LimitSpec], now: ShardTime, lead_ns: i64) -> bool {
         let horizon = self.recovery_horizon(now, lead_ns);
         let is_prolonged = |shape: &LimitSpec| {
@@ -91,22 +90,23 @@ impl State {
         shapes.iter().any(is_prolonged)
     }
 
-    /// The latest horizon that an earlier leadership can have had: a handover takes the horizon back, but does not end a recovery.
+    /// Returns an upper bound on the horizons of earlier leaders. A handover lowers the horizon but does not end a
+    /// recovery.
     fn recovery_horizon(&self, now: ShardTime, lead_ns: i64) -> ShardTime {
         self.horizon.max(now.plus(lead_ns))
     }
 
-    /// True if receipts of a leadership still count: it is the present one, or all since were handed over without a loss.
+    /// Returns whether a leadership's receipts are valid: it is current, or every leader change since was a handover.
     pub(crate) fn honours(&self, leadership: u64) -> bool {
         (self.lossless_since..=self.leadership).contains(&leadership)
     }
 
-    /// Returns whether a deposed leader may still spend what was granted to it: then no bucket can be reset.
+    /// Returns whether a deposed leader may still spend its grants. No bucket may be reset during that time.
     pub fn has_deposed(&self, now: ShardTime) -> bool {
         self.deposed_ns(now) > 0
     }
 
-    /// Nanoseconds for which a deposed leader may still spend what was granted to it; 0 if none may.
+    /// Nanoseconds for which a deposed leader may still spend its grants; 0 if there is none.
     pub(crate) fn deposed_ns(&self, now: ShardTime) -> i64 {
         self.deposed.map_or(0, |deposed| (DEPOSED_SPENDS_NS - now.since(deposed)).max(0))
     }
@@ -116,17 +116,17 @@ impl State {
         &self.handed
     }
 
-    /// True if a settlement was done.
+    /// Returns whether the shard has a committed record of this settlement.
     pub fn is_settled(&self, id: SettlementId) -> bool {
         self.settlement(id).is_some()
     }
 
-    /// A settlement that was done; `None` when it was not, or is forgotten.
+    /// Returns a settlement's record, or `None` if it never committed or has been swept.
     pub fn settlement(&self, id: SettlementId) -> Option<SettlementRecord> {
         self.settled.get(id.key()).copied()
     }
 
-    /// The algorithm of a limit; `None` when the shard counts by no such limit.
+    /// Returns a limit's algorithm, or `None` if the shard has no such limit.
     pub fn algorithm(&self, id: LimitId) -> Option<Algorithm> {
         self.limit(id).map(|limit| limit.algorithm)
     }
@@ -137,28 +137,28 @@ impl State {
         algorithms.filter(|(id, algorithm)| !id.is_inline() && matches!(algorithm, Algorithm::FixedWindow(_, Some(_))))
     }
 
-    /// True if the shard counts a limit in this shape.
+    /// Returns whether the shard enforces this limit with exactly this algorithm.
     pub fn counts_by(&self, shape: &LimitSpec) -> bool {
         self.algorithm(shape.id) == Some(shape.algorithm)
     }
 
-    /// The limits of the shard that are not among `shapes`. Inline limits are in no such list.
+    /// Returns the shard's limits that are absent from `shapes`, excluding inline limits.
     pub(crate) fn missing_from(&self, shapes: &[LimitSpec]) -> Vec<LimitId> {
         let listed: BTreeSet<_> = shapes.iter().map(|shape| shape.id).collect();
         self.limits.keys().copied().filter(|id| !id.is_inline() && !listed.contains(id)).collect()
     }
 
-    /// Number of settlements that are remembered.
+    /// Number of settlement records.
     pub(crate) fn settlements(&self) -> usize {
         self.settled.len()
     }
 
-    /// Units left in a bucket by what is committed: all that was granted counts as spent. `None` when there is no such limit.
+    /// Returns a bucket's remaining units, counting all committed grants as spent. Returns `None` for an unknown limit.
     pub fn remaining(&self, bucket: BucketId, now: ShardTime) -> Option<u64> {
         self.limit(bucket.limit).map(|limit| limit.remaining(bucket.key, now))
     }
 
-    /// Units that a bucket of inline limits has spent by what is committed, whichever of them it was asked by. Looks at all inline limits.
+    /// Returns the committed usage of an inline bucket, regardless of its parameters. Scans all inline limits.
     pub fn spent_inline(&self, key: Key, now: ShardTime) -> u64 {
         let inline = self.limits.iter().filter(|(id, _)| id.is_inline());
         inline.map(|(_, limit)| limit.units_spent(key, now)).max().unwrap_or(0)
@@ -170,12 +170,12 @@ impl State {
         std::hint::black_box(self.limit(bucket.limit).map(|limit| limit.touch(bucket.key)));
     }
 
-    /// Buckets that hold a grant.
+    /// Number of buckets that hold a grant.
     pub fn granted_buckets(&self) -> usize {
         self.limits.values().map(LimitState::buckets).sum()
     }
 
-    /// Bytes that the grants of all buckets take.
+    /// Memory used by all grants, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         self.limits.values().map(LimitState::bytes).sum()
@@ -191,7 +191,7 @@ impl State {
 
     /// Applies the next command of the log.
     pub fn apply(&mut self, command: &Command) -> Applied {
-        // All but a takeover are void if another leadership has begun.
+        // Every command except a takeover is ignored if its leadership has ended.
         match command {
             Command::TakeOver { stamp, node } => self.take_over(*stamp, *node),
             Command::Grant { leadership, stamp, grants } => self.guarded(*leadership, *stamp, |state| {
@@ -204,7 +204,7 @@ impl State {
                 })
             }
             Command::Amend { leadership, .. } if *leadership != self.leadership => Applied::Stale,
-            // Without a sweep, which looks at every limit.
+            // Skip the sweep, which visits every limit.
             Command::Amend { stamp, version, shapes, removed, ceilings, .. } => {
                 self.advance(*stamp);
                 self.amend(*version, shapes, removed, ceilings)
@@ -218,7 +218,8 @@ impl State {
         self.advance(stamp);
         self.leadership += 1;
 
-        // A node that takes over from itself spends by the earlier leadership no more, so that has spent no further than buckets go by now.
+        // If a node succeeds itself, its earlier leadership has stopped spending. The current time then bounds that
+        // usage.
         let is_own = self.node == Some(node);
         let now = self.stamp.at;
         if !self.is_handed_over {
@@ -261,7 +262,7 @@ impl State {
         }
         self.advance(stamp);
         if self.handed_by != leadership {
-            // The successor has it in memory by now.
+            // The successor has already loaded the handover data.
             self.handed = Handed::default();
         }
         let applied = then(self);
@@ -270,28 +271,28 @@ impl State {
         applied
     }
 
-    /// Invariants of the state after every command.
+    /// Asserts the invariants that hold after every command.
     fn assert_consistent(&self) {
-        debug_assert!(self.lossless_since <= self.leadership, "receipts of a later leadership count");
-        debug_assert!(self.handed_by <= self.leadership, "a later leadership has handed over");
+        debug_assert!(self.lossless_since <= self.leadership, "lossless_since is a future leadership");
+        debug_assert!(self.handed_by <= self.leadership, "handed_by is a future leadership");
         debug_assert!(
             self.deposed.is_none_or(|deposed| deposed <= self.stamp.at),
-            "a leader is deposed only after the latest stamp"
+            "leader was deposed after the latest stamp"
         );
 
-        // The walk over all limits is not optimised away.
+        // The compiler would not remove this loop from release builds.
         if cfg!(debug_assertions) {
             self.limits.values().for_each(LimitState::assert_consistent);
         }
     }
 
     fn advance(&mut self, stamp: Stamp) {
-        // The shard's clock never goes back, whoever leads.
+        // The shard's clock never goes back, even across leaders.
         let at = stamp.at.max(self.stamp.at);
         self.stamp = Stamp { at, ..stamp };
     }
 
-    /// Makes grants, in the one order that all replicas keep.
+    /// Applies grants, in the same order on every replica.
     fn grant(&mut self, grants: &Grants) {
         if let Some(horizon) = grants.horizon {
             self.horizon = self.horizon.max(horizon);
@@ -302,7 +303,7 @@ impl State {
                 Some(algorithm) => {
                     self.limits.entry(*id).or_insert_with(|| LimitState::new(*algorithm));
                 }
-                // One that still holds anything is asked for again when it is idle.
+                // A limit that still has buckets stays. The leader retries the removal when it is idle.
                 None if self.limits.get(id).is_some_and(|limit| limit.buckets() == 0) => {
                     self.limits.remove(id);
                 }
@@ -336,13 +337,13 @@ impl State {
             self.with_limit(bucket.limit, |limit| limit.take_permit(bucket.key, *permit));
         }
 
-        // Settlements are remembered with the debts that they made.
+        // Settlements commit atomically with their debts.
         for (id, record) in grants.settled.iter().filter(|_| !Planted::SettledForgotten.is_made()) {
             self.settled.insert(id.key(), *record);
         }
 
         if !grants.handed.is_empty() {
-            // What an earlier leadership had handed over is gone by now, so the first part begins anew.
+            // Earlier handover data is already cleared, so the first part appends to empty lists.
             self.handed_by = self.leadership;
             self.handed.append(&grants.handed);
         }
@@ -352,7 +353,7 @@ impl State {
         }
     }
 
-    /// A grant for a limit that is gone meanwhile is void.
+    /// Runs `then` on a limit if it exists. Grants for deleted limits are ignored.
     fn with_limit(&mut self, id: LimitId, then: impl FnOnce(&mut LimitState)) {
         if let Some(limit) = self.limits.get_mut(&id) {
             then(limit);
@@ -376,7 +377,7 @@ impl State {
             self.limits.remove(id);
         }
 
-        // Ceilings of the leader cover what was spent beyond the horizon.
+        // The leader's ceilings cover the usage beyond the horizon.
         for (bucket, ceiling) in ceilings {
             self.with_limit(bucket.limit, |limit| limit.raise_ceiling(bucket.key, *ceiling));
         }
@@ -386,8 +387,8 @@ impl State {
         Applied::Reshaped(version)
     }
 
-    /// Forgets some of what no longer matters: of the limit with the most buckets, which fills the node's memory, and of the others
-    /// by turns.
+    /// Drops some expired records and grants. Sweeps the largest limit, which dominates memory use, and one more in
+    /// rotation.
     fn sweep(&mut self) {
         let now = self.stamp.at;
         self.settled.sweep(SWEEP_KEYS, |_, record| record.until <= now);
@@ -402,8 +403,8 @@ impl State {
         }
     }
 
-    /// Looks at about `keys` buckets of all limits, of each in proportion to how many it has: which of them hold what no longer matters
-    /// cannot be told from how large they are.
+    /// Sweeps about `keys` buckets, divided among all limits by size, because a limit of any size may hold the expired
+    /// grants.
     fn sweep_all(&mut self, keys: usize) {
         let (now, all) = (self.stamp.at, self.granted_buckets());
         for limit in self.limits.values_mut() {
@@ -419,15 +420,15 @@ impl State {
     }
 }
 
-/// The share of `keys` of a part of `all`, rounded up.
+/// Returns `keys * part / all`, rounded up.
 pub(crate) fn share_of(keys: usize, part: usize, all: usize) -> usize {
-    debug_assert!(part <= all, "a part of {part} is more than all of {all}");
+    debug_assert!(part <= all, "part {part} exceeds total {all}");
     keys.saturating_mul(part).div_ceil(all.max(1))
 }
 
-/// One of these, whichever comes first out of a hash map: a mistake that the simulation plants.
+/// Picks a limit in hash order. This is a planted bug for the simulation.
 #[cfg(feature = "planted")]
-#[expect(clippy::disallowed_types, reason = "the random order of a hash map is the mistake")]
+#[expect(clippy::disallowed_types, reason = "the random order of a hash map is the planted bug")]
 fn any_limit(ids: impl Iterator<Item = LimitId>) -> Option<LimitId> {
     ids.map(|id| id.0).collect::<std::collections::HashSet<_>>().into_iter().next().map(LimitId)
 }

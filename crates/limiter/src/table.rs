@@ -1,24 +1,24 @@
-//! A hash table for buckets: dense, and without a pause.
+//! A compact hash table for buckets that resizes incrementally to avoid long pauses.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Key;
 use crate::key::slot_at;
 
-/// Number of segments of a table. Each grows by itself, so that the longest pause is the copy of one segment: about
-/// 0.1 ms with ten million buckets on a node.
+/// Number of segments per table. Each grows independently, so the longest pause is the copy of one segment: about 0.1
+/// ms with ten million buckets on a node.
 const SEGMENTS: usize = 64;
 
-/// The fewest slots that a used segment has.
+/// Minimum number of slots in a non-empty segment.
 const MIN_SLOTS: usize = 8;
 
-/// A map from [`Key`] to `V`, of 64 segments with linear probing and no tombstones.
+/// A map from [`Key`] to `V`, in 64 segments with linear probing and no tombstones.
 ///
-/// The content of a table depends only on what was done to it, sweeps among it: never on how its slots came to lie. So two
-/// replicas stay equal when one of them was restored from a snapshot.
+/// The contents depend only on the sequence of operations, including sweeps, and never on the slot layout. Replicas
+/// therefore stay equal after one is restored from a snapshot.
 ///
-/// A segment grows by a quarter when it is 7/8 full and shrinks when it is under a quarter, so a slot costs 24 bytes for an
-/// 8-byte value and a bucket 27–35. Keys are hashes already and are not hashed again.
+/// A segment grows by a quarter when it is 7/8 full, and shrinks when it is less than a quarter full. With an 8-byte
+/// value, a slot costs 24 bytes and a bucket 27–35. Keys are already hashes and are not hashed again.
 #[derive(Clone, Debug)]
 pub struct Table<V> {
     /// Empty until the first insertion, then [`SEGMENTS`] long.
@@ -28,7 +28,7 @@ pub struct Table<V> {
     cursor: Cursor,
 }
 
-/// A place on the ring of all keys: segment after segment, and in each by position.
+/// A point on the ring of all keys, which is ordered by segment and then by position.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 struct Cursor {
     segment: u32,
@@ -48,12 +48,12 @@ impl<V> Default for Table<V> {
 }
 
 impl<V: Default> Table<V> {
-    /// Number of keys that it holds.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True if it holds none.
+    /// Returns whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -64,24 +64,24 @@ impl<V: Default> Table<V> {
         segment.find(key).map(|slot| &segment.slots[slot].1)
     }
 
-    /// The value of `key`, to change in place.
+    /// Returns a mutable reference to the value of `key`.
     pub fn get_mut(&mut self, key: Key) -> Option<&mut V> {
         let segment = self.segments.get_mut(key.segment(SEGMENTS))?;
         segment.find(key).map(|slot| &mut segment.slots[slot].1)
     }
 
-    /// Reads where `key` would lie, whatever is there, and nothing depends on what it reads: so a processor has many such reads
-    /// under way at once, which it cannot with searches.
+    /// Prefetches the slots where `key` would be. Unlike a lookup, it does not branch on their contents, so the CPU can
+    /// overlap many such reads.
     pub(crate) fn touch(&self, key: Key) -> u64 {
         let Some(Segment { slots, .. }) = self.segments.get(key.segment(SEGMENTS)) else { return 0 };
         let Some(last) = slots.len().checked_sub(1) else { return 0 };
         let home = key.slot(slots.len());
 
-        // A search goes two slots on, as a rule, and seldom beyond five: up to three lines of the cache.
+        // A lookup typically probes two more slots and rarely more than five, which spans up to three cache lines.
         [0, 2, 5].iter().fold(0, |read, ahead| read ^ slots[(home + ahead).min(last)].0.position())
     }
 
-    /// Sets the value of `key` and returns the one it had.
+    /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
         match self.get_mut(key) {
             Some(present) => Some(std::mem::replace(present, value)),
@@ -92,7 +92,7 @@ impl<V: Default> Table<V> {
         }
     }
 
-    /// The value of `key`, after inserting what `initial` gives where there was none.
+    /// Returns the value of `key`, first inserting the result of `initial` if the key is absent.
     pub fn get_or_insert_with(&mut self, key: Key, initial: impl FnOnce() -> V) -> &mut V {
         if self.get(key).is_none() {
             self.insert_new(key, initial());
@@ -106,25 +106,27 @@ impl<V: Default> Table<V> {
         let slot = segment.find(key)?;
         let value = segment.take(slot);
         segment.shrink_if_sparse();
-        debug_assert!(self.len > 0, "a table with a key has a length");
+        debug_assert!(self.len > 0, "table has a key but its length is zero");
         self.len -= 1;
         Some(value)
     }
 
-    /// All keys and values, in an order that depends only on what was done to the table.
+    /// Iterates over all keys and values. The order depends only on the table's history of operations.
     pub fn iter(&self) -> impl Iterator<Item = (Key, &V)> {
         let slots = self.segments.iter().flat_map(|segment| &segment.slots);
         slots.filter(|(key, _)| *key != Key::VACANT).map(|(key, value)| (*key, value))
     }
 
-    /// All keys and values, to change in place.
+    /// Iterates over all keys with mutable references to their values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (Key, &mut V)> {
         let slots = self.segments.iter_mut().flat_map(|segment| &mut segment.slots);
         slots.filter(|(key, _)| *key != Key::VACANT).map(|(key, value)| (*key, value))
     }
 
-    /// Looks at about `keys` keys, from where the last sweep ended, and removes those that `forget` says. Returns how many it
-    /// removed. How many it looks at depends on how the keys are spread; it goes round all keys at most once.
+    /// Visits about `keys` keys, resuming after the last sweep, and removes those for which `forget` returns true.
+    /// Returns the number removed.
+    ///
+    /// The number visited depends on the key distribution, but no key is visited twice.
     pub fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, &mut V) -> bool) -> usize {
         let before = self.len;
         let mut left = keys;
@@ -134,7 +136,7 @@ impl<V: Default> Table<V> {
             let segment = &mut self.segments[index as usize];
             let last = first.saturating_add(arc_of(left, segment.used));
 
-            // The cursor goes on where it stopped, so that each key has its turn.
+            // The cursor resumes where it stopped, so every key is eventually visited.
             let (seen, removed) = segment.sweep(first, last, &mut forget);
             left = left.saturating_sub(seen);
             self.len -= removed;
@@ -149,7 +151,7 @@ impl<V: Default> Table<V> {
         before - self.len
     }
 
-    /// Mean bytes of slots for each key of a table that grows.
+    /// Average bytes of slots per key in a growing table.
     pub(crate) const BYTES_PER_KEY: usize = size_of::<(Key, V)>() * 9 / 7;
 
     /// Estimates the sum of `measure` over all values. Keys are hashes, so the first ones are a random sample.
@@ -159,7 +161,7 @@ impl<V: Default> Table<V> {
         sampled.saturating_mul(self.len) / self.len.clamp(1, SAMPLE)
     }
 
-    /// Bytes that the slots take.
+    /// Memory used by the slots, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         let slots: usize = self.segments.iter().map(|segment| segment.slots.capacity()).sum();
@@ -182,7 +184,7 @@ fn arc_of(keys: usize, used: usize) -> u64 {
     if keys >= used { u64::MAX } else { u64::MAX / used as u64 * keys as u64 }
 }
 
-/// Two tables are equal when they hold the same; how they came to it does not matter.
+/// Tables are equal if they have the same keys and values, regardless of layout.
 impl<V: Default + PartialEq> PartialEq for Table<V> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().all(|(key, value)| other.get(key) == Some(value))
@@ -199,7 +201,7 @@ impl<V: Default + Serialize> Serialize for Table<V> {
     }
 }
 
-/// The keys and values of a table, as a sequence: in each segment by key, so that equal tables give equal bytes.
+/// Serializes a table's entries sorted by key within each segment, so that equal tables produce equal bytes.
 struct Entries<'a, V>(&'a Table<V>);
 
 impl<V: Default + Serialize> Serialize for Entries<'_, V> {
@@ -219,12 +221,12 @@ impl<'de, V: Default + Deserialize<'de>> Deserialize<'de> for Table<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (cursor, entries) = <(Cursor, Vec<(Key, V)>)>::deserialize(deserializer)?;
         if cursor.segment as usize >= SEGMENTS {
-            return Err(serde::de::Error::custom("a table has no such segment"));
+            return Err(serde::de::Error::custom("bucket table cursor is out of range"));
         }
         let mut table = Self { cursor, ..Self::default() };
         for (key, value) in entries {
             if key == Key::VACANT {
-                return Err(serde::de::Error::custom("a table cannot hold the vacant key"));
+                return Err(serde::de::Error::custom("bucket table contains the reserved vacant key"));
             }
             table.insert(key, value);
         }
@@ -232,10 +234,10 @@ impl<'de, V: Default + Deserialize<'de>> Deserialize<'de> for Table<V> {
     }
 }
 
-/// Number of slots that a full segment of `slots` gets.
+/// Returns the new size of a full segment with `slots` slots.
 ///
-/// Segments fill alike, so they would all grow at once, and what they leave would be of use to none. From 256 slots on each
-/// has sizes of its own, and takes what another has just left.
+/// Segments fill evenly. With equal sizes, they would all grow together and none could reuse the freed memory. From 256
+/// slots on, their sizes are staggered so that a segment can reuse a block that another has just freed.
 fn grown(slots: usize, index: usize) -> usize {
     const APART_FROM: usize = 4 * SEGMENTS;
     let grown = (slots * 5 / 4).max(MIN_SLOTS);
@@ -293,7 +295,7 @@ impl<V: Default> Segment<V> {
         let taken = std::mem::take(&mut self.slots[slot]).1;
         self.used -= 1;
 
-        // Whatever probed past the gap moves into it, if that is not before its home slot.
+        // Shift later keys back into the gap, unless that would put them before their home slot.
         let mut gap = slot;
         let mut next = self.after(slot);
         while self.slots[next].0 != Key::VACANT {
@@ -309,8 +311,8 @@ impl<V: Default> Segment<V> {
         taken
     }
 
-    /// Shows `forget` every key with a position from `first` to `last` and removes those that it says. Returns how many
-    /// there were, and how many it removed.
+    /// Removes the keys at positions `first..=last` for which `forget` returns true. Returns the numbers visited and
+    /// removed.
     fn sweep(&mut self, first: u64, last: u64, forget: &mut impl FnMut(Key, &mut V) -> bool) -> (usize, usize) {
         let mut seen = 0;
         let due = self.due(first, last, &mut |key, value| {
@@ -332,14 +334,14 @@ impl<V: Default> Segment<V> {
         (seen, due.len())
     }
 
-    /// The keys with a position from `first` to `last` that `forget` says. They lie between the home slots of the two, or
-    /// behind the latter as far as the next vacant slot.
+    /// Returns the keys at positions `first..=last` for which `forget` returns true. They lie between the home slot of
+    /// `first` and the first vacant slot at or after the home slot of `last`.
     fn due(&mut self, first: u64, last: u64, forget: &mut impl FnMut(Key, &mut V) -> bool) -> Vec<Key> {
         let slots = self.slots.len();
         let (from, to) = (slot_at(first, slots), slot_at(last, slots));
         let mut due = Vec::new();
 
-        // Linear probing: a key lies at its home slot, or behind it without a gap.
+        // With linear probing, no vacant slot separates a key from its home slot.
         for place in from..from + slots {
             let (key, value) = &mut self.slots[if place < slots { place } else { place - slots }];
             if *key == Key::VACANT {
@@ -375,7 +377,7 @@ impl<V: Default> Segment<V> {
         if slot + 1 == self.slots.len() { 0 } else { slot + 1 }
     }
 
-    /// Steps from `from` forward to `to`, around the end.
+    /// Returns the forward distance between two slots, wrapping around.
     fn distance(&self, from: usize, to: usize) -> usize {
         if to >= from { to - from } else { to + self.slots.len() - from }
     }

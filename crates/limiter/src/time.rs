@@ -1,4 +1,4 @@
-//! The time in which decisions are made.
+//! Instants on a shard's clock, which all decisions use.
 
 use std::fmt;
 
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 pub struct ShardTime(i64);
 
 impl ShardTime {
-    /// The earliest instant; no bucket has ever been spent then.
+    /// The earliest instant, which precedes all usage.
     pub const MIN: Self = Self(i64::MIN);
-    /// The latest instant: a right up to here is a right without bound.
+    /// The latest instant. A grant up to this instant is unbounded.
     pub const MAX: Self = Self(i64::MAX);
 
     /// The instant `nanos` nanoseconds after the Unix epoch.
@@ -33,7 +33,7 @@ impl ShardTime {
         Self(self.0.saturating_add(span_ns))
     }
 
-    /// Nanoseconds from `earlier` to here; negative when `earlier` is later.
+    /// Nanoseconds from `earlier` to this instant; negative if `earlier` is later.
     pub const fn since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,4 +1,4 @@
-//! Counting windows: sliding, fixed, calendar.
+//! Quotas, time slices and usage counters for sliding, fixed and calendar windows.
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -6,26 +6,26 @@ use smallvec::SmallVec;
 use crate::gcra::MAX_SPAN_NS;
 use crate::{Algorithm, Calendar, LimitError, ShardTime};
 
-/// Into how many slices a sliding window is cut. The price is at most 1/32 of the window's length, by which units may be
-/// counted too long; never too short.
+/// Number of slices in a sliding window. A unit can count for up to 1/32 of the window too long, but never expires
+/// early.
 const SLICES: i64 = 32;
 
-/// Units in each window of some length.
+/// A number of units per window, and the window's length.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Quota {
     units: u64,
     window_ns: i64,
 }
 
-/// The most units of a window, and the most permits of a limit: the largest number up to which JSON can express every integer (RFC 8259,
-/// section 6). Sums of what is spent stay far from where they would overflow.
+/// Maximum units per window, and maximum permits per limit. JSON represents every integer up to this value exactly (RFC
+/// 8259, section 6), and sums of usage stay far from overflow.
 pub const MAX_UNITS: u64 = 1 << 53;
 
 impl Quota {
-    /// `units` in each window of `window_ns` nanoseconds.
+    /// Creates a quota of `units` per window of `window_ns` nanoseconds.
     ///
     /// # Errors
-    /// No units, more than [`MAX_UNITS`], or a window that is not between 1 ns and 100 years.
+    /// Returns an error if `units` is 0 or exceeds [`MAX_UNITS`], or if the window is not between 1 ns and 100 years.
     pub fn new(units: u64, window_ns: i64) -> Result<Self, LimitError> {
         if units == 0 {
             return Err(LimitError::new("rate", "must be at least 1"));
@@ -39,7 +39,7 @@ impl Quota {
         Ok(Self { units, window_ns })
     }
 
-    /// The most units in a window; at least 1.
+    /// Maximum units per window; at least 1.
     pub fn units(self) -> u64 {
         self.units
     }
@@ -80,7 +80,7 @@ impl WindowRule {
         }
     }
 
-    /// The slice that holds `at`.
+    /// Returns the slice that contains `at`.
     pub(crate) fn slice(self, at: ShardTime) -> Slice {
         let slice = match self {
             Self::Sliding(quota) => aligned(at, (quota.window_ns / SLICES).max(1)),
@@ -91,17 +91,18 @@ impl WindowRule {
             }
         };
 
-        // Where the clock ends, so does the last slice.
+        // The last slice is truncated at the end of the clock's range.
         debug_assert!((slice.start..=slice.end).contains(&at), "{slice:?} does not hold {at}");
         slice
     }
 
-    /// The latest instant at which units may be used that are taken at `now` and wanted for `usable_ns`: they count in the slice that is now.
+    /// Returns the last instant at which units taken at `now` are usable: `usable_ns` later, but within the current
+    /// slice, where they count.
     pub(crate) fn last_use(self, now: ShardTime, usable_ns: i64) -> ShardTime {
         now.plus(usable_ns).min(self.slice(now).end.plus(-1)).max(now)
     }
 
-    /// Until when units that were last spent at `last`, in a slice that ends at `end`, count.
+    /// Returns when a slice's units stop counting, given its `last` use and its `end`.
     pub(crate) fn counts_until(self, last: ShardTime, end: ShardTime) -> ShardTime {
         match self {
             Self::Sliding(quota) => last.plus(quota.window_ns),
@@ -109,12 +110,12 @@ impl WindowRule {
         }
     }
 
-    /// Until when units granted for a slice that ends at `end` may count.
+    /// Returns the latest time at which a grant stops counting, for a slice that ends at `end`.
     pub(crate) fn grant_counts_until(self, end: ShardTime) -> ShardTime {
         self.counts_until(end.plus(-1), end)
     }
 
-    /// True if both cut time alike, so that what is counted under one is counted rightly under the other.
+    /// Returns whether both rules have the same slice boundaries, so that usage carries over unchanged.
     pub(crate) fn cuts_like(self, other: Self) -> bool {
         match (self, other) {
             (Self::Sliding(left), Self::Sliding(right)) => left.window_ns == right.window_ns,
@@ -152,13 +153,13 @@ pub(crate) struct WindowUse {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct SliceUse {
     start: ShardTime,
-    /// All its units count for as long as the one that was spent last.
+    /// When the slice's most recent unit expires. All its units count until then.
     until: ShardTime,
     units: u64,
 }
 
 impl WindowUse {
-    /// Units to take as spent when only the grants are known: all of them, as late as could be.
+    /// Returns the worst-case usage for these grants: all units, spent at the latest possible time.
     pub(crate) fn from_grants(rule: WindowRule, grants: &[SliceGrant]) -> Self {
         let taken = |grant: &SliceGrant| SliceUse {
             start: grant.start,
@@ -168,20 +169,20 @@ impl WindowUse {
         Self { slices: grants.iter().filter(|grant| grant.units > 0).map(taken).collect() }
     }
 
-    /// The same use where time is cut by `new` from `changed` on: what counted then counts in the slice that holds the change, as if it
-    /// had been spent at that moment.
+    /// Converts the usage to the boundaries of `new`. Units that still count at `changed` are treated as spent at that
+    /// instant.
     pub(crate) fn rehomed(mut self, new: WindowRule, changed: ShardTime) -> Self {
         self.prune(changed);
         let mut rehomed = Self::default();
         if !self.is_empty() {
             rehomed.spend(new, self.units(), changed);
         }
-        debug_assert!(rehomed.slices.len() <= 1, "all of it counts in the slice that holds the change");
+        debug_assert!(rehomed.slices.len() <= 1, "rehomed usage spans several slices");
         rehomed
     }
 
-    /// The same use under another rule, from `now` on. In a sliding window each unit has the same part of its time left as before, so that changing
-    /// back and forth does not keep it for longer.
+    /// Converts the usage to another rule at `now`. Between sliding windows, each unit keeps the same fraction of its
+    /// lifetime, so switching back and forth does not prolong it.
     pub(crate) fn carried(self, old: WindowRule, new: WindowRule, now: ShardTime) -> Self {
         let (WindowRule::Sliding(before), WindowRule::Sliding(after)) = (old, new) else {
             return self.rehomed(new, now);
@@ -202,12 +203,12 @@ impl WindowUse {
         (is_same && used.until <= rule.grant_counts_until(grant.end)).then_some(used.until)
     }
 
-    /// Lets nothing count beyond `end`.
+    /// Caps the expiry of all units at `end`.
     pub(crate) fn end_by(&mut self, end: ShardTime) {
         self.slices.iter_mut().for_each(|slice| slice.until = slice.until.min(end));
     }
 
-    /// Forgets the slices that no longer count.
+    /// Drops expired slices.
     pub(crate) fn prune(&mut self, now: ShardTime) {
         self.slices.retain(|slice| slice.until > now);
     }
@@ -231,9 +232,9 @@ impl WindowUse {
         self.slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)
     }
 
-    /// Nanoseconds until `units` more fit; 0 when they fit now. Expects a pruned use.
+    /// Nanoseconds until `units` more fit; 0 if they fit now. Call `prune` first.
     pub(crate) fn wait_ns(&self, rule: WindowRule, units: u64, now: ShardTime) -> i64 {
-        // Slices leave the window one after the other, until enough units have left with them.
+        // Expire slices in order until enough units are free.
         let mut excess = self.units().saturating_add(units).saturating_sub(rule.quota().units);
         if excess == 0 {
             return 0;
@@ -252,11 +253,11 @@ impl WindowUse {
             excess = excess.saturating_sub(units);
         }
 
-        debug_assert!(wait_ns >= 0, "units leave a window in the future");
+        debug_assert!(wait_ns >= 0, "negative wait time");
         wait_ns
     }
 
-    /// Nanoseconds until nothing counts any more.
+    /// Nanoseconds until all usage has expired.
     pub(crate) fn reset_ns(&self, now: ShardTime) -> i64 {
         let ends = self.slices.iter().map(|slice| slice.until.since(now));
         ends.max().unwrap_or(0).max(0)
@@ -264,7 +265,7 @@ impl WindowUse {
 
     /// Spends `units` at `now`.
     pub(crate) fn spend(&mut self, rule: WindowRule, units: u64, now: ShardTime) {
-        debug_assert!(units > 0, "nothing is spent of a window");
+        debug_assert!(units > 0, "cannot spend zero units");
         let Slice { start, end } = rule.slice(now);
         let until = rule.counts_until(now, end);
         match self.slices.iter_mut().find(|slice| slice.start == start) {
@@ -276,19 +277,18 @@ impl WindowUse {
         }
     }
 
-    /// Gives back `units` that were spent in the slice that begins at `start`, if it still counts at `now`. Returns how many that
-    /// were.
+    /// Refunds up to `units` to the slice that begins at `start`, unless it has expired. Returns the number refunded.
     pub(crate) fn give_back(&mut self, start: ShardTime, units: u64, now: ShardTime) -> u64 {
         self.prune(now);
         let Some(slice) = self.slices.iter_mut().find(|slice| slice.start == start) else { return 0 };
         let back = units.min(slice.units);
         slice.units -= back;
         self.slices.retain(|slice| slice.units > 0);
-        debug_assert!(back <= units, "{back} of {units} units came back");
+        debug_assert!(back <= units, "refunded {back} of {units} units");
         back
     }
 
-    /// Spent units, slice by slice, as grants that leave nothing over.
+    /// Returns one grant per slice, equal to its exact usage.
     pub(crate) fn as_grants(&self, rule: WindowRule) -> impl Iterator<Item = SliceGrant> {
         self.slices.iter().map(move |&SliceUse { start, until, units }| match rule {
             WindowRule::Sliding(_) => SliceGrant { start, end: rule.slice(start).end, units },
@@ -296,7 +296,7 @@ impl WindowUse {
         })
     }
 
-    /// Bytes that it takes outside its table.
+    /// Heap bytes used outside the table.
     pub(crate) fn heap_bytes(&self) -> usize {
         if self.slices.spilled() { self.slices.capacity() * size_of::<SliceUse>() } else { 0 }
     }

@@ -14,20 +14,20 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Zone(u16);
 
-/// A zone's name, and its rules once somebody has asked for them.
+/// A zone's name and its lazily loaded rules.
 struct Entry {
     name: String,
     rules: OnceLock<TimeZone>,
 }
 
 impl Zone {
-    /// The zone called `name`, such as `Europe/Berlin`, whatever the case of its letters; `None` when there is none.
+    /// Looks up a zone by its case-insensitive name, such as `Europe/Berlin`.
     pub fn new(name: &str) -> Option<Self> {
         let index = zones().iter().position(|zone| zone.name.eq_ignore_ascii_case(name))?;
         u16::try_from(index).ok().map(Self)
     }
 
-    /// Its name in the database.
+    /// Returns the zone's IANA name.
     pub fn name(self) -> &'static str {
         zones().get(usize::from(self.0)).map_or("UTC", |zone| &zone.name)
     }
@@ -38,8 +38,8 @@ impl Zone {
         zone.rules.get_or_init(|| TimeZoneDatabase::bundled().get(&zone.name).unwrap_or(TimeZone::UTC)).clone()
     }
 
-    /// The first instant of a day here, in nanoseconds since the Unix epoch: midnight, or the end of the gap where a clock that is set
-    /// forward skips it. `None` at the ends of the calendar.
+    /// Returns the start of a day in this zone, in nanoseconds since the Unix epoch. If a clock change skips midnight,
+    /// the day starts after the gap. Returns `None` outside the supported date range.
     pub(crate) fn start_of_day_ns(self, day: Date) -> Option<i64> {
         let start = day.to_zoned(self.rules()).ok()?;
         i64::try_from(start.timestamp().as_nanosecond()).ok()
@@ -71,7 +71,7 @@ impl Serialize for Zone {
 impl<'de> Deserialize<'de> for Zone {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let name = String::deserialize(deserializer)?;
-        Self::new(&name).ok_or_else(|| D::Error::custom(format!("no time zone is called {name:?}")))
+        Self::new(&name).ok_or_else(|| D::Error::custom(format!("unknown time zone {name:?}")))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Entries of a limit's `by`, and the label `ip`, whose values have many spellings.
+//! Parses the entries of a limit's `by`, and normalises the addresses in the `ip` label.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,7 +15,7 @@ pub struct Grouping<'a> {
 }
 
 impl<'a> Grouping<'a> {
-    /// Reads an entry of `by`.
+    /// Parses an entry of `by`.
     #[inline]
     pub fn new(entry: &'a str) -> Self {
         match entry.strip_prefix("ip/").and_then(|bits| bits.parse().ok()) {
@@ -24,15 +24,16 @@ impl<'a> Grouping<'a> {
         }
     }
 
-    /// The value by which a request with these labels is counted.
+    /// Returns the normalised label value that goes into the bucket key.
     pub fn value<'v>(self, label: impl Fn(&str) -> Option<&'v str>) -> Option<Cow<'v, str>> {
         label(self.label).map(|value| self.normalised(value))
     }
 
-    /// An address in the form of RFC 5952, with IPv4-mapped ones as IPv4 and the bits after the prefix cleared. Other values stay as they are.
+    /// Formats an address per RFC 5952, converts IPv4-mapped addresses to IPv4, and clears the bits after the prefix.
+    /// Other values are unchanged.
     #[inline]
     pub fn normalised(self, value: &str) -> Cow<'_, str> {
-        // A whole IPv4 address has one spelling.
+        // An unmasked IPv4 address is already canonical.
         if self.label != IP_LABEL || (self.prefix_bits >= Ipv4Addr::BITS && !value.contains(':')) {
             return value.into();
         }

@@ -12,17 +12,17 @@ use crate::labels::Grouping;
 pub struct Selector {
     /// The label's name.
     pub label: String,
-    /// The label's value must fit one of these.
+    /// The label's value must match one of these patterns.
     pub any_of: Patterns,
 }
 
 impl Selector {
-    /// Returns whether values are compared only as they are written, which addresses are not.
+    /// Returns whether values are compared without normalisation, which is true except for addresses.
     pub(crate) fn is_verbatim(&self) -> bool {
         Grouping::new(&self.label).label != IP_LABEL
     }
 
-    /// True if a request can have this value of the label.
+    /// Returns whether a label value satisfies this selector.
     pub fn takes(&self, value: &str) -> bool {
         let fits = |value: &str| self.any_of.matches(value);
         fits(value)
@@ -30,22 +30,22 @@ impl Selector {
     }
 }
 
-/// A value with `*` for any run of characters.
+/// A pattern for label values, in which `*` matches any sequence of characters.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Pattern(String);
 
 impl Pattern {
-    /// The pattern as it is written in a limit's document.
+    /// Creates a pattern from its text in a limit document.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// As it was written.
+    /// Returns the pattern's text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// True if `value` fits, in time linear in its length for each `*`.
+    /// Returns whether `value` matches. Each `*` takes time linear in the length of `value`.
     pub fn matches(&self, value: &str) -> bool {
         let mut parts = self.0.split('*');
         let first = parts.next().unwrap_or("");
@@ -64,14 +64,14 @@ impl Pattern {
 #[serde(from = "Vec<Pattern>", into = "Vec<Pattern>")]
 pub struct Patterns {
     written: Vec<Pattern>,
-    /// Places in `written` of the patterns without a `*`, ordered by their text.
+    /// Indices in `written` of the patterns without a `*`, sorted by text.
     literal: Vec<usize>,
-    /// Places of the others.
+    /// Indices in `written` of the patterns with a `*`.
     wildcard: Vec<usize>,
 }
 
 impl Patterns {
-    /// The patterns as they were written.
+    /// Iterates over the patterns in their original order.
     pub fn iter(&self) -> impl Iterator<Item = &Pattern> {
         self.written.iter()
     }

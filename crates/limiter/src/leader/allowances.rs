@@ -1,11 +1,11 @@
 //! Allowances: under load, any bucket of a limit may spend a few units first and commit them afterwards.
 //!
-//! The next leader counts an open allowance as spent in every bucket. So a leader opens one only while many buckets of the
-//! limit need commits, and closes it when that ends, before the limits change, and at a handover. Every entry carries all
-//! usage that is not committed yet, so the entry that closes an allowance leaves nothing behind.
+//! The next leader counts an open allowance as spent in every bucket. A leader therefore opens one only while many
+//! buckets of the limit need commits. It closes the allowance when the load ends, before a limit change, and at a
+//! handover. Every log entry carries all uncommitted usage, so closing an allowance loses none.
 //!
-//! Inline limits get none: a new leader must know under which figures a bucket has spent. Under load they get a horizon
-//! for their known buckets, if they refill fast enough for one.
+//! Inline limits get no allowance, because a new leader must know the parameters under which a bucket has spent. Under
+//! load, they get a horizon for their known buckets if they refill fast enough.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,12 @@ use crate::state::{Allowance, Grants, LimitState, State};
 use crate::time::ShardTime;
 use crate::window::WindowRule;
 
-/// A limit is busy once so many requests in a tick have needed a commit, each for another bucket than the last.
-/// It stays busy until a tick has fewer than a quarter of that.
+/// A limit becomes busy when this many requests in a tick need a commit. Consecutive requests for one bucket count
+/// once. It stays busy until a tick has fewer than a quarter of that.
 const BUSY_REQUESTS: u64 = 32;
 
-/// An allowance holds at most so many requests of average cost. A bucket that spends more between two entries has its own grants.
+/// Maximum size of an allowance, in requests of average cost. A bucket that spends more between two log entries gets
+/// its own grants.
 const MAX_REQUESTS: u64 = 16;
 
 /// Units that a slow token bucket of a busy limit keeps granted, if it has no allowance.
@@ -32,16 +33,16 @@ const TOP_UP_UNITS: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Allowances {
     loads: BTreeMap<LimitId, Load>,
-    /// The version of the limits that all loads have their terms from.
+    /// The version of the limits from which all loads took their settings.
     version: Option<u64>,
     is_permitted: bool,
 }
 
 #[derive(Debug, Default)]
 struct Load {
-    /// The most units of an allowance.
+    /// Maximum size of an allowance, in units.
     max_units: u64,
-    /// Its buckets get no more granted than those of an idle limit.
+    /// True for `max_loss: 0`: load does not enlarge the limit's grants.
     is_strict: bool,
     /// Requests and their units in this tick.
     requests: u64,
@@ -53,7 +54,7 @@ struct Load {
     proposed: Option<Allowance>,
 }
 
-/// Bounds on what a bucket is granted beyond its need.
+/// Bounds on the spare units in a bucket's grant.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Headroom {
     pub(super) least: u64,
@@ -61,7 +62,7 @@ pub(super) struct Headroom {
 }
 
 impl Allowances {
-    /// Notes a request that needs a commit, now or later.
+    /// Records a request that needs a commit, now or later.
     pub(super) fn note(&mut self, bucket: BucketId, cost: u64) {
         let load = self.loads.entry(bucket.limit).or_insert_with(|| {
             self.version = None;
@@ -82,7 +83,7 @@ impl Allowances {
     pub(super) fn headroom(&self, limit: LimitId, algorithm: &Algorithm, horizon_lead_ns: i64) -> Headroom {
         let (load, capacity) = (self.loads.get(&limit), algorithm.capacity());
 
-        // Grants and allowance together cost a bucket at most a tenth.
+        // In a failover, grants and allowance together cost a bucket at most a tenth of its capacity.
         let most = (capacity / 10).max(1).saturating_sub(load.map_or(0, |load| load.max_units));
         let is_topped_up = self.is_permitted
             && load.is_some_and(|load| load.is_busy && !load.is_strict && load.open.is_none())
@@ -101,7 +102,7 @@ impl Allowances {
         }
     }
 
-    /// Has the next entry close all allowances. Returns whether any is open.
+    /// Schedules all allowances to close in the next log entry. Returns whether any is open.
     pub(super) fn suspend(&mut self) -> bool {
         self.is_permitted = false;
         self.is_closing_due()
@@ -137,7 +138,8 @@ impl Allowances {
         }
     }
 
-    /// Adds the horizons of busy inline limits that are half used. While memory is short, it drops those that have passed.
+    /// Renews the horizons of busy inline limits once half has elapsed. Under memory pressure, drops expired ones
+    /// instead.
     pub(super) fn propose_horizons(&self, grants: &mut Grants, state: &State, now: ShardTime, options: &LeaderOptions) {
         let lead_ns = options.horizon_lead_ns;
         if options.budget.is_rationed() {
@@ -160,7 +162,7 @@ impl Allowances {
 impl Load {
     /// The allowance for this load, which is never less than the open one.
     fn wanted(&self, granted: &LimitState, leadership: u64, now: ShardTime, lead_ns: i64) -> Option<Allowance> {
-        // Failovers in a row must not use up a quota.
+        // Repeated failovers must not exhaust a quota.
         let affordable = (granted.algorithm.capacity() / 10).saturating_sub(granted.lost_units(leadership, now));
         let useful = (self.units / self.requests.max(1)).saturating_mul(MAX_REQUESTS);
         let units = self.max_units.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
@@ -175,10 +177,11 @@ impl Load {
     }
 }
 
-/// The largest allowance of a limit. Half of the tenth that a failover may cost is kept for the grants of hot buckets.
+/// Returns a limit's maximum allowance. A failover may cost a tenth of the capacity, half of which is reserved for the
+/// grants of hot buckets.
 fn max_units(limit: &Limit, horizon_lead_ns: i64) -> u64 {
     let is_useful = match limit.algorithm {
-        // The horizon covers more than a tenth of a faster one.
+        // In a faster bucket, the horizon already covers more than a tenth of the burst.
         Algorithm::TokenBucket(pace) => pace.tolerance_ns() / 10 >= horizon_lead_ns,
         Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => true,
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,

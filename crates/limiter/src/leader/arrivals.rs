@@ -1,12 +1,12 @@
-//! Arrivals of the buckets of one paced limit.
+//! Stores the GCRA arrival times of one paced limit's buckets.
 
 use crate::gcra::{Rounding, Ticks};
 use crate::{Key, Pace, ShardTime, Table};
 
-/// The exact arrival of each bucket that has an entry.
+/// The exact arrival time of each bucket in the leader's memory.
 ///
-/// An arrival is kept as the whole nanosecond at or after it, and what it is earlier than that, in ticks, in a table of its own.
-/// A pace whose interval is whole nanoseconds, as nearly all are, has nothing in that second table, so a bucket costs 24 bytes.
+/// One table stores the time rounded up to a nanosecond, and another the rounding difference in ticks. Nearly all paces
+/// have an interval of whole nanoseconds. Their second table is empty, so a bucket costs 24 bytes.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     whole: Table<ShardTime>,
@@ -14,25 +14,25 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// The bucket's arrival; `None` when it has no entry.
+    /// Returns the bucket's arrival time, or `None` if it is not in memory.
     pub(super) fn get(&self, pace: Pace, key: Key) -> Option<Ticks> {
         self.whole.get(key).map(|whole| self.exact(pace, key, *whole))
     }
 
-    /// The whole nanosecond at or after the bucket's arrival.
+    /// Returns the bucket's arrival time, rounded up to a nanosecond.
     pub(super) fn rounded_up(&self, key: Key) -> Option<ShardTime> {
         self.whole.get(key).copied()
     }
 
-    /// Sets the bucket's arrival.
+    /// Sets the bucket's arrival time.
     pub(super) fn set(&mut self, pace: Pace, key: Key, arrival: Ticks) {
         let whole = pace.at(arrival);
 
-        // Where the clock ends, an arrival beyond it is kept as its end.
+        // An arrival time beyond the clock's range saturates.
         let earlier = (pace.ticks(whole) - arrival).max(0);
         debug_assert!(earlier < 1 << 32, "{arrival} is more than a nanosecond before {whole}");
 
-        // The part of a nanosecond stands in a table of its own, which most limits never need.
+        // The sub-nanosecond part goes in a separate table, which most limits never need.
         self.whole.insert(key, whole);
         if earlier > 0 {
             self.earlier.insert(key, earlier as u32);
@@ -41,7 +41,7 @@ impl Arrivals {
         }
     }
 
-    /// Replaces the arrival of a bucket that has an entry by what `next` makes of it, and returns that.
+    /// Applies `next` to the arrival time of a bucket in memory, and returns the new value.
     #[inline]
     pub(super) fn update(&mut self, pace: Pace, key: Key, next: impl FnOnce(Ticks) -> Option<Ticks>) -> Option<Ticks> {
         let whole = self.whole.get_mut(key)?;
@@ -58,19 +58,19 @@ impl Arrivals {
         Some(after)
     }
 
-    /// True if the bucket's arrival is a whole nanosecond, so that nothing is lost where only those are kept.
+    /// Returns whether an arrival time converts to whole nanoseconds without loss.
     #[inline]
     pub(super) fn is_whole(pace: Pace, arrival: Ticks) -> bool {
         pace.ticks(pace.at(arrival)) == arrival
     }
 
-    /// Forgets the bucket.
+    /// Removes the bucket.
     pub(super) fn remove(&mut self, key: Key) {
         self.whole.remove(key);
         self.earlier.remove(key);
     }
 
-    /// Buckets that have an entry.
+    /// Number of buckets in memory.
     pub(super) fn len(&self) -> usize {
         self.whole.len()
     }
@@ -80,7 +80,7 @@ impl Arrivals {
         self.whole.iter().map(|(key, whole)| (key, *whole))
     }
 
-    /// Looks at about `keys` buckets and forgets those that `forget` says, which is shown the arrival rounded up.
+    /// Scans about `keys` buckets and evicts those for which `forget` returns true, given the rounded-up arrival time.
     pub(super) fn sweep(&mut self, keys: usize, mut forget: impl FnMut(Key, ShardTime) -> bool) {
         let earlier = &mut self.earlier;
         self.whole.sweep(keys, |key, whole| {
@@ -92,7 +92,7 @@ impl Arrivals {
         });
     }
 
-    /// The same arrivals under the pace `new`, which replaces `old` at `changed`.
+    /// Rescales all arrival times to the pace `new`, which replaces `old` at `changed`.
     pub(super) fn rescaled(self, old: Pace, changed: ShardTime, new: Pace) -> Self {
         let mut rescaled = Self::default();
         for (key, whole) in self.iter() {
@@ -102,12 +102,12 @@ impl Arrivals {
         rescaled
     }
 
-    /// Reads where the bucket would lie.
+    /// Prefetches the bucket's slot.
     pub(super) fn touch(&self, key: Key) -> u64 {
         self.whole.touch(key)
     }
 
-    /// Bytes that the buckets take.
+    /// Memory used by the buckets, in bytes.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.whole.bytes() + self.earlier.bytes()

@@ -1,15 +1,15 @@
-//! A bucket with its grants.
+//! A view of one bucket's grants, used to build a proposal.
 
 use super::allowances::Headroom;
 use crate::state::LimitState;
 use crate::window::SliceGrant;
 use crate::{BucketId, ShardTime};
 
-/// A bucket, and what is granted to it.
+/// A bucket and its committed grants.
 pub(super) struct Bucket<'a> {
     pub(super) id: BucketId,
     pub(super) granted: &'a LimitState,
-    /// Its grants are forgotten by the very entry that is being made.
+    /// True if the log entry being built resets the bucket, which discards its grants.
     pub(super) is_reset: bool,
     pub(super) headroom: Headroom,
 }

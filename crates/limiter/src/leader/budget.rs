@@ -1,4 +1,4 @@
-//! The caps on the buckets of a node: in number, and in bytes.
+//! Caps the number of buckets on a node and the memory that they use.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +9,10 @@ use crate::planted::Planted;
 use crate::window::{SliceGrants, WindowUse};
 use crate::{Algorithm, SettlementRecord, ShardTime, Table, TenantId};
 
-/// Counts what all shards that a node leads hold against its caps. Clones are the same.
+/// Counts the buckets of all shards that a node leads against the node's caps. Clones share the counters.
 ///
-/// A node also keeps replicas of shards that others lead, and cannot refuse what they commit. Keys are spread evenly, so each leader
-/// counts its replicated state once for every replica that the node holds per leadership.
+/// A node also hosts follower replicas, and cannot reject their leaders' commits. Keys are spread evenly, so each
+/// leader multiplies the size of its replicated state by the number of replicas that the node hosts per led shard.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Counts>);
 
@@ -37,19 +37,19 @@ pub(super) struct Holding {
 }
 
 impl Budget {
-    /// A budget of so many buckets, whatever their size.
+    /// Creates a budget that caps only the number of buckets.
     pub fn new(max_buckets: u64) -> Self {
         Self::with_bytes(max_buckets, u64::MAX)
     }
 
-    /// A budget of so many buckets and bytes. The first that is reached counts.
+    /// Creates a budget that is full when either cap is reached.
     pub fn with_bytes(max_buckets: u64, max_bytes: u64) -> Self {
         Self(Arc::new(Counts { max_buckets, max_bytes, replicas: AtomicU64::new(1), ..Counts::default() }))
     }
 
     /// Sets the number of replicas that the node holds for each shard that it leads, at least 1.
     pub fn set_replicas(&self, replicas: u64) {
-        debug_assert!(replicas > 0, "a shard has a replica");
+        debug_assert!(replicas > 0, "replica count must be positive");
         self.0.replicas.store(replicas, Ordering::Relaxed);
     }
 
@@ -58,12 +58,12 @@ impl Budget {
         self.0.buckets.load(Ordering::Relaxed)
     }
 
-    /// Estimate of the bytes of all buckets, and of the settlements that are remembered.
+    /// Estimated bytes of all buckets and settlement records.
     pub fn bytes(&self) -> u64 {
         self.0.bucket_bytes.load(Ordering::Relaxed) + self.0.settlement_bytes.load(Ordering::Relaxed)
     }
 
-    /// True if new buckets or new reservations are refused.
+    /// Returns whether new buckets or new reservations are being rejected.
     pub fn is_full(&self) -> bool {
         let largest_share = self.shares().values().copied().max().unwrap_or(0);
         !self.has_room_beside(largest_share) || !self.has_room_for_settlement()
@@ -115,7 +115,8 @@ impl Budget {
         self.0.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// True while settlements take less than half of the bytes. None is ever refused, so beyond that nothing more is to be reserved.
+    /// Returns whether settlement records use less than half of the byte cap. Settlements are never rejected, so the
+    /// caller must reject new reservations beyond that.
     pub fn has_room_for_settlement(&self) -> bool {
         self.0.settlement_bytes.load(Ordering::Relaxed) < self.0.max_bytes / 2
     }
@@ -134,12 +135,12 @@ impl Budget {
         self.replicated(in_state) + in_leader as u64
     }
 
-    /// Bytes of so many settlements at all replicas.
+    /// Bytes of this many settlement records, across the node's replicas.
     pub(super) fn settlement_bytes(&self, settlements: usize) -> u64 {
         self.replicated(settlements * Table::<SettlementRecord>::BYTES_PER_KEY)
     }
 
-    /// Bytes of a part of the state at all replicas.
+    /// Scales a size in the replicated state by the number of replicas per led shard.
     pub(super) fn replicated(&self, bytes: usize) -> u64 {
         bytes as u64 * self.0.replicas.load(Ordering::Relaxed)
     }
@@ -154,13 +155,13 @@ impl Budget {
         ];
         for (count, old, new) in changes.into_iter().filter(|(_, old, new)| old != new) {
             let all = count.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
-            debug_assert!(all >= old, "a shard held {old}, and all together {all}");
+            debug_assert!(all >= old, "shard count {old} exceeds node total {all}");
         }
     }
 }
 
 impl Holding {
-    /// The same with more buckets, each of so many bytes.
+    /// Returns this holding plus `buckets` buckets of `bytes` bytes each.
     pub(super) fn with_buckets(self, buckets: u64, bytes: u64) -> Self {
         Self { buckets: self.buckets + buckets, bucket_bytes: self.bucket_bytes + buckets * bytes, ..self }
     }

@@ -1,4 +1,4 @@
-//! Everything that one decision looks at.
+//! The context of one decision, and the steps that all algorithms share.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub struct AcquireOrigin {
     pub tenant: Option<TenantId>,
 }
 
-/// How far a decision goes.
+/// Selects the side effects of a decision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DecisionMode {
     /// Takes the units. If they are not granted yet, requests the grant.
@@ -33,7 +33,7 @@ pub enum DecisionMode {
     Checked,
 }
 
-/// All that one decision looks at.
+/// The request and the leader state that one decision uses.
 pub(super) struct DecisionContext<'a> {
     pub(super) now: ShardTime,
     pub(super) ask: &'a AcquireInput,
@@ -55,19 +55,19 @@ impl DecisionContext<'_> {
         self.ask.cost.max(1)
     }
 
-    /// True if units may only be given if they were granted before.
+    /// Returns whether units must be granted before they are spent.
     pub(super) fn needs_grant(&self) -> bool {
         self.ask.consistency == Consistency::Exact
     }
 
-    /// True if there is room for the bucket, if nothing is known of it yet.
+    /// Returns whether the bucket already exists or fits in the budget.
     pub(super) fn has_room(&self, is_new: bool) -> bool {
         match self.mode {
             _ if !is_new => true,
             DecisionMode::MayWait | DecisionMode::Immediate => {
                 self.options.budget.has_room(self.origin.tenant) || self.wanted.is_wanted(self.ask.bucket)
             }
-            // The request's other limits may need room, too.
+            // The request's other limits may need new buckets too.
             DecisionMode::Check => !self.options.budget.is_rationed(),
             DecisionMode::Checked => true,
         }
@@ -82,12 +82,12 @@ impl DecisionContext<'_> {
         self.allowances.note(self.ask.bucket, self.ask.cost);
     }
 
-    /// The longest time before a commit that no request is waiting for. It is well within half of the horizon's lead.
+    /// Maximum delay of a commit that no request waits for. It is well below half of the horizon's lead.
     pub(super) fn patience_ns(&self) -> i64 {
         self.options.horizon_lead_ns / 4
     }
 
-    /// Spends from an `allowance` if it covers all that would then be `uncommitted`. Both have the same unit.
+    /// Spends from `allowance` if it covers the resulting `uncommitted` usage. Both arguments have the same unit.
     pub(super) fn draw_on_allowance(&mut self, uncommitted: i128, allowance: i128, is_new: bool) -> bool {
         let bucket = self.ask.bucket;
         let is_covered =
@@ -107,7 +107,7 @@ impl DecisionContext<'_> {
         true
     }
 
-    /// Counts a bucket that nothing was known of.
+    /// Counts a new bucket against the budget.
     pub(super) fn claim_room(&mut self) {
         let budget = &self.options.budget;
         if let Some(tenant) = self.origin.tenant {
@@ -117,8 +117,10 @@ impl DecisionContext<'_> {
         budget.replace(self.holding, more);
     }
 
-    /// The request waits for a grant; `is_new` if the bucket has to be counted. `fits` says whether so many units fit: one that
-    /// is going to be denied, when those that wait before it have theirs, waits for its turn and asks for none.
+    /// Requests a grant and makes the request wait. `is_new` counts the bucket against the budget.
+    ///
+    /// `fits` checks a number of units against the limit. A request that will be denied after those ahead of it still
+    /// waits for its turn, but adds no units to the grant.
     pub(super) fn wait_for_grant(&mut self, is_new: bool, fits: impl Fn(u64) -> bool) -> Decision {
         debug_assert!(self.needs_grant() && self.ask.cost > 0, "{:?} needs no grant", self.ask);
         if self.mode != DecisionMode::MayWait {

@@ -1,11 +1,12 @@
-//! Inline limits, which requests carry instead of naming one of the cluster's.
+//! Tracks the buckets of inline limits, which are defined in requests.
 //!
-//! Each set of figures is a limit of its own, so that one table holds its buckets as tightly as those of other limits. A bucket has the same key
-//! whatever the figures, and stands in the table of one of them. A request with other figures moves it there, rescaled as by a change of a limit.
-//! Permits need no move: all concurrency limits share one table, and each request compares the permits that are out with its own figure.
+//! Each set of parameters is a separate limit, so its table is as compact as any other. A bucket's key is independent
+//! of the rate and burst, and the bucket lives in one limit's table. A request with other parameters moves the bucket
+//! and rescales it as a limit change would. Permits never move: all concurrency limits share one table, and each
+//! request compares the outstanding permits with its own capacity.
 //!
-//! The shard's horizon does not cover inline limits. Each of their buckets has a grant of its own before it spends, so a new leader knows from the
-//! replicated state where each bucket stands.
+//! The shard's horizon does not cover inline limits. Each bucket gets its own grant before it spends, so a new leader
+//! can locate every bucket from the replicated state.
 
 use std::collections::BTreeMap;
 
@@ -23,19 +24,19 @@ const IDLE_NS: i64 = 25 * 3_600_000_000_000;
 /// How long an empty limit outlives its last reservation, in nanoseconds: longer than a settlement is retried.
 const GRACE_NS: i64 = 60_000_000_000;
 
-/// The least number of buckets that a tick looks at to forget where they stand, and the part of all that it looks at.
+/// A tick sweeps `1 / SWEPT_PART` of the bucket locations, and at least this many.
 const SWEPT_KEYS: usize = 1_000;
 const SWEPT_PART: usize = 8;
 
-/// The most variants of one base key that are charged its later debts.
+/// Maximum number of variants that inherit the later debts of one base key.
 const MAX_HEIRS: usize = 16;
 
-/// Memory of a leader about inline limits.
+/// A leader's in-memory state for inline limits.
 #[derive(Debug, Default)]
 pub(super) struct InlineLimits {
     /// When each limit can be removed if it has no buckets. Until then a settlement may charge it a debt.
     kept_until: BTreeMap<LimitId, ShardTime>,
-    /// The place of each bucket that is not whole.
+    /// The location of each bucket that is not full.
     holders: Table<Holder>,
     /// For each base key, the variants that took over its usage during this leadership.
     heirs: Table<Vec<Key>>,
@@ -53,7 +54,7 @@ impl InlineLimits {
             .collect();
     }
 
-    /// The buckets that also owe a debt of the bucket with this key, because they no longer read its usage.
+    /// Returns the variants that must also be charged a debt of `base`, because they hold only a copy of its usage.
     pub(super) fn heirs_of(&self, base: Key) -> Vec<BucketId> {
         let heirs = self.heirs.get(base).into_iter().flatten();
         heirs.filter_map(|key| Some(BucketId::new(self.table_of(*key)?, *key))).collect()
@@ -70,28 +71,28 @@ impl InlineLimits {
     }
 }
 
-/// The limit in whose table a bucket stands.
+/// The limit whose table holds a bucket.
 #[derive(Clone, Copy, Debug, Default)]
 struct Holder {
     limit: LimitId,
-    /// Receipts from before are void: they count in the terms of other figures.
+    /// Earlier receipts are void, because they refer to other parameters.
     since: ShardTime,
 }
 
 /// The result of preparing a bucket for a request with an inline limit.
 pub(super) enum Prepared {
-    /// The bucket stands in the table of the request's limit.
+    /// The bucket is in the table of the request's limit.
     Ready,
-    /// An entry has to be committed first.
+    /// A log entry must commit first.
     Wait,
     /// The bucket cannot move yet.
     Deny(BucketStatus),
-    /// The request takes nothing: this is what the bucket would have spent in the terms of its limit.
+    /// The request takes no units. This is a copy of the bucket's usage, rescaled to the request's limit.
     Look(Spending),
 }
 
 impl Leader {
-    /// Reads from the state where buckets stand. To be called when the leadership begins.
+    /// Rebuilds the bucket locations from the replicated state. Call this when the leadership begins.
     pub(super) fn locate_inline(&mut self, state: &State) {
         let Some(now) = state.stamp().map(|stamp| stamp.at) else { return };
         let since = if Planted::RestartVoidsInline.is_made() { now } else { self.resets.moves_known_since() };
@@ -99,12 +100,12 @@ impl Leader {
             self.inline_limits.kept_until.insert(limit, now.plus(IDLE_NS));
             for key in granted.live_keys(now) {
                 let before = self.inline_limits.holders.insert(key, Holder { limit, since });
-                debug_assert!(before.is_none(), "{key:?} stands in two tables");
+                debug_assert!(before.is_none(), "{key:?} is in two tables");
             }
         }
     }
 
-    /// Has the bucket of a request stand in the table of its inline limit.
+    /// Ensures that a request's bucket is in the table of its inline limit.
     pub(super) fn prepare_inline(
         &mut self,
         state: &State,
@@ -114,7 +115,7 @@ impl Leader {
         base: Option<Key>,
     ) -> Prepared {
         let bucket = ask.bucket;
-        debug_assert!(bucket.limit == LimitId::inline(&algorithm), "{bucket:?} is of other figures");
+        debug_assert!(bucket.limit == LimitId::inline(&algorithm), "{bucket:?} does not match its algorithm");
         let Some(granted) = self.use_inline(state, now, (bucket.limit, algorithm), ask.ttl_ns) else {
             return Prepared::Wait;
         };
@@ -147,12 +148,12 @@ impl Leader {
             return Prepared::Look(self.carried(state, now, from, (granted, bucket.key)));
         }
 
-        // Moved away from the grant that it waits for, an earlier request would have to ask again, and might never be done.
+        // Moving the bucket would discard the grant that an earlier request waits for, and could starve that request.
         if self.wanted.is_waited_for(from) || self.wanted.is_resetting(bucket) {
             return Prepared::Wait;
         }
 
-        // By faster figures, what a deposed leader may still spend would soon have refilled.
+        // A faster rate would refill units that a deposed leader may still spend.
         let deposed_ns = state.deposed_ns(now);
         if deposed_ns > 0 {
             let (limit, retry_after_ns) = (algorithm.capacity(), deposed_ns);
@@ -162,13 +163,14 @@ impl Leader {
         Prepared::Ready
     }
 
-    /// True if the inline limit of a settlement is not committed yet, as after requests that were admitted without a quorum. The next entry has it.
+    /// Returns whether a settlement's inline limit is still uncommitted, as happens after admissions without a quorum.
+    /// If so, adds the limit to the next log entry.
     pub fn awaits_inline(&mut self, state: &State, now: ShardTime, settlement: &Settlement) -> bool {
         let limit = settlement.receipt.bucket.limit;
         settlement.inline.is_some_and(|algorithm| self.use_inline(state, now, (limit, algorithm), None).is_none())
     }
 
-    /// The state of an inline limit that is used now; `None` until the next entry has committed it.
+    /// Marks an inline limit as used and returns its state, or `None` until the next log entry commits it.
     fn use_inline<'a>(
         &mut self,
         state: &'a State,
@@ -189,13 +191,13 @@ impl Leader {
         granted
     }
 
-    /// Moves a bucket to the table of another limit. One entry resets the one bucket and grants to the other what it has spent: until that is
-    /// committed, a crash leaves the bucket where it was.
+    /// Moves a bucket to another limit's table. One log entry resets the old bucket and grants its usage to the new
+    /// one, so a crash before the commit leaves the bucket in place.
     ///
-    /// Receipts from before are void, so what is settled for less later does not come back, nor what was taken for a request that another limit
-    /// denies just now.
+    /// The move voids earlier receipts. They get no refund, either from a settlement or when another limit denies their
+    /// request.
     fn move_inline(&mut self, state: &State, now: ShardTime, from: BucketId, to: BucketId) {
-        debug_assert!(from.key == to.key && from.limit != to.limit, "{from:?} does not move to {to:?}");
+        debug_assert!(from.key == to.key && from.limit != to.limit, "{from:?} cannot move to {to:?}");
         if !Planted::OtherFiguresForget.is_made() {
             self.copy_usage(state, now, from, to);
         }
@@ -237,7 +239,7 @@ impl Leader {
         usage
     }
 
-    /// The bucket that counts by now what was taken from `bucket`.
+    /// Returns the bucket that currently holds the usage of `bucket`.
     pub(super) fn holder(&mut self, state: &State, now: ShardTime, bucket: BucketId) -> BucketId {
         let is_of_permits = || state.limit(bucket.limit).is_some_and(|limit| limit.algorithm.is_of_permits());
         if !bucket.limit.is_inline() || is_of_permits() {
@@ -252,20 +254,20 @@ impl Leader {
         BucketId::new(holder.limit, bucket.key)
     }
 
-    /// True unless requests with other figures have the bucket stand in another table.
+    /// Returns `false` if a request with other parameters has moved the bucket to another table.
     pub(super) fn stands_here(&self, bucket: BucketId) -> bool {
         !bucket.limit.is_inline()
             || self.inline_limits.holders.get(bucket.key).is_none_or(|holder| holder.limit == bucket.limit)
     }
 
-    /// True if the bucket of a receipt was moved since.
+    /// Returns whether the bucket has moved since the receipt was issued.
     pub(super) fn was_moved(&self, receipt: &Receipt) -> bool {
         let bucket = receipt.bucket;
         let is_here = |holder: &Holder| holder.limit == bucket.limit && holder.since <= receipt.taken;
         bucket.limit.is_inline() && !self.inline_limits.holders.get(bucket.key).is_some_and(is_here)
     }
 
-    /// Removes limits that have no buckets and no requests, and forgets where whole buckets stood.
+    /// Removes limits that have no buckets and no requests, and drops the locations of full buckets.
     pub(super) fn sweep_inline(&mut self, state: &State, now: ShardTime) {
         let InlineLimits { kept_until, holders, heirs, proposed_horizons } = &mut self.inline_limits;
         let (limits, wanted) = (&self.limits, &self.wanted);
@@ -290,7 +292,7 @@ impl Leader {
         let late = kept_until.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id);
         let (idle, unswept): (Vec<_>, Vec<_>) = late.partition(is_empty);
 
-        // Only an entry drops the buckets of the state, and an idle shard has none.
+        // Only log entries sweep the replicated state, and an idle shard proposes none.
         if !unswept.is_empty() && now.since(self.proposed) >= GRACE_NS {
             self.wanted.sweep(SWEPT_KEYS as u32);
         }

@@ -5,10 +5,10 @@ use super::budget::Budget;
 /// Settings of a leader.
 #[derive(Clone, Debug)]
 pub struct LeaderOptions {
-    /// Distance ahead of now to which the horizon is renewed, in nanoseconds: what every bucket may lose in a failover.
+    /// How far ahead the horizon is set, in nanoseconds. Every bucket can lose this much refill in a failover.
     pub horizon_lead_ns: i64,
-    /// Time of a commit, in nanoseconds: single grants are sized by it.
+    /// Commit latency in nanoseconds, used to size per-bucket grants.
     pub commit_ns: i64,
-    /// Number of buckets that the node may hold.
+    /// The node's caps on buckets and their memory.
     pub budget: Budget,
 }

@@ -1,4 +1,4 @@
-//! Decisions on the virtual time axis: token bucket and leaky bucket.
+//! Decides requests and sizes ceilings for token buckets and leaky buckets.
 
 use std::cell::LazyCell;
 
@@ -11,10 +11,10 @@ use crate::refunds::Refunds;
 use crate::state::KEPT_NS;
 use crate::{BucketStatus, Decision, Pace, Planted, Refusal, ShardTime, SpentAt};
 
-/// A single grant is sized to last for so many commits at the bucket's own pace.
+/// A grant is sized to last this many commit latencies at the bucket's refill rate.
 const COMMITS_PER_GRANT: i64 = 20;
 
-/// A bucket that has used so many units of its burst is granted one more at a time.
+/// A grant grows by one unit each time the bucket uses this many units of its burst.
 const USED_PER_GRANT: u64 = 8;
 
 /// When a request may pass.
@@ -22,7 +22,7 @@ const USED_PER_GRANT: u64 = 8;
 pub(super) enum Passing {
     /// As long as the burst is not exceeded (token bucket).
     WithinBurst,
-    /// When all before it have drained (leaky bucket).
+    /// After all earlier requests have drained (leaky bucket).
     OneByOne,
 }
 
@@ -39,7 +39,7 @@ impl DecisionContext<'_> {
         let ceiling = LazyCell::new(|| self.granted.ceiling(key));
         let arrival = known.unwrap_or_else(|| pace.ticks(self.granted.start_from(*ceiling)));
 
-        // A denial needs no grant, and neither does a look.
+        // Denials and peeks need no grant.
         let wait_ns = self.paced_wait_ns(pace, passing, arrival, self.units_to_fit());
         if wait_ns > 0 && !Planted::Canary.is_made() {
             return Decision::Denied(self.paced_status(pace, passing, arrival, wait_ns));
@@ -49,7 +49,7 @@ impl DecisionContext<'_> {
             return self.admitted(self.paced_status(pace, passing, arrival, 0), 0, SpentAt::Nothing);
         }
 
-        // What is spent must have been granted before.
+        // Units must be granted before they are spent.
         let end = pace.end(arrival, self.last_use(pace), self.ask.cost);
         let ceiling = *ceiling;
         let is_new = known.is_none() && ceiling.is_none();
@@ -88,7 +88,8 @@ impl DecisionContext<'_> {
         self.admitted(self.paced_status(pace, passing, end, 0), self.ask.cost, spent)
     }
 
-    /// Has the horizon of an inline limit cover the bucket, if its ceiling stays in the state until then. Renews both in time.
+    /// Applies the inline limit's horizon to the bucket, for as long as the state retains the bucket's ceiling. Renews
+    /// both before they expire.
     fn use_inline_horizon(&mut self, ceiling: Option<ShardTime>) {
         let bucket = self.ask.bucket;
         let (Some(horizon), Some(ceiling)) = (self.granted.inline_horizon(), ceiling) else {
@@ -104,8 +105,8 @@ impl DecisionContext<'_> {
         }
     }
 
-    /// True if a bucket that has spent up to `end` stands where a missing one starts, because it has spent all that was granted.
-    /// While a grant is under way it needs its entry, which says what that is worth.
+    /// Returns whether spending up to `end` uses up the bucket's grants exactly, so that the replicated state implies
+    /// its usage. A bucket with a pending grant must stay in memory, or that grant would count as spent.
     fn needs_no_entry(&self, pace: Pace, end: Ticks, start: ShardTime) -> bool {
         let bucket = self.ask.bucket;
         let whole = pace.at(end);
@@ -114,8 +115,8 @@ impl DecisionContext<'_> {
         is_start && Arrivals::is_whole(pace, end) && !is_asked()
     }
 
-    /// The latest instant at which the units may be used. They refill from then on, and must fit now: so whenever they are used, no span of time has
-    /// more of them than the limit allows.
+    /// Returns the latest instant at which the units may be used. They must fit now but refill only from that instant,
+    /// so the limit holds in every time span regardless of when they are used.
     fn last_use(&self, pace: Pace) -> Ticks {
         let usable_ns = if Planted::SlicesRefillEarly.is_made() { 0 } else { self.ask.usable_ns };
         pace.ticks(self.now.plus(usable_ns))
@@ -132,10 +133,12 @@ impl DecisionContext<'_> {
         if self.ask.ahead > 0 { wait_ns.max(1) } else { wait_ns }
     }
 
-    /// True if the leader has the right to spend up to `end`; asks for more before that runs out. A bucket that earns no
-    /// unit within a horizon is asked for only when a request waits: it is used so rarely that its memory counts more.
+    /// Returns whether the leader may spend up to `end`, and requests the next grant in advance.
+    ///
+    /// A bucket that refills less than a unit per horizon lead gets grants only on demand. It is used so rarely that
+    /// memory matters more than latency.
     fn draw_on_grant(&mut self, pace: Pace, end: ShardTime, ceiling: Option<ShardTime>, is_new: bool) -> bool {
-        // Most are far within the horizon, and nothing else is looked at.
+        // Fast path: most buckets are far within the horizon.
         let bucket = self.ask.bucket;
         if is_far_within(self.horizon, pace, end, self.options.commit_ns) {
             return true;
@@ -174,7 +177,7 @@ impl DecisionContext<'_> {
         let grantable_ns = latest_ceiling(pace, self.options, self.now).since(end).max(0);
         let reserve_ns = pace.ceil_ns(pace.span(units)).min(grantable_ns) / 2;
 
-        // A slow bucket is topped up in an entry that many share.
+        // A slow bucket's top-up can wait to share a log entry with others.
         let patience_ns = if right.since(end) < pace.ceil_ns(pace.span(least)) {
             pace.interval_ns() / 4
         } else if right.since(end).saturating_add(allowance_ns) < reserve_ns {
@@ -190,17 +193,17 @@ impl DecisionContext<'_> {
         let now = pace.ticks(self.now);
         let remaining = match passing {
             Passing::WithinBurst => pace.remaining(arrival, now).saturating_sub(self.ask.ahead),
-            // Only what has drained lets anybody pass at once; room in the queue is for those that wait.
+            // Only a drained bucket admits immediately. Free queue space serves only waiting requests.
             Passing::OneByOne if arrival <= now && self.ask.ahead == 0 => pace.burst(),
             Passing::OneByOne => 0,
         };
-        // Units that requests ahead wait for count as taken.
+        // The units of requests queued ahead count as taken.
         let reset_after_ns = pace.ceil_ns(pace.end(arrival, now, self.ask.ahead) - now);
         BucketStatus { limit: pace.burst(), remaining, retry_after_ns, reset_after_ns }
     }
 }
 
-/// True if a bucket can do without its entry: because it is whole, or stands where a missing one starts.
+/// Returns whether a bucket can be evicted without loss, because it is full or has spent exactly its grants.
 pub(super) fn is_spare(arrival: ShardTime, start: ShardTime, now: ShardTime) -> bool {
     arrival.max(start) <= now || arrival == start
 }
@@ -212,23 +215,24 @@ pub(super) fn is_far_within(horizon: ShardTime, pace: Pace, end: ShardTime, comm
     horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT / 2).max(pace.interval_ns())
 }
 
-/// Number of units that a single grant holds: what the bucket earns in 20 commits, at least one, at most a tenth of its burst.
+/// Returns the size of a grant: the refill of 20 commit latencies, between one unit and a tenth of the burst.
 ///
-/// A bucket that spends faster than it refills is granted an eighth of what it has used of its burst, if that is more: so it asks a few
-/// times for all its burst, and not for each unit. One that is seldom used is granted what it asks for, which takes the least memory.
+/// A bucket that spends faster than it refills gets an eighth of its used burst, if that is more. A burst thus needs a
+/// few grants instead of one per unit. A rarely used bucket gets only the requested units, which minimizes memory.
 fn units_a_grant(pace: Pace, arrival: Ticks, options: &LeaderOptions, now: ShardTime) -> u64 {
     let earned = pace.units(pace.ticks(ShardTime::from_nanos(options.commit_ns.saturating_mul(COMMITS_PER_GRANT))));
     let used = if uses_horizon(pace, options) { pace.units((arrival - pace.ticks(now)).max(0)) } else { 0 };
     earned.max(used / USED_PER_GRANT).max(1).min((pace.burst() / 10).max(1))
 }
 
-/// True if the bucket earns a unit within a horizon. Others are used so rarely that their memory counts more than a commit.
+/// Returns whether a unit refills within the horizon's lead. For slower buckets, saving memory outweighs saving a
+/// commit.
 fn uses_horizon(pace: Pace, options: &LeaderOptions) -> bool {
     pace.interval_ns() <= options.horizon_lead_ns
 }
 
-/// The lower ceiling of a bucket that has more granted than it spends and than the horizon covers, by more than `most_unused` units: what
-/// would be granted now if nobody waited. `None` when it is not more than that, which a crash may cost.
+/// Returns a lower ceiling, sized as if no request waited, if the current one exceeds both the usage and the horizon by
+/// more than `most_unused` units. A crash may lose a smaller excess.
 pub(super) fn lowered_ceiling(
     pace: Pace,
     arrival: Ticks,
@@ -243,15 +247,15 @@ pub(super) fn lowered_ceiling(
     (pace.ticks(ceiling) > most).then(|| ceiling_for(pace, arrival, (0, 0), options, now).min(pace.at(most)))
 }
 
-/// The latest ceiling that is of use: a bucket that spends all its burst in 20 commits from now reaches it.
+/// Returns the highest useful ceiling, which lets the bucket spend its entire burst 20 commit latencies from now.
 fn latest_ceiling(pace: Pace, options: &LeaderOptions, now: ShardTime) -> ShardTime {
     let by = pace.ticks(now.plus(options.commit_ns.saturating_mul(COMMITS_PER_GRANT)));
     pace.at(pace.end(by, by, pace.burst()))
 }
 
-/// The ceiling for a bucket at which requests wait for `units`, to be used within `usable_ns`; 0 if none waits.
+/// Returns the ceiling for `units` of waiting requests (0 if none waits), usable for `usable_ns`.
 ///
-/// They are decided once it is committed, and then take an interval that is later by as long as that took.
+/// The requests are decided after the commit, so their interval moves later by the commit latency.
 fn ceiling_for(
     pace: Pace,
     arrival: Ticks,
@@ -263,11 +267,11 @@ fn ceiling_for(
     let spare = units_a_grant(pace, arrival, options, now).saturating_sub(u64::from(units > 0));
     let most = pace.ticks(latest_ceiling(pace, options, now));
     let ceiling = pace.end(arrival, by, units.saturating_add(spare)).min(most).max(arrival);
-    debug_assert!(ceiling >= arrival, "what is spent stays granted");
+    debug_assert!(ceiling >= arrival, "ceiling is below the usage");
     pace.at(ceiling)
 }
 
-/// A ceiling for a bucket at which requests wait for `units`, moved within the bounds of its headroom.
+/// Returns the ceiling for `units` of waiting requests, clamped to the bucket's headroom.
 pub(super) fn with_headroom(
     pace: Pace,
     arrival: Ticks,

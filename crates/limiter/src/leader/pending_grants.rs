@@ -1,4 +1,4 @@
-//! Requests for the leader's next proposal.
+//! Collects the grants and other changes for the leader's next proposal, and tracks those in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,72 +7,73 @@ use crate::state::LimitState;
 use crate::window::SliceGrant;
 use crate::{Algorithm, BucketId, Grants, Key, LimitId, PermitId, SettlementId, SettlementRecord, ShardTime};
 
-/// The most ceilings that wait to be trimmed; what is found beyond is found again by a later sweep.
+/// Maximum number of ceilings queued for trimming. A later sweep finds the rest again.
 const MOST_TRIMS: usize = 4_096;
 
-/// Ceilings to trim that are worth an entry of their own. Fewer wait for the next.
+/// Number of queued trims that justifies a separate log entry. Fewer wait for the next entry.
 const TRIMS_WORTH_AN_ENTRY: usize = 1_024;
 
-/// The most buckets that are noted to have more granted than they need. Of others, a crash may cost more.
+/// Maximum number of buckets tracked as having excess grants. Untracked buckets can lose more in a crash.
 const MOST_UNUSED: usize = 65_536;
 
-/// The most buckets for which one entry asks for more: with 64 slices each it is 12 MB, below the largest frame between nodes.
+/// Maximum number of buckets with new grants in one log entry. With 64 slices each, the entry has 12 MB, which is below
+/// the maximum frame size between nodes.
 const MOST_BUCKETS: usize = 4_096;
 
 /// An entry with the usage of this many buckets is proposed early by a random part of its delay. Otherwise all shards of a
 /// node build their entries at the same instant, and requests wait for the sum.
 const JITTERED_BUCKETS: usize = 256;
 
-/// Collected until the entry that is in flight has committed.
+/// The contents of the next log entry, collected while the previous one is in flight.
 #[derive(Debug)]
 pub(super) struct PendingGrants {
     leadership: u64,
     /// Number of the latest permit.
     serial: u64,
     buckets: BTreeMap<BucketId, Want>,
-    /// True if a request waits for one of them.
+    /// True if a request waits for a grant in `buckets`.
     is_request_waiting: bool,
-    /// True if a settlement waits for the debt of one of them.
+    /// True if a settlement waits for a debt in `buckets` to commit.
     is_debt_waiting: bool,
-    /// How long after the last entry the most pressing of them should be proposed, in nanoseconds.
+    /// Nanoseconds after the last log entry at which the most urgent grant is due.
     patience_ns: i64,
     /// True once the jitter of the next entry is drawn.
     is_jittered: bool,
-    /// Permits, releases, settlements and resets, which stand in the next entry as they are, with what resets leave.
+    /// Changes that go into the next log entry verbatim, such as permits, releases, settlements and resets.
     grants: Grants,
-    /// Permits that are asked for and not known to be committed, by bucket.
+    /// Requested permits that are not known to be committed, by bucket.
     pending_permits: BTreeMap<BucketId, Vec<Permit>>,
-    /// Where the next entry begins, if it cannot hold all.
+    /// The first bucket of the next log entry, if not all buckets fit.
     take_next: BucketId,
-    /// Buckets for which a grant is in flight, in their order.
+    /// Buckets with a grant in flight, sorted.
     buckets_in_flight: Vec<BucketId>,
-    /// Buckets of which a reset is in flight.
+    /// Buckets with a reset in flight.
     resets_in_flight: Vec<BucketId>,
     /// Inline limits that the entry in flight removes.
     removals_in_flight: Vec<LimitId>,
     /// Permits that the entry in flight releases.
     releases_in_flight: Vec<(BucketId, PermitId)>,
-    /// Buckets whose ceilings are to end where their spending does, and those of which that is in flight.
+    /// Buckets whose ceilings will be trimmed to their usage, and the trims in flight.
     trims: BTreeSet<BucketId>,
     trims_in_flight: BTreeMap<BucketId, ShardTime>,
-    /// Buckets that may have much more granted than they need, because units came back or whoever was granted them has gone.
+    /// Buckets that may have excess grants after a refund or a cancelled request.
     unused: BTreeSet<BucketId>,
-    /// Buckets for which the entry in flight asks for much at once.
+    /// Buckets with a large grant in flight.
     much_in_flight: Vec<BucketId>,
-    /// Buckets of which the slices in flight hold less than before.
+    /// Lowered slice grants in flight, by bucket.
     lowered_in_flight: BTreeMap<BucketId, Vec<SliceGrant>>,
-    /// Buckets that nothing was known of before, asked for and in flight.
+    /// Number of new buckets per limit with a requested grant, and with a grant in flight.
     new_buckets: BTreeMap<LimitId, usize>,
     new_buckets_in_flight: BTreeMap<LimitId, usize>,
-    /// New buckets that have spent from an allowance. The leader has entries for them, as for those in flight.
+    /// Number of new buckets that have spent from an allowance. Like those in flight, they are in the leader's table.
     new_buckets_behind: BTreeMap<LimitId, usize>,
 }
 
-/// Changes by an entry that its leader acts on.
+/// The effects of a committed log entry that the leader must handle.
 pub(super) struct Committed {
-    /// Buckets to which permits have come back.
+    /// Buckets with released permits.
     pub(super) released: Vec<BucketId>,
-    /// Buckets that may need no entry any more: less is granted to them, or they were reset.
+    /// Buckets that may now be evictable, because they were reset or their grants were lowered.
     pub(super) spare: Vec<BucketId>,
 }
 
@@ -81,15 +82,15 @@ pub(super) struct Committed {
 pub(super) struct Want {
     /// Units that requests wait for.
     pub(super) units: u64,
-    /// Longest time in which one of those requests may use its units, in nanoseconds.
+    /// Maximum time for which a waiting request may use its units, in nanoseconds.
     pub(super) usable_ns: i64,
-    /// The slice after the present one will be used, too.
+    /// True if the window's next slice needs a grant too.
     pub(super) next_slice: bool,
-    /// It was overdrawn by a settlement, which is told to be done when the next entry is.
+    /// True if a settlement overdrew the bucket. It is acknowledged when the next log entry commits.
     pub(super) is_in_debt: bool,
-    /// It has spent from an allowance, so the next entry must carry its usage.
+    /// True if the bucket has spent from an allowance, so the next log entry must carry its usage.
     pub(super) is_behind: bool,
-    /// It needs nothing beyond that usage.
+    /// True if the grant needs to cover only the usage from the allowance.
     pub(super) is_only_behind: bool,
 }
 
@@ -138,7 +139,7 @@ impl PendingGrants {
         want
     }
 
-    /// The bucket has spent from an allowance. `is_new` if nothing was known of it before.
+    /// Queues the usage that a bucket spent from an allowance. `is_new` marks a newly created bucket.
     pub(super) fn commit_behind(&mut self, bucket: BucketId, is_new: bool, patience_ns: i64) {
         self.patience_ns = self.patience_ns.min(patience_ns);
         self.buckets.entry(bucket).or_insert(Want { is_only_behind: true, ..Want::default() }).is_behind = true;
@@ -152,13 +153,13 @@ impl PendingGrants {
         }
     }
 
-    /// The bucket will need more, but not within `patience_ns`.
+    /// Requests an advance grant that can be delayed by up to `patience_ns`.
     pub(super) fn ask_within(&mut self, bucket: BucketId, patience_ns: i64) {
         self.want(bucket, patience_ns);
     }
 
-    /// True if the next entry is not to be delayed: somebody waits for it, or a crash would cost less after it. Else it holds only what
-    /// buckets ask for ahead of their need.
+    /// Returns whether the next log entry must not be delayed, because a caller waits for it or it reduces the loss in
+    /// a crash. Otherwise it holds only advance grants.
     pub(super) fn is_urgent(&self) -> bool {
         let is_trimming = self.trims.len() >= TRIMS_WORTH_AN_ENTRY;
         self.is_request_waiting
@@ -173,19 +174,19 @@ impl PendingGrants {
         !self.grants.settled.is_empty() && !self.is_request_waiting && self.grants.holds_only_settlements()
     }
 
-    /// True if a grant for the bucket is asked for already.
+    /// Returns whether a grant for the bucket is queued.
     pub(super) fn is_wanted(&self, bucket: BucketId) -> bool {
         self.buckets.contains_key(&bucket)
     }
 
-    /// True if a grant for the bucket is in flight, of more or of less than it has: what it stands at without an entry is about to change.
+    /// Returns whether a higher or lower grant is in flight, which changes the usage assumed for an evicted bucket.
     pub(super) fn is_in_flight(&self, bucket: BucketId) -> bool {
         self.buckets_in_flight.binary_search(&bucket).is_ok()
             || self.trims_in_flight.contains_key(&bucket)
             || self.lowered_in_flight.contains_key(&bucket)
     }
 
-    /// True if the bucket is to be granted anything, or that is in flight.
+    /// Returns whether a grant or reset for the bucket is queued or in flight.
     pub(super) fn is_asked(&self, bucket: BucketId) -> bool {
         self.is_wanted(bucket) || self.is_in_flight(bucket) || self.is_resetting(bucket)
     }
@@ -195,7 +196,7 @@ impl PendingGrants {
         self.is_in_flight(bucket) || self.units_waited_for(bucket) > 0
     }
 
-    /// True if the bucket is to be reset, and that has not committed.
+    /// Returns whether the bucket has an uncommitted reset.
     #[inline]
     pub(super) fn is_resetting(&self, bucket: BucketId) -> bool {
         self.grants.reset.contains(&bucket) || self.resets_in_flight.contains(&bucket)
@@ -212,20 +213,20 @@ impl PendingGrants {
         lowered.filter(|slice| slice.start == start).fold(units, |units, slice| units.min(slice.units))
     }
 
-    /// The bucket may have much more granted than it needs; the next entry lowers that.
+    /// Marks a bucket so that the next log entry lowers any excess grant.
     pub(super) fn leave_unused(&mut self, bucket: BucketId) {
         if self.unused.len() < MOST_UNUSED {
             self.unused.insert(bucket);
         }
     }
 
-    /// The entry that is being made asks for much at once: when that is committed, and those that waited are decided, it is looked at.
+    /// Records a large grant. It is checked for excess after it commits and the waiting requests are decided.
     pub(super) fn ask_for_much(&mut self, bucket: BucketId) {
         self.much_in_flight.push(bucket);
     }
 
-    /// Takes the buckets that may have more granted than they need. Those that are granted more by this entry are looked at again for the
-    /// next.
+    /// Takes the buckets that may have excess grants. Those with a new grant in this log entry are kept for the next
+    /// one.
     pub(super) fn take_unused(&mut self) -> Vec<BucketId> {
         let (kept, taken) =
             std::mem::take(&mut self.unused).into_iter().partition::<Vec<_>, _>(|bucket| self.is_in_flight(*bucket));
@@ -233,60 +234,60 @@ impl PendingGrants {
         taken.into_iter().filter(|bucket| !self.is_resetting(*bucket)).collect()
     }
 
-    /// Fewer units of these slices go with the entry.
+    /// Records lowered slice grants as in flight.
     pub(super) fn lowering(&mut self, bucket: BucketId, slices: Vec<SliceGrant>) {
         let before = self.lowered_in_flight.insert(bucket, slices);
         debug_assert!(before.is_none(), "{bucket:?} is lowered twice in one entry");
     }
 
-    /// The ceilings of these buckets are to be trimmed with the next entry.
+    /// Queues these buckets' ceilings for trimming in the next log entry.
     pub(super) fn trim(&mut self, limit: LimitId, keys: Vec<Key>) {
         let room = MOST_TRIMS.saturating_sub(self.trims.len());
         self.trims.extend(keys.into_iter().take(room).map(|key| BucketId::new(limit, key)));
     }
 
-    /// Another bucket is asked for that nothing was known of before.
+    /// Counts a new bucket for which a grant is requested.
     pub(super) fn count_new_bucket(&mut self, limit: LimitId) {
         *self.new_buckets.entry(limit).or_default() += 1;
     }
 
-    /// Buckets of a limit that are held when what is asked for has committed: asked for, and in flight.
+    /// Returns how many new buckets of a limit have a grant queued, and how many have one in flight.
     pub(super) fn new_buckets(&self, limit: LimitId) -> (usize, usize) {
         let of_limit = |buckets: &BTreeMap<LimitId, usize>| buckets.get(&limit).copied().unwrap_or(0);
         (of_limit(&self.new_buckets), of_limit(&self.new_buckets_in_flight) + of_limit(&self.new_buckets_behind))
     }
 
-    /// Units that requests wait for at a bucket, of those that the next entry will ask for.
+    /// Returns the units that the next log entry must grant for the bucket's waiting requests.
     pub(super) fn units_waited_for(&self, bucket: BucketId) -> u64 {
         self.buckets.get(&bucket).map_or(0, |want| want.units)
     }
 
-    /// Buckets that were overdrawn by settlements that stand in the next entry.
+    /// Returns the buckets overdrawn by settlements in the next log entry.
     pub(super) fn debts(&self) -> Vec<BucketId> {
         self.buckets.iter().filter(|(_, want)| want.is_in_debt).map(|(bucket, _)| *bucket).collect()
     }
 
-    /// A request has carried a new inline limit.
+    /// Queues the creation of an inline limit.
     pub(super) fn add_inline(&mut self, limit: LimitId, algorithm: Algorithm) {
         self.grants.inline_limits.insert(limit, Some(algorithm));
     }
 
-    /// True if an inline limit is to be removed, and that has not committed.
+    /// Returns whether an inline limit has an uncommitted removal.
     pub(super) fn is_removing(&self, limit: LimitId) -> bool {
         self.grants.inline_limits.get(&limit) == Some(&None) || self.removals_in_flight.contains(&limit)
     }
 
-    /// These inline limits have no buckets, and had no requests for long.
+    /// Queues the removal of idle inline limits that have no buckets.
     pub(super) fn remove_inline(&mut self, idle: Vec<LimitId>) {
         self.grants.inline_limits.extend(idle.into_iter().map(|limit| (limit, None)));
     }
 
-    /// The next entry looks at about so many buckets of the state, to forget those that no longer matter.
+    /// Makes the next log entry sweep about `keys` buckets of the replicated state for expired grants.
     pub(super) fn sweep(&mut self, keys: u32) {
         self.grants.sweep = keys;
     }
 
-    /// A request waits for `units`, which it may use for `usable_ns`.
+    /// Requests `units` for a waiting request, which may use them for `usable_ns`.
     pub(super) fn wait_for(&mut self, bucket: BucketId, units: u64, usable_ns: i64) {
         let want = self.want(bucket, 0);
         want.units = want.units.saturating_add(units);
@@ -294,36 +295,37 @@ impl PendingGrants {
         self.is_request_waiting = true;
     }
 
-    /// The bucket needs no grant any more.
+    /// Cancels the bucket's queued grant.
     pub(super) fn withdraw(&mut self, bucket: BucketId) {
         debug_assert!(!self.is_waited_for(bucket), "a request waits for {bucket:?}");
         self.buckets.remove(&bucket);
     }
 
-    /// The bucket will soon need more; nobody waits yet.
+    /// Requests an advance grant, for which no request waits yet.
     pub(super) fn ask_early(&mut self, bucket: BucketId) {
         self.want(bucket, 0);
     }
 
-    /// The bucket has spent more than it was granted, as a limit of eventual consistency lets it: until that is committed, a crash forgets it.
+    /// Requests an urgent grant for a bucket that overspent under eventual consistency. A crash before the commit loses
+    /// that usage.
     pub(super) fn catch_up(&mut self, bucket: BucketId) {
         self.ask_early(bucket);
         self.is_request_waiting = true;
     }
 
-    /// The bucket was overdrawn: its debt goes with the next entry.
+    /// Adds the bucket's debt to the next log entry.
     pub(super) fn owe(&mut self, bucket: BucketId) {
         self.want(bucket, 0).is_in_debt = true;
         self.is_debt_waiting = true;
     }
 
-    /// The bucket will need the next slice of its window.
+    /// Requests a grant for the next slice of the bucket's window.
     pub(super) fn ask_next_slice(&mut self, bucket: BucketId) {
         self.want(bucket, 0).next_slice = true;
     }
 
     pub(super) fn permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
-        debug_assert!(units > 0, "a permit of nothing is asked for");
+        debug_assert!(units > 0, "requested a permit of zero units");
         self.serial += 1;
         let id = PermitId { leadership: self.leadership, serial: self.serial };
         let permit = Permit { id, claim, units, expires };
@@ -361,8 +363,7 @@ impl PendingGrants {
         self.pending(bucket).iter().any(|permit| permit.id == id)
     }
 
-    /// Units of the bucket's permits that are asked for, and do not stand in the state yet.
-    /// A permit that expires while its renewal is pending counts here.
+    /// Returns the units of the bucket's uncommitted permits, including any that expired with a renewal pending.
     pub(super) fn pending_units(&self, bucket: BucketId, granted: &LimitState, now: ShardTime) -> u64 {
         let known = granted.permits(bucket.key);
         let stands = |permit: &Permit| {
@@ -372,7 +373,7 @@ impl PendingGrants {
         unknown.fold(0, |sum, permit| sum.saturating_add(permit.units))
     }
 
-    /// Units of a permit that is out, or asked for; 0 when it has expired or was given back.
+    /// Returns the units of an outstanding or pending permit, or 0 if it has expired or was released.
     pub(super) fn permit_units(&self, bucket: BucketId, id: PermitId, granted: &LimitState, now: ShardTime) -> u64 {
         let is_released = self.grants.released.contains(&(bucket, id));
         let all = granted.permits(bucket.key).iter().chain(self.pending(bucket));
@@ -380,7 +381,7 @@ impl PendingGrants {
         units_out(permit.as_slice(), now)
     }
 
-    /// The permits that are out, or asked for, by a requester's own name.
+    /// Returns the outstanding and pending permits with the caller-chosen id `claim`.
     pub(super) fn permits_of_claim(&self, bucket: BucketId, claim: u128, granted: &LimitState) -> BTreeSet<PermitId> {
         let all = granted.permits(bucket.key).iter().chain(self.pending(bucket));
         all.filter(|permit| claim != 0 && permit.claim == claim).map(|permit| permit.id).collect()
@@ -390,7 +391,7 @@ impl PendingGrants {
         self.pending_permits.get(&bucket).map_or(&[], Vec::as_slice)
     }
 
-    /// A permit is back, which may not be committed yet: the release stands behind it in the log.
+    /// Queues a permit's release. The permit may still be uncommitted, because the release follows it in the log.
     pub(super) fn release(&mut self, bucket: BucketId, permit: PermitId) {
         self.grants.released.push((bucket, permit));
     }
@@ -399,8 +400,7 @@ impl PendingGrants {
         self.grants.settled.push((id, record));
     }
 
-    /// The bucket is to be reset. Permits that are asked for are not given; those in flight are in the state by the time that the
-    /// reset is applied, which removes them.
+    /// Queues a reset and drops the bucket's queued permits. Permits in flight commit first, so the reset removes them.
     pub(super) fn reset(&mut self, bucket: BucketId) {
         self.grants.permits.retain(|(other, _)| *other != bucket);
         self.pending_permits.remove(&bucket);
@@ -409,7 +409,7 @@ impl PendingGrants {
         self.grants.reset.push(bucket);
     }
 
-    /// Takes what stands in the next entry as it is.
+    /// Takes the changes that go into the next log entry verbatim.
     pub(super) fn take(&mut self) -> Grants {
         let grants = std::mem::take(&mut self.grants);
         self.resets_in_flight.extend_from_slice(&grants.reset);
@@ -424,8 +424,10 @@ impl PendingGrants {
         self.buckets.keys().copied().take(MOST_BUCKETS)
     }
 
-    /// Takes the buckets that need a grant. Nothing is in flight: what was taken before has committed, or was not proposed because
-    /// none of it was due. Where it is too much for one entry, debts and usage are all taken, and the next entry begins where this one ends.
+    /// Takes the buckets that need a grant. No log entry may be in flight.
+    ///
+    /// If not all fit in one entry, every debt and all allowance usage are still taken. The next entry continues where
+    /// this one ends.
     pub(super) fn take_buckets(&mut self) -> impl Iterator<Item = (BucketId, Want)> + use<> {
         let mut wanted = std::mem::take(&mut self.buckets);
         let taken = if wanted.len() <= MOST_BUCKETS {
@@ -440,7 +442,7 @@ impl PendingGrants {
             let rest: Vec<_> = others.collect();
             self.take_next = rest.first().map_or(self.take_next, |(next, _)| *next);
 
-            // New buckets are counted until the last of them is asked for.
+            // Keep the count of new buckets until the last of them is proposed.
             self.buckets = rest.into_iter().collect();
             taken
         };
@@ -456,8 +458,7 @@ impl PendingGrants {
         taken.into_iter()
     }
 
-    /// Takes the buckets whose ceilings are to be trimmed, if there is an entry for them to go with or enough for one. A bucket
-    /// that is granted more at the same time is none of them.
+    /// Takes the queued trims if they can join a log entry or justify their own. Skips buckets with a grant in flight.
     pub(super) fn take_trims(&mut self, is_entry: bool) -> BTreeSet<BucketId> {
         if !is_entry && self.trims.len() < TRIMS_WORTH_AN_ENTRY {
             return BTreeSet::new();
@@ -466,21 +467,22 @@ impl PendingGrants {
         trims.into_iter().filter(|bucket| !self.is_in_flight(*bucket)).collect()
     }
 
-    /// A trimmed ceiling goes with the entry.
+    /// Records a trimmed ceiling as in flight.
     pub(super) fn trimming(&mut self, bucket: BucketId, ceiling: ShardTime) {
         let before = self.trims_in_flight.insert(bucket, ceiling);
         debug_assert!(before.is_none(), "{bucket:?} is trimmed twice in one entry");
     }
 
-    /// Nothing of what was taken is due, so no entry is in flight.
+    /// Clears the in-flight state when the taken buckets needed no log entry.
     pub(super) fn propose_nothing(&mut self) {
         self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
     }
 
-    /// The entry in flight has committed. Whoever waits is decided again, and tells anew for how many units.
+    /// Records that the log entry in flight has committed. Waiting requests register their units again when they are
+    /// decided.
     pub(super) fn grants_committed(&mut self) -> Committed {
-        // Permits of the entry stand in the state by now.
+        // The entry's permits are now in the replicated state.
         let mut next: Vec<_> = self.grants.permits.iter().map(|(_, permit)| permit.id).collect();
         next.sort_unstable();
         self.pending_permits.retain(|_, permits| {
@@ -495,7 +497,7 @@ impl PendingGrants {
         self.buckets_in_flight.clear();
         self.removals_in_flight.clear();
 
-        // What was asked for at once may have been too much, and whoever was granted less may need no entry any more.
+        // Large grants may have left an excess, and buckets with lowered grants may now be evictable.
         for bucket in std::mem::take(&mut self.much_in_flight) {
             self.leave_unused(bucket);
         }

@@ -1,4 +1,4 @@
-//! Decisions on permits: concurrency.
+//! Decides requests and renews permits for concurrency limits.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,8 @@ use crate::{BucketStatus, Decision, PermitId, Planted, Receipt, Refusal, ShardTi
 
 impl DecisionContext<'_> {
     pub(super) fn decide_permit(&mut self, capacity: u64, ttl_ns: i64) -> Decision {
-        // Only the request that waited for a permit is told of it: whoever else were told could give it back while it is in use.
+        // Only the request that waited for a permit receives it. Any other recipient could release it while it is in
+        // use.
         if let Some(permit) = self.ask.permit.filter(|permit| self.is_out(*permit)) {
             return self.permitted(capacity, ttl_ns, permit);
         }
@@ -60,17 +61,17 @@ impl DecisionContext<'_> {
         self.admitted(self.permit_standing(capacity, ttl_ns, 0), self.ask.cost, SpentAt::Permit(permit))
     }
 
-    /// Units that are out, and those that will be when the entry in flight commits.
+    /// Units of the outstanding and pending permits.
     fn taken(&self) -> u64 {
         units_out(&self.counted_permits(), self.now).saturating_add(self.pending_units())
     }
 
-    /// Units that stand in no state yet.
+    /// Units of the uncommitted permits.
     fn pending_units(&self) -> u64 {
         self.wanted.pending_units(self.ask.bucket, self.granted, self.now)
     }
 
-    /// When enough permits will have returned by themselves; those in flight do in one lifetime.
+    /// Nanoseconds until enough permits expire. Pending permits count with a full lifetime.
     fn permit_wait_ns(&self, capacity: u64, ttl_ns: i64, units: u64) -> i64 {
         let units = units.saturating_add(self.ask.ahead);
         let pending = self.pending_units();

@@ -1,4 +1,4 @@
-//! Where the units of a receipt count by now, although the limit has changed since it was given.
+//! Locates a receipt's units on the time axis or in a window after the limit has changed.
 
 use crate::gcra::{Rounding, Ticks};
 use crate::refunds::Refunds;
@@ -6,11 +6,11 @@ use crate::state::LimitState;
 use crate::window::WindowRule;
 use crate::{Pace, Receipt, ShardTime, SpentAt};
 
-/// Beyond every end that a genuine receipt names: far from overflow when something is added to it.
+/// An upper bound on the end of any valid receipt, low enough that additions cannot overflow.
 const MOST_TICKS: Ticks = Ticks::MAX / 4;
 
-/// The end of a receipt's interval as a receipt of the limit's present generation would name it, carried through every change of
-/// the limit since; `None` when all of it had refilled at one of them, or they are too many.
+/// Rescales the end of a receipt's interval through each limit change to the current generation. Returns `None` if the
+/// interval had refilled by one of the changes, or if there were too many changes.
 pub(super) fn named_end(granted: &LimitState, refunds: &Refunds, receipt: &Receipt) -> Option<Ticks> {
     let SpentAt::Interval { end } = receipt.spent else { return None };
     let mut pace = granted.algorithm_of(receipt.generation)?.pace()?;
@@ -20,7 +20,7 @@ pub(super) fn named_end(granted: &LimitState, refunds: &Refunds, receipt: &Recei
         let next = granted.algorithm_of(generation + 1)?.pace()?;
         let real = refunds.end_now(generation, receipt.bucket.key, end);
 
-        // A receipt's end is exact by its refunds; should they be lost, it is not later than a burst after it was taken.
+        // The refund history gives the exact end. If it was lost, the end is still at most one burst after `taken`.
         let real = latest.take().map_or(real, |latest| real.min(latest));
         if real <= pace.ticks(change.at) {
             return None;
@@ -38,13 +38,13 @@ pub(super) fn latest_end(granted: &LimitState, receipt: &Receipt, pace: Pace) ->
     if receipt.generation == granted.generation { pace.latest_end(receipt.taken) } else { MOST_TICKS }
 }
 
-/// True if the end that receipts of a generation name has refilled by now.
+/// Returns whether an interval that ends at `end`, in a receipt of `generation`, has refilled by `now`.
 pub(super) fn has_passed(granted: &LimitState, generation: u32, end: Ticks, now: ShardTime) -> bool {
     let Some(changes) = granted.changes_since(generation) else { return true };
     let Some(mut pace) = granted.algorithm_of(generation).and_then(|algorithm| algorithm.pace()) else { return true };
 
-    // A receipt names the end of its units in ticks of the limit as it was then. Each change of the limit since has rescaled the bucket at
-    // a moment of its own, so the end is followed through them, rounded up in favour of the limit.
+    // `end` is in the ticks of its generation. Replay the rescaling of each later change, rounding up to protect the
+    // limit.
     let mut end = end.min(MOST_TICKS);
     for (generation, change) in changes {
         let Some(next) = granted.algorithm_of(generation + 1).and_then(|algorithm| algorithm.pace()) else {
@@ -62,11 +62,11 @@ pub(super) fn has_passed(granted: &LimitState, generation: u32, end: Ticks, now:
     end <= pace.ticks(now)
 }
 
-/// The start of the slice in which a receipt's units count by now; `None` when they stopped to count at a change of the limit.
+/// Returns the start of the slice that now holds a receipt's units, or `None` if they had expired by a limit change.
 pub(super) fn slice_now(granted: &LimitState, receipt: &Receipt) -> Option<ShardTime> {
     let SpentAt::Slice { mut start, last_use: mut taken } = receipt.spent else { return None };
     for (generation, change) in granted.changes_since(receipt.generation)? {
-        // A receipt of before a change is of the window that the change fell into.
+        // A change of window boundaries moves earlier units into the slice that contains the change.
         let old = WindowRule::of(&change.from)?;
         let new = WindowRule::of(&granted.algorithm_of(generation + 1)?)?;
         if old.cuts_like(new) {

@@ -1,21 +1,21 @@
-//! Buckets that were reset. What was taken before a reset does not come back once more.
+//! Records bucket resets, so that units taken before a reset are not refunded after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::state::{Handed, Reset};
 use crate::{BucketId, Key, LimitId, Receipt, ShardTime, State};
 
-/// The most buckets whose resets are remembered. Beyond it nothing that was taken before now comes back to any bucket of the shard.
+/// Maximum number of recorded resets. Exceeding it voids all earlier receipts of the shard.
 pub(super) const MAX_RESETS: usize = 65_536;
 
 /// Stands for all moved buckets without a record of their own. No bucket has this key.
 const FURTHER_MOVES: BucketId = BucketId::new(LimitId(u64::MAX), Key::VACANT);
 
-/// The resets of a shard whose receipts may still be shown.
+/// The resets of a shard that can still affect a receipt.
 #[derive(Debug)]
 pub(super) struct Resets {
     by_bucket: BTreeMap<BucketId, Reset>,
-    /// Nothing that was taken up to here comes back, because there were too many resets to tell apart.
+    /// Receipts up to this time are void, because there were too many resets to record.
     void_until: ShardTime,
 }
 
@@ -26,20 +26,20 @@ impl Default for Resets {
 }
 
 impl Resets {
-    /// The resets that the leadership before has handed over.
+    /// Restores the resets that the previous leader handed over.
     pub(super) fn adopted(handed: &Handed) -> Self {
         let void_until = handed.void_until.unwrap_or(ShardTime::MIN);
         Self { by_bucket: handed.resets.iter().copied().collect(), void_until }
     }
 
-    /// A bucket is reset.
+    /// Records a bucket's reset.
     pub(super) fn note(&mut self, bucket: BucketId, reset: Reset) {
         debug_assert!(reset.at <= reset.until, "{bucket:?} is reset at {}, and counts until {}", reset.at, reset.until);
         if self.by_bucket.len() >= MAX_RESETS {
             self.forget(reset.at);
         }
 
-        // Where they are still too many, no receipt from before is honoured.
+        // If there are still too many, void all earlier receipts.
         if self.by_bucket.len() >= MAX_RESETS {
             self.by_bucket.clear();
             self.void_until = reset.at;
@@ -63,8 +63,8 @@ impl Resets {
         self.by_bucket.get(&FURTHER_MOVES).map_or(ShardTime::MIN, |reset| reset.at.plus(1))
     }
 
-    /// Under a slower pace what was taken before a reset takes longer to refill, so the resets of limits that have changed are
-    /// remembered for longer.
+    /// Extends the retention of resets for changed limits, because earlier units take longer to refill at a slower
+    /// pace.
     pub(super) fn extend(&mut self, state: &State, changed: &BTreeSet<LimitId>) {
         for (bucket, reset) in &mut self.by_bucket {
             if let Some(limit) = state.limit(bucket.limit).filter(|_| changed.contains(&bucket.limit)) {
@@ -73,18 +73,18 @@ impl Resets {
         }
     }
 
-    /// Forgets the resets before which nothing was taken that still counts.
+    /// Drops each reset once all units taken before it have stopped counting.
     pub(super) fn forget(&mut self, now: ShardTime) {
         self.by_bucket.retain(|_, reset| now < reset.until);
     }
 
-    /// True if a receipt is of before a reset of its bucket.
+    /// Returns whether a receipt predates a reset of its bucket.
     pub(super) fn is_void(&self, receipt: &Receipt) -> bool {
         let reset = self.by_bucket.get(&receipt.bucket).map_or(ShardTime::MIN, |reset| reset.at);
         receipt.taken <= reset.max(self.void_until)
     }
 
-    /// The same for the next leader, without refunds.
+    /// Returns handover data with these resets and no refunds.
     pub(super) fn handed(&self) -> Handed {
         let void_until = Some(self.void_until).filter(|until| *until > ShardTime::MIN);
         let resets = self.by_bucket.iter().map(|(bucket, reset)| (*bucket, *reset)).collect();

@@ -1,20 +1,20 @@
-//! A change of the limits that is in flight.
+//! Tracks a limit change between its proposal and its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::spending::Spending;
 use crate::{BucketId, LimitId, LimitSpec, ShardTime, State};
 
-/// A change of the limits that was proposed.
+/// A limit change in flight.
 #[derive(Debug)]
 pub(super) struct Reshaping {
     /// Version of the limits.
     version: u64,
-    /// The limits that count by another algorithm from then on, are new, or are gone.
+    /// The limits that are added, removed or given another algorithm.
     pub(super) changed: BTreeSet<LimitId>,
-    /// One of the new shapes, by which a change that keeps the version is seen to be applied.
+    /// One of the changed limits, used to detect that a change without a new version has been applied.
     witness: Option<LimitSpec>,
-    /// Its stamp, at which the old limits end.
+    /// The proposal time, at which the new limits take effect.
     at: ShardTime,
 }
 
@@ -32,28 +32,30 @@ impl Reshaping {
         state.limits_version() >= self.version && self.witness.is_none_or(|shape| state.counts_by(&shape))
     }
 
-    /// True if a limit counts by another algorithm from then on.
+    /// Returns whether the change affects `limit`.
     pub(super) fn changes(&self, limit: LimitId) -> bool {
         self.changed.contains(&limit)
     }
 
-    /// When something is given back or charged. While a change of the limit is in flight, that is when it was proposed: what counts
-    /// then is counted by the new algorithm, as units, and time that has passed since then is none of them. Nothing exact is taken meanwhile.
+    /// Returns the effective time of a refund or debt.
+    ///
+    /// While the limit is changing, this is the proposal time. Usage is rescaled from that instant, so time elapsed
+    /// since must not count as units. Exact requests take nothing meanwhile.
     pub(super) fn adjusted_at(in_flight: Option<&Self>, limit: LimitId, now: ShardTime) -> ShardTime {
         in_flight.filter(|change| change.changes(limit)).map_or(now, |change| change.at)
     }
 }
 
-/// A bucket that has spent beyond the horizon when counted by a new shape.
+/// A bucket whose rescaled usage extends beyond the horizon.
 pub(super) struct Spent {
     pub(super) bucket: BucketId,
-    /// Its arrival by the old shape.
+    /// Arrival time under the old limit.
     pub(super) before: ShardTime,
-    /// The same by the new one.
+    /// Arrival time under the new limit.
     pub(super) after: ShardTime,
 }
 
-/// The buckets that the state knows by the horizon alone, and that have spent beyond it when counted by the new shapes.
+/// Returns the buckets whose usage is covered only by the horizon, and would exceed it under the new limits.
 pub(super) fn spent_beyond_horizon(
     limits: &BTreeMap<LimitId, Spending>,
     state: &State,
@@ -64,7 +66,7 @@ pub(super) fn spent_beyond_horizon(
     for shape in shapes {
         let (Some(granted), Some(spending)) = (state.limit(shape.id), limits.get(&shape.id)) else { continue };
 
-        // Windows have no horizon: all that they spent is granted by its slices.
+        // Windows have no horizon, because slice grants cover all their usage.
         let Some(new) = shape.algorithm.pace() else { continue };
         for (key, before, after) in spending.rescaled_beyond(granted, now, new, state.horizon()) {
             spent.push(Spent { bucket: BucketId::new(shape.id, key), before, after });

@@ -1,4 +1,4 @@
-//! Units that the leader has spent of one limit's buckets.
+//! Tracks the leader's usage of one limit's buckets, for any algorithm.
 
 use super::arrivals::Arrivals;
 use super::bucket::Bucket;
@@ -13,15 +13,15 @@ use crate::state::LimitState;
 use crate::window::{SliceGrant, WindowRule, WindowUse};
 use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
 
-/// The buckets of one limit, beside the algorithm that their figures are of. A bucket that is missing stands where
-/// [`LimitState`] says that it starts: at all that was ever granted.
+/// The usage of one limit's buckets, with the algorithm that it refers to. An absent bucket counts as having spent all
+/// its grants in [`LimitState`].
 #[derive(Debug)]
 pub(super) enum Spending {
-    /// Each bucket's arrival, and what was given back.
+    /// Each bucket's arrival time and refund history.
     Paced(Algorithm, Arrivals, Refunds),
     /// Units that each bucket has spent, slice by slice.
     Windowed(Algorithm, WindowUses),
-    /// Permits stand in the replicated state only.
+    /// Permits are tracked only in the replicated state.
     Permitted,
 }
 
@@ -38,9 +38,9 @@ impl Spending {
         }
     }
 
-    /// The same spending under the limit's new algorithm.
+    /// Converts the usage to the limit's new algorithm.
     pub(super) fn reshaped(self, limit: &LimitState) -> Self {
-        // Figures are carried over where both algorithms count alike; else the limit starts afresh.
+        // Usage carries over between compatible algorithms. Otherwise the buckets start full.
         let new = limit.algorithm;
         match (self, limit.last_change()) {
             (Self::Paced(old, arrivals, refunds), _) if old == new => Self::Paced(new, arrivals, refunds),
@@ -68,7 +68,7 @@ impl Spending {
         }
     }
 
-    /// Bytes that the buckets take.
+    /// Memory used by the buckets, in bytes.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         match self {
@@ -86,7 +86,7 @@ impl Spending {
         }
     }
 
-    /// Reads where the bucket would lie.
+    /// Prefetches the bucket's slot.
     pub(super) fn touch(&self, key: Key) -> u64 {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.touch(key),
@@ -95,7 +95,7 @@ impl Spending {
         }
     }
 
-    /// Gives back `units`, as far as they have not refilled, and returns how many that were.
+    /// Refunds up to `units`, excluding those that have refilled. Returns the number refunded.
     pub(super) fn give_back(&mut self, granted: &LimitState, receipt: &Receipt, units: u64, now: ShardTime) -> u64 {
         match self {
             Self::Paced(algorithm, arrivals, refunds) => {
@@ -112,7 +112,7 @@ impl Spending {
                     arrivals.set(pace, key, lowered);
                 }
 
-                // Some of a unit refills in the moment between taking it and giving it back.
+                // Round, because a fraction of a unit refills even before an immediate refund.
                 pace.nearest_units(arrival - lowered).min(units)
             }
             Self::Windowed(algorithm, uses) => {
@@ -125,15 +125,15 @@ impl Spending {
         }
     }
 
-    /// Takes units whether or not they fit; `false` where the limit counts nothing that could be overdrawn.
+    /// Charges units even beyond the capacity. Returns `false` if the algorithm does not support debt.
     pub(super) fn charge_debt(&mut self, granted: &LimitState, key: Key, units: u64, now: ShardTime) -> bool {
-        debug_assert!(units > 0, "a debt of nothing is none");
+        debug_assert!(units > 0, "debt must be positive");
         match self {
             Self::Paced(algorithm, arrivals, _) => {
                 let Some(pace) = algorithm.pace() else { return false };
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
 
-                // Past the burst, if need be: the bucket denies until the debt has refilled.
+                // The debt may exceed the burst. The bucket then denies requests until it has refilled.
                 arrivals.set(pace, key, pace.end(arrival, pace.ticks(now), units));
                 true
             }
@@ -146,7 +146,7 @@ impl Spending {
         }
     }
 
-    /// True if this leadership has spent from the bucket what the state may not know of, and that has not refilled.
+    /// Returns whether the bucket has in-memory usage that has not refilled. The replicated state may not reflect it.
     pub(super) fn has_spent(&self, key: Key, now: ShardTime) -> bool {
         match self {
             Self::Paced(_, arrivals, _) => arrivals.rounded_up(key).is_some_and(|arrival| arrival > now),
@@ -155,8 +155,8 @@ impl Spending {
         }
     }
 
-    /// Adds what a bucket has spent to `to`, in the terms of its algorithm, as if the limit were changed to that at `now`; false if the bucket is
-    /// whole.
+    /// Copies a bucket's usage into `to`, rescaled as if the limit changed at `now`. Returns `false` if the bucket is
+    /// full.
     pub(super) fn carry(&self, granted: &LimitState, key: Key, (to, to_key): (&mut Self, Key), now: ShardTime) -> bool {
         match (self, to) {
             (Self::Paced(old, from, _), Self::Paced(new, to, _)) => {
@@ -183,7 +183,8 @@ impl Spending {
         }
     }
 
-    /// Makes the bucket whole. One of a pace starts at the floor, up to which an earlier leader that is cut off may still spend.
+    /// Clears the bucket's usage. A paced bucket restarts at the floor, up to which a partitioned leader may still
+    /// spend.
     pub(super) fn reset(&mut self, granted: &LimitState, key: Key) {
         match self {
             Self::Paced(algorithm, arrivals, refunds) => {
@@ -198,8 +199,8 @@ impl Spending {
         }
     }
 
-    /// The buckets that the state knows by the horizon alone, and that have spent beyond it when counted by the pace `new` from
-    /// `now` on: each with how far it has spent by the old pace, and by the new one.
+    /// Returns the buckets whose usage is covered only by the horizon, and would exceed it if the pace changed to `new`
+    /// at `now`. Each comes with its old and new arrival time.
     pub(super) fn rescaled_beyond(
         &self,
         granted: &LimitState,
@@ -223,15 +224,16 @@ impl Spending {
         refunds.into_iter().flat_map(Refunds::iter)
     }
 
-    /// Takes over a bucket's refunds from the leadership before.
+    /// Adopts a bucket's refund history from the previous leader.
     pub(super) fn adopt_refunds(&mut self, generation: u32, key: Key, moved: Moved) {
         if let Self::Paced(_, _, refunds) = self {
             refunds.adopt(generation, key, moved);
         }
     }
 
-    /// Looks at about `keys` buckets and forgets those that would come back as they are. Where a right is in flight, or
-    /// granted and not used, it would come back as spent. Returns those of which the ceiling is to be trimmed first.
+    /// Scans about `keys` buckets and evicts those that the replicated state describes exactly. Buckets with unused or
+    /// in-flight grants stay, because those grants would count as spent. Returns the buckets whose ceilings need a trim
+    /// first.
     pub(super) fn forget(
         &mut self,
         granted: &LimitState,
@@ -245,7 +247,7 @@ impl Spending {
             Self::Paced(algorithm, arrivals, refunds) => {
                 let Some(pace) = algorithm.pace() else { return trimmable };
 
-                // A bucket that stands where a missing one starts needs no entry.
+                // A bucket that has spent exactly its grants needs no table entry.
                 arrivals.sweep(keys, |key, arrival| {
                     let is_spare = paced::is_spare(arrival, granted.start(key), now) && !is_in_flight(key);
                     if !is_spare && is_trimmable(pace, arrival, granted, key, options) {
@@ -267,14 +269,14 @@ impl Spending {
         trimmable
     }
 
-    /// The ceiling that ends where the bucket's spending does, if it is still to be trimmed.
+    /// Returns a ceiling equal to the bucket's usage, if the bucket still needs a trim.
     pub(super) fn trimmed_ceiling(&self, granted: &LimitState, key: Key, options: &LeaderOptions) -> Option<ShardTime> {
         let Self::Paced(algorithm, arrivals, _) = self else { return None };
         let pace = algorithm.pace()?;
         arrivals.rounded_up(key).filter(|arrival| is_trimmable(pace, *arrival, granted, key, options))
     }
 
-    /// Lower grants for a bucket that has more granted than it needs; none when a crash would cost it little, or nothing is known of it.
+    /// Returns lower grants for a bucket with an excess, unless the excess is small or the bucket is not in memory.
     pub(super) fn lowered(
         &self,
         granted: &LimitState,
@@ -291,7 +293,7 @@ impl Spending {
                     return Lowered::None;
                 };
 
-                // The horizon covers some of it anyhow.
+                // The horizon already covers part of the ceiling.
                 let lowered = paced::lowered_ceiling(pace, arrival, ceiling, most_unused, horizon, options, now);
                 lowered.map_or(Lowered::None, Lowered::Ceiling)
             }
@@ -310,11 +312,11 @@ impl Spending {
         }
     }
 
-    /// Forgets a bucket if it would come back as it is.
+    /// Evicts a bucket if the replicated state describes it exactly.
     pub(super) fn forget_if_spare(&mut self, granted: &LimitState, key: Key, now: ShardTime) {
         match self {
             Self::Paced(_, arrivals, _) => {
-                // Where all that is granted is spent, the state says as much.
+                // The replicated state implies the usage of a bucket that has spent all its grants.
                 if arrivals.rounded_up(key).is_some_and(|arrival| paced::is_spare(arrival, granted.start(key), now)) {
                     arrivals.remove(key);
                 }
@@ -328,8 +330,8 @@ impl Spending {
         }
     }
 
-    /// Adds the grants that a bucket needs. It gets an entry, since one without counts what it is granted as spent, and one
-    /// for which a request waits has its room already.
+    /// Adds the grants that a bucket needs, and keeps the bucket in memory so that they do not count as spent. The
+    /// budget already counts a bucket with a waiting request.
     pub(super) fn grants_for(
         &mut self,
         grants: &mut Grants,
@@ -352,12 +354,12 @@ impl Spending {
                     paced::with_headroom(pace, arrival, (want.units, want.usable_ns), bucket.headroom, options, now)
                 };
 
-                // Without an entry the bucket would stand at the new ceiling, as if all of that were spent.
+                // Without a table entry, the bucket would count as spent up to the new ceiling.
                 if ceiling > right || want.units > 0 || want.is_in_debt {
                     arrivals.set(pace, id.key, arrival);
                 }
 
-                // The horizon covers what fits into a burst, and a debt may be more than that.
+                // The horizon covers at most a burst, and a debt can exceed that.
                 if ceiling > right || want.is_in_debt {
                     grants.ceilings.push((id, ceiling.max(bucket.ceiling().unwrap_or(ceiling))));
                 }
@@ -373,7 +375,7 @@ impl Spending {
         }
     }
 
-    /// Adds grants that equal exactly what was spent, for the buckets where more was granted.
+    /// Adds grants equal to the exact usage, for the buckets whose grants differ from it.
     pub(super) fn exact_grants(&self, grants: &mut Grants, limit: LimitId, granted: &LimitState, now: ShardTime) {
         let keys: Box<dyn Iterator<Item = Key>> = match self {
             Self::Paced(_, arrivals, _) => Box::new(arrivals.iter().map(|(key, _)| key)),
@@ -402,14 +404,14 @@ impl Spending {
     }
 }
 
-/// Grants of a bucket that are less than those it has.
+/// A reduction of a bucket's grants.
 #[derive(Debug)]
 pub(super) enum Lowered {
-    /// They stay as they are.
+    /// The grants are unchanged.
     None,
     /// An earlier ceiling.
     Ceiling(ShardTime),
-    /// Fewer units in some slices, perhaps in none of them.
+    /// The slices with fewer units. The list may be empty.
     Slices(Vec<SliceGrant>),
 }
 
@@ -418,10 +420,10 @@ fn is_rounded_up(granted: &LimitState, key: Key, arrival: ShardTime, now: ShardT
     granted.start(key).max(arrival) > now && granted.ceiling(key) != Some(arrival)
 }
 
-/// True if what is left of a bucket's ceiling is less than a unit, and the bucket so slow that nothing is asked for ahead.
-/// Such a bucket needs its entry for a right that nobody can use.
+/// Returns whether a bucket is too slow for advance grants and has less than a unit left below its ceiling. That
+/// unusable fraction prevents its eviction.
 fn is_trimmable(pace: Pace, arrival: ShardTime, granted: &LimitState, key: Key, options: &LeaderOptions) -> bool {
-    // The pace first, since a sweep asks this of every bucket and the ceiling is in another table.
+    // Check the pace first, because a sweep calls this for every bucket and the ceiling needs another lookup.
     let is_slow = pace.interval_ns() > options.horizon_lead_ns;
     is_slow && granted.ceiling(key).is_some_and(|ceiling| (1..pace.interval_ns()).contains(&ceiling.since(arrival)))
 }

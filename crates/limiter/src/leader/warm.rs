@@ -1,4 +1,4 @@
-//! A shortcut for the most frequent decision: a known token bucket that admits within the horizon.
+//! The fast path for the most common decision: an admission from an in-memory token bucket, within the horizon.
 
 use super::paced::is_far_within;
 use super::spending::Spending;

@@ -1,32 +1,34 @@
-//! Spent units of the buckets of one windowed limit.
+//! Stores the usage of one window limit's buckets.
 
 use crate::state::LimitState;
 use crate::window::{SliceGrant, WindowRule, WindowUse};
 use crate::{Key, ShardTime, Table};
 
-/// The spent units of each bucket that has an entry. One without has spent all its grants, as late as could be.
+/// The usage of each bucket in the leader's memory. An absent bucket counts as having spent all its grants at the
+/// latest possible time.
 ///
-/// A bucket that is seldom used has spent exactly its one grant. In a fixed window the state then says all there is to know. In a sliding
-/// one it lacks the instant of the last use, so only that is kept, at half the size. A bucket stands in at most one of the two tables.
+/// A rarely used bucket has spent exactly its single grant. In a fixed window, the replicated state then describes it
+/// fully. A sliding window also needs the time of the last use, so `ends` stores only that, at half the size. A bucket
+/// is in at most one of the two tables.
 #[derive(Debug, Default)]
 pub(super) struct WindowUses {
     full: Table<WindowUse>,
-    /// The instant at which the one grant of a bucket stops counting.
+    /// The instant at which a bucket's single grant stops counting.
     ends: Table<ShardTime>,
 }
 
 impl WindowUses {
-    /// The bucket's use; `None` when it has spent exactly what is granted.
+    /// Returns the bucket's usage, or `None` if it has spent exactly its grants.
     pub(super) fn get(&self, key: Key) -> Option<&WindowUse> {
         self.full.get(key)
     }
 
-    /// [`WindowUses::get`], to change in place.
+    /// Like [`WindowUses::get`], but mutable.
     pub(super) fn get_mut(&mut self, key: Key) -> Option<&mut WindowUse> {
         self.full.get_mut(key)
     }
 
-    /// The use of a bucket that has spent exactly its `grants`.
+    /// Returns the usage of a bucket that has spent exactly its `grants`.
     pub(super) fn by_grants(&self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> WindowUse {
         let mut used = WindowUse::from_grants(rule, grants);
         if let Some(end) = self.ends.get(key) {
@@ -35,7 +37,7 @@ impl WindowUses {
         used
     }
 
-    /// The bucket's use, in an entry that no longer depends on its `grants`: to be called before either changes.
+    /// Stores the bucket's usage independently of its `grants`, and returns it. Call this before either changes.
     pub(super) fn expand(&mut self, rule: WindowRule, key: Key, grants: &[SliceGrant]) -> &mut WindowUse {
         if self.full.get(key).is_none() {
             self.insert(key, self.by_grants(rule, key, grants));
@@ -43,18 +45,18 @@ impl WindowUses {
         self.full.get_mut(key).expect("the key was inserted above")
     }
 
-    /// Sets the bucket's use.
+    /// Sets the bucket's usage.
     pub(super) fn insert(&mut self, key: Key, used: WindowUse) {
         self.ends.remove(key);
         self.full.insert(key, used);
     }
 
-    /// Forgets a bucket that has no grants.
+    /// Removes a bucket that has no grants.
     pub(super) fn remove(&mut self, key: Key) {
         self.full.remove(key);
     }
 
-    /// Buckets that may have spent something other than what is granted.
+    /// Buckets whose usage may differ from their grants.
     pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
         self.full.iter().map(|(key, _)| key)
     }
@@ -64,7 +66,7 @@ impl WindowUses {
         self.full.len() + self.ends.len()
     }
 
-    /// Looks at about `keys` buckets of each table, and drops what the state says as well.
+    /// Scans about `keys` buckets of each table, and drops the usage that the replicated state implies.
     pub(super) fn forget(
         &mut self,
         rule: WindowRule,
@@ -73,9 +75,10 @@ impl WindowUses {
         keys: usize,
         is_in_flight: impl Fn(Key) -> bool,
     ) {
-        // A grant outlasts its units by up to a slice. Until then a full entry says that they are free, also to the next leader.
+        // A grant outlasts its units by up to a slice. Until then, an entry in `full` marks them as free, also for a
+        // handover.
         self.ends.sweep(keys, |key, end| {
-            debug_assert!(self.full.get(key).is_none(), "{key:?} stands in both tables");
+            debug_assert!(self.full.get(key).is_none(), "{key:?} is in both tables");
             let has_ended = *end <= now;
             if has_ended && granted.is_live(key, now) {
                 self.full.insert(key, WindowUse::default());
@@ -88,7 +91,7 @@ impl WindowUses {
                 return false;
             }
 
-            // Where all that is granted is spent, the state says as much.
+            // The replicated state implies the usage of a bucket that has spent all its grants.
             let grants = granted.slices(key);
             let mut by_grants = WindowUse::from_grants(rule, grants);
             by_grants.prune(now);
@@ -102,14 +105,14 @@ impl WindowUses {
         });
     }
 
-    /// The same uses where time is cut by `new` from `changed` on.
+    /// Converts all usage to the window boundaries of `new`, which take effect at `changed`.
     pub(super) fn rehomed(&self, new: WindowRule, changed: ShardTime) -> Self {
         let mut rehomed = Self::default();
         for (key, used) in self.full.iter() {
             rehomed.insert(key, used.clone().rehomed(new, changed));
         }
 
-        // The state has moved these units already, also those that had just stopped counting.
+        // The replicated state has already moved these units, including those that had just expired.
         for (key, end) in self.ends.iter() {
             if *end <= changed {
                 rehomed.insert(key, WindowUse::default());
@@ -120,7 +123,7 @@ impl WindowUses {
         rehomed
     }
 
-    /// Reads where the bucket would lie.
+    /// Prefetches the bucket's slot.
     pub(super) fn touch(&self, key: Key) -> u64 {
         self.full.touch(key)
     }
@@ -130,7 +133,7 @@ impl WindowUses {
         self.full.estimate_sum(WindowUse::heap_bytes)
     }
 
-    /// Bytes that the tables take.
+    /// Memory used by the tables, in bytes.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.full.bytes() + self.ends.bytes()

@@ -1,4 +1,4 @@
-//! Decisions that count in windows: sliding, fixed, calendar.
+//! Decides requests and sizes grants for sliding, fixed and calendar windows.
 
 use std::borrow::Cow;
 
@@ -9,16 +9,17 @@ use super::window_uses::WindowUses;
 use crate::window::{Slice, SliceGrant, WindowRule, WindowUse};
 use crate::{BucketStatus, Decision, Refusal, ShardTime, SpentAt};
 
-/// A single grant is sized to last for so many commits at the window's own rate.
+/// A grant is sized to last this many commit latencies at the window's average rate.
 const COMMITS_PER_GRANT: i128 = 20;
 
-/// A window of which so many units were used is granted one more at a time.
+/// A grant grows by one unit each time the bucket uses this many units of its window.
 const USED_PER_GRANT: u64 = 8;
 
-/// A request that waits is decided within so many commits.
+/// A waiting request is expected to be decided within this many commit latencies.
 const COMMITS_TO_DECIDE: i64 = 4;
 
-/// The most slices that a bucket is granted at once; in windows too short for that, requests may wait in vain.
+/// Maximum number of future slices per bucket in one grant. In very short windows, they can all end before a waiting
+/// request is decided.
 const MOST_SLICES: usize = 64;
 
 impl DecisionContext<'_> {
@@ -55,7 +56,7 @@ impl DecisionContext<'_> {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        // Units are spent of the slice that is now, if it has grants left, and are used before it ends.
+        // Units come from the current slice's grant, and must be used before that slice ends.
         let slice = rule.slice(now);
         if !self.draw_on_slice(rule, slice, used, is_new) {
             return self.wait_for_grant(is_new, |units| used.units().saturating_add(units) <= rule.quota().units());
@@ -74,7 +75,7 @@ impl DecisionContext<'_> {
         self.admitted(self.windowed_standing(rule, used, 0), units, SpentAt::Slice { start: slice.start, last_use })
     }
 
-    /// True if the leader has the right to spend in `slice`; asks for more before that runs out.
+    /// Returns whether the leader may spend in `slice`, and requests the next grant in advance.
     fn draw_on_slice(&mut self, rule: WindowRule, slice: Slice, used: &WindowUse, is_new: bool) -> bool {
         let bucket = self.ask.bucket;
         let slices = self.granted.slices(bucket.key);
@@ -97,7 +98,7 @@ impl DecisionContext<'_> {
             return true;
         }
 
-        // The next grant is asked for before this one is used up, and so is that of the next slice.
+        // Request more units before this grant runs out, and the next slice before this one ends.
         let free = rule.quota().units().saturating_sub(used.units().saturating_add(self.ask.cost));
         let reserve = units_a_grant(rule, used, self.options.commit_ns).min(free) / 2;
         if spent > right {
@@ -123,7 +124,7 @@ impl DecisionContext<'_> {
         true
     }
 
-    /// The use of a bucket, and what earlier leaders may have spent from their allowances.
+    /// Returns the bucket's usage plus the allowances that earlier leaders may have spent.
     fn with_losses<'u>(&self, rule: WindowRule, used: &'u WindowUse) -> Cow<'u, WindowUse> {
         let mut counted = Cow::Borrowed(used);
         for lost in
@@ -137,7 +138,7 @@ impl DecisionContext<'_> {
     fn windowed_standing(&self, rule: WindowRule, used: &WindowUse, retry_after_ns: i64) -> BucketStatus {
         let used = self.with_losses(rule, used);
         let limit = rule.quota().units();
-        // Units that requests ahead wait for count as taken now.
+        // The units of requests queued ahead count as taken now.
         let slice = rule.slice(self.now);
         let ahead_ns = if self.ask.ahead > 0 { rule.counts_until(self.now, slice.end).since(self.now) } else { 0 };
         BucketStatus {
@@ -153,14 +154,14 @@ fn units_granted(slices: &[SliceGrant], start: ShardTime) -> u64 {
     slices.iter().find(|slice| slice.start == start).map_or(0, |slice| slice.units)
 }
 
-/// Number of units that a single grant holds: what the window's rate allows in 20 commits, or an eighth of what was used of the window if
-/// that is more; at least one, at most a tenth of the window.
+/// Returns the size of a grant: 20 commit latencies at the window's rate, or an eighth of the usage if that is more.
+/// The result is between one unit and a tenth of the quota.
 fn units_a_grant(rule: WindowRule, used: &WindowUse, commit_ns: i64) -> u64 {
     let most = (rule.quota().units() / 10).max(1);
     units_by_rate(rule, commit_ns).max(used.units() / USED_PER_GRANT).min(most)
 }
 
-/// Number of units that the window's rate allows in 20 commits, at least one, at most a tenth of the window.
+/// Returns the units of 20 commit latencies at the window's rate, between one unit and a tenth of the quota.
 fn units_by_rate(rule: WindowRule, commit_ns: i64) -> u64 {
     let quota = rule.quota();
     let rate = (i128::from(quota.units()) * COMMITS_PER_GRANT).saturating_mul(i128::from(commit_ns));
@@ -168,8 +169,8 @@ fn units_by_rate(rule: WindowRule, commit_ns: i64) -> u64 {
     (rate / i128::from(quota.window_ns())).clamp(1, i128::from(most)) as u64
 }
 
-/// The grants that a bucket needs: more in the present slice, in those during which a waiting request may be decided, the
-/// next slice, and less in past ones where not all was spent.
+/// Returns the slice grants that a bucket needs. They cover the current slice, the next one if requested, and any in
+/// which a waiting request may be decided. Unspent grants of past slices are lowered.
 pub(super) fn slices_for(
     rule: WindowRule,
     used: &WindowUse,
@@ -187,7 +188,7 @@ pub(super) fn slices_for(
         is_more.then_some(SliceGrant { start: slice.start, end: slice.end, units })
     };
 
-    // Slices that have passed are granted what they were spent, and coming ones what may be decided in them.
+    // Past slices get their exact usage. Future slices get the units that may be decided in them.
     let past = exact_slices(rule, used, granted).into_iter().filter(|slice| slice.start < present.start);
     let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
     let coming = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).skip(1);
@@ -201,8 +202,8 @@ pub(super) fn slices_for(
     past.chain(present).chain(coming.flatten()).collect()
 }
 
-/// The lower grants of a bucket that has more granted than it spends, by more than `most_unused` units and a single grant: a grant in the
-/// present slice, and nothing in others. Empty when it is not more than that, which a crash may cost.
+/// Returns lower grants if a bucket's unspent units exceed `most_unused` plus one grant. Only the current slice keeps a
+/// spare grant. The result is empty for a smaller excess, which a crash may lose.
 pub(super) fn lowered_slices(
     rule: WindowRule,
     used: &WindowUse,
@@ -228,7 +229,7 @@ pub(super) fn lowered_slices(
     live().map(kept).filter(|slice| slice.units < units_granted(granted, slice.start)).collect()
 }
 
-/// For every slice in which not exactly what was granted was spent, the grant that is exact.
+/// Returns an exact grant for each slice whose usage differs from its grant.
 pub(super) fn exact_slices(rule: WindowRule, used: &WindowUse, granted: &[SliceGrant]) -> Vec<SliceGrant> {
     let spent_more = used.as_grants(rule).filter(|slice| units_granted(granted, slice.start) < slice.units);
     let granted_more = granted.iter().filter(|slice| used.units_in(slice.start) < slice.units);

@@ -1,4 +1,4 @@
-//! The encoding of a limit. Without `max_loss` it is that of version 0.2.0, byte for byte.
+//! The stored encoding of a limit. Without `max_loss`, it matches version 0.2.0 byte for byte.
 
 use serde::{Deserialize, Serialize};
 

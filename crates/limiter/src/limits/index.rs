@@ -1,7 +1,7 @@
-//! Finds the few limits that a request may match, without a look at the others.
+//! An index that finds the candidate limits for a request without scanning all limits.
 //!
-//! Each limit is filed under the condition that it shares with the fewest others: its prefix, or one of its selectors.
-//! A pattern is filed under its text before the first `*`. Candidates still have to be checked in full.
+//! Each limit is indexed by its rarest condition: its prefix or one of its selectors. A pattern is indexed by its text
+//! before the first `*`. Candidates still need a full check.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use smallvec::SmallVec;
 use crate::labels::Selector;
 use crate::limit::Limit;
 
-/// Places in the list of limits, in ascending order.
+/// Indices into the list of limits, in ascending order.
 pub(super) type Candidates = SmallVec<[u32; 16]>;
 
-/// Sorted pairs of a text's hash and a limit's place.
+/// Sorted pairs of a text's hash and a limit's index.
 type Places = Vec<(u64, u32)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// The limits without a condition that can be filed.
+    /// The limits without an indexable condition.
     unfiled: Vec<u32>,
     filed: Vec<(Probe<String>, Places)>,
 }
@@ -32,7 +32,7 @@ struct Probe<Name> {
     bytes: Option<usize>,
 }
 
-/// A condition: a request that meets it has one of these hashes.
+/// An indexed condition. A matching request has one of these hashes.
 type Condition<'a> = Vec<(Probe<&'a str>, u64)>;
 
 impl Index {

@@ -1,4 +1,4 @@
-//! Commands: the changes of a shard's state, as they stand in its log.
+//! The commands in a shard's Raft log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,62 +11,62 @@ use crate::refunds::Moved;
 use crate::window::{Slice, SliceGrant};
 use crate::{Algorithm, BucketId, Key, LimitId, PermitId, SettlementId, SettlementRecord, ShardTime, Stamp};
 
-/// A change of a shard's state, as it stands in the log.
+/// A log entry that changes a shard's state.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Command {
-    /// Proposed by a new leader before anything else. What earlier leaders could have spent counts as spent from here on.
+    /// A new leader's first command. All grants of earlier leaders count as spent from here on.
     TakeOver {
         /// When it was proposed.
         stamp: Stamp,
-        /// The node that takes over. One that takes over from itself knows that nobody spends by its earlier leadership any more.
+        /// The new leader. If a node succeeds itself, its earlier leadership is known to have stopped spending.
         node: u64,
     },
-    /// Rights for the leader to spend, and whatever else is due: everything in one entry.
+    /// New grants for the leader, batched with all other changes that are due.
     Grant {
-        /// The leadership that asks; another one's grants are void.
+        /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,
         /// When it was proposed.
         stamp: Stamp,
         /// The grants.
         grants: Grants,
     },
-    /// The limits as the shard is to count them from here on. Made by [`crate::Leader::reshape`].
+    /// Replaces the shard's limits. Created by [`crate::Leader::reshape`].
     ///
-    /// An older leader that is cut off meanwhile still has what it was granted under the old limits. Whoever changes them must see to
-    /// it that it does not spend that any more, as the leases of `tollgate-node` do.
+    /// A partitioned earlier leader still holds grants under the old limits. The caller must ensure that it stops
+    /// spending them, as the leases of `tollgate-node` do.
     Reshape {
-        /// The leadership that asks; another one's is void.
+        /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,
         /// When it was proposed.
         stamp: Stamp,
-        /// Version of the cluster's limits that these shapes are of.
+        /// The version of the cluster's limits that `shapes` reflects.
         version: u64,
-        /// Every limit; one that is missing is gone, with its buckets.
+        /// All limits. An omitted limit is deleted with its buckets.
         shapes: Vec<LimitSpec>,
-        /// Ceilings, by the new shapes, of the buckets that have spent beyond the horizon when counted by them: without one,
-        /// the next leader would not know.
+        /// Ceilings for the buckets whose rescaled usage extends beyond the horizon. Without them, the next leader
+        /// would miss that usage.
         ceilings: Vec<(BucketId, ShardTime)>,
     },
-    /// The end of a leadership that has stopped spending and has granted exactly what it spent: nothing is lost.
+    /// Ends a leadership without loss. The leader has stopped spending and set its grants to the exact usage.
     HandOver {
         /// The leadership that ends.
         leadership: u64,
         /// When it was proposed.
         stamp: Stamp,
     },
-    /// A [`Command::Reshape`] that names only what changes. Made by [`crate::Leader::amend`].
+    /// A [`Command::Reshape`] that lists only the changes. Created by [`crate::Leader::amend`].
     ///
-    /// An extension of the encoding: it is proposed only while all nodes read it.
+    /// This is an encoding extension, so it is proposed only while all nodes support it.
     Amend {
-        /// The leadership that asks; another one's is void.
+        /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,
         /// When it was proposed.
         stamp: Stamp,
-        /// Version of the cluster's limits that the shard counts by afterwards.
+        /// The version of the cluster's limits that the shard enforces afterwards.
         version: u64,
         /// Limits that are new or changed.
         shapes: Vec<LimitSpec>,
-        /// Limits that are gone, with their buckets.
+        /// Limits to delete, with their buckets.
         removed: Vec<LimitId>,
         /// As in [`Command::Reshape`].
         ceilings: Vec<(BucketId, ShardTime)>,
@@ -74,7 +74,7 @@ pub enum Command {
 }
 
 impl fmt::Display for Command {
-    /// The command in words, for people who follow a shard: `grants: horizon 2s ahead 3 ceilings`.
+    /// Summarizes the command for logs, such as `grants: horizon 2s ahead 3 ceilings`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TakeOver { node, .. } => write!(formatter, "takeover by node {node}"),
@@ -86,7 +86,7 @@ impl fmt::Display for Command {
             }
             Self::HandOver { .. } => formatter.write_str("handover"),
             Self::Grant { stamp, grants, .. } => {
-                // Only what there is of each kind.
+                // Omit the empty categories.
                 formatter.write_str("grants:")?;
                 if let Some(horizon) = grants.horizon {
                     let ahead = Duration::from_nanos(horizon.since(stamp.at).max(0).unsigned_abs());
@@ -112,62 +112,62 @@ impl fmt::Display for Command {
     }
 }
 
-/// Algorithm of a limit, and nothing of whom it concerns.
+/// A limit's id and algorithm, without its matching rules.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct LimitSpec {
     /// The limit.
     pub id: LimitId,
     /// Its algorithm.
     pub algorithm: Algorithm,
-    /// Of a window: the slice that holds the change, as the leader's time zone database has it. Replicas do not look it up, because
-    /// their databases may differ.
+    /// For a window, the slice that contains the change. The leader computes it, because the replicas' time zone
+    /// databases may differ.
     pub(crate) home: Option<Slice>,
 }
 
 impl LimitSpec {
-    /// The shape of the limit `id`.
+    /// Creates the specification of the limit `id`.
     pub fn new(id: LimitId, algorithm: Algorithm) -> Self {
         Self { id, algorithm, home: None }
     }
 }
 
-/// Grants that a leader asks of its group in one entry. Figures are absolute, so applying an entry needs no earlier figure.
+/// The grants that a leader proposes in one log entry. Values are absolute, so they do not depend on earlier entries.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Grants {
-    /// Up to when every bucket of a paced limit may be spent.
+    /// The arrival time up to which every bucket of a paced limit may spend.
     pub(crate) horizon: Option<ShardTime>,
     /// Inline limits: new ones with their algorithms, and those that are removed if they still have no buckets.
     pub(crate) inline_limits: BTreeMap<LimitId, Option<Algorithm>>,
-    /// Up to when single buckets may be spent, beyond the horizon.
+    /// The arrival times up to which individual buckets may spend, beyond the horizon.
     pub(crate) ceilings: Vec<(BucketId, ShardTime)>,
     /// Number of units that may be spent in slices of windows.
     pub(crate) slices: Vec<(BucketId, SliceGrant)>,
-    /// Permits to give.
+    /// Permits to issue or renew.
     pub(crate) permits: Vec<(BucketId, Permit)>,
-    /// Permits that are back.
+    /// Permits to release.
     pub(crate) released: Vec<(BucketId, PermitId)>,
-    /// Settlements that are done, each with the instant from which on it need not be remembered.
+    /// Completed settlements, each with the expiry of its record.
     pub(crate) settled: Vec<(SettlementId, SettlementRecord)>,
-    /// Buckets whose grants are forgotten: an operator has reset them.
+    /// Buckets whose grants are discarded, for example after an operator's reset.
     pub(crate) reset: Vec<BucketId>,
-    /// Refunds and resets for the next leader, in a handover: all of them, or a part.
+    /// Some or all of the refunds and resets of a handover.
     pub(crate) handed: Handed,
-    /// About how many buckets of all limits to look at, beside what every entry does, because there is no room for new ones.
+    /// Approximate number of extra buckets to sweep across all limits, to free capacity for new ones.
     pub(crate) sweep: u32,
 }
 
 /// Refunds and resets that a successor needs to honour the receipts of a handed-over leadership.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Handed {
-    /// Refunds, each with its limit, the generation that it is of, and its bucket.
+    /// Refund histories, each with its limit, generation and bucket.
     pub(crate) refunds: Vec<Refund>,
     /// Buckets that were reset.
     pub(crate) resets: Vec<(BucketId, Reset)>,
-    /// Nothing that was taken up to here comes back to any bucket; `None` where all resets are told apart.
+    /// All receipts up to this time are void; `None` if `resets` is complete.
     pub(crate) void_until: Option<ShardTime>,
 }
 
-/// A bucket that was reset: nothing that was taken before comes back.
+/// A bucket reset. Units taken before it are not refunded.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Reset {
     pub(crate) at: ShardTime,
@@ -175,10 +175,10 @@ pub(crate) struct Reset {
     pub(crate) until: ShardTime,
 }
 
-/// A bucket's refunds, with its limit and the generation that they are of.
+/// A bucket's refund history, with its limit and generation.
 type Refund = (LimitId, u32, Key, Moved);
 
-/// About how many bytes of refunds and resets go in one entry: much less than the largest frame between nodes holds.
+/// Approximate bytes of refunds and resets per log entry, well below the maximum frame size between nodes.
 const HANDED_PART_BYTES: usize = 1 << 20;
 
 impl Handed {
@@ -191,9 +191,10 @@ impl Handed {
         size_of::<LimitId>() + size_of::<u32>() + size_of::<Key>() + moved.bytes()
     }
 
-    /// The same in parts of at most `most` records and about a megabyte each, which the state puts together again; none when it is empty.
+    /// Splits the data into parts of at most `most` records and about a megabyte, which the state reassembles. Empty
+    /// data yields no parts.
     pub(crate) fn parts(self, most: usize) -> Vec<Self> {
-        debug_assert!(most > 0, "a part has room for a record");
+        debug_assert!(most > 0, "part size must be positive");
         let mut parts = Vec::new();
         let mut part = Self { void_until: self.void_until, ..Self::default() };
         let (mut records, mut bytes) = (0, 0);
@@ -207,7 +208,7 @@ impl Handed {
             debug_assert!(bytes <= HANDED_PART_BYTES, "one bucket's refunds take {bytes} bytes");
         };
 
-        // A part is closed when the next record has no room in it.
+        // Start a new part when the next record does not fit.
         for refund in self.refunds {
             room_for(&mut parts, &mut part, Self::bytes_of(&refund));
             part.refunds.push(refund);
@@ -231,7 +232,7 @@ impl Handed {
 }
 
 impl Grants {
-    /// True if all that they change is which reservations are settled.
+    /// Returns whether there are no changes other than settlement records.
     pub(crate) fn holds_only_settlements(&self) -> bool {
         let Self { horizon, inline_limits, ceilings, slices, permits, released, settled: _, reset, handed, sweep } =
             self;
@@ -243,14 +244,14 @@ impl Grants {
         grants_nothing && released.is_empty() && reset.is_empty() && handed.is_empty() && *sweep == 0
     }
 
-    /// True if nothing is asked for.
+    /// Returns whether there are no changes.
     pub fn is_empty(&self) -> bool {
         self.settled.is_empty() && self.holds_only_settlements()
     }
 
     /// Splits ceilings and slices into parts of at most `most` buckets each.
     pub(crate) fn chunks(self, most: usize) -> Vec<Self> {
-        debug_assert!(most > 0, "a part has room for a bucket");
+        debug_assert!(most > 0, "chunk size must be positive");
         let mut ceilings = self.ceilings.into_iter().peekable();
         let mut slices = self.slices.into_iter().peekable();
         let mut chunks = Vec::new();
@@ -270,12 +271,12 @@ impl Grants {
 pub enum Applied {
     /// A new leadership began, with this number.
     TookOver(u64),
-    /// The grants hold.
+    /// The grants are in effect.
     Granted,
-    /// The shapes hold, of this version of the limits.
+    /// This version of the limits is in effect.
     Reshaped(u64),
     /// The leadership has ended.
     HandedOver,
-    /// Void: the command was of a leadership that is over.
+    /// The command was ignored because its leadership has ended.
     Stale,
 }

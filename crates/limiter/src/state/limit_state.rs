@@ -1,4 +1,4 @@
-//! The replicated state of one limit in one shard: what is granted to its buckets.
+//! The replicated state of one limit in one shard: its algorithm and the grants of its buckets.
 
 mod allowance;
 mod inline_horizon;
@@ -13,7 +13,7 @@ use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
 pub(crate) use self::allowance::Allowance;
 pub(crate) use self::inline_horizon::KEPT_NS;
 
-/// The most changes of one limit through which a receipt is followed. Receipts from before count as spent.
+/// Maximum number of limit changes that a receipt survives. Older receipts are non-refundable.
 pub(super) const MAX_CHANGES: usize = 8;
 
 /// The replicated state of one limit in one shard.
@@ -22,12 +22,12 @@ pub(crate) struct LimitState {
     pub(crate) algorithm: Algorithm,
     /// Number of changes of the algorithm since the limit was made.
     pub(crate) generation: u32,
-    /// The last changes between algorithms that count alike, the latest at the end: one for each of the last generations.
+    /// The most recent changes between compatible algorithms, one per generation, oldest first.
     changes: Vec<Change>,
-    /// Buckets without a ceiling start here: what earlier leaderships may have spent up to their horizon.
+    /// The initial arrival time of buckets without a ceiling. Earlier leaders may have spent this far under their
+    /// horizon.
     floor: ShardTime,
-    /// The point up to which a bucket may have been spent before the algorithm last changed: maybe more than a burst
-    /// of the present one.
+    /// An upper bound on the usage from before the last algorithm change. It can exceed the current burst.
     spent_before: ShardTime,
     granted: Granted,
 }
@@ -36,7 +36,7 @@ pub(crate) struct LimitState {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Change {
     pub(crate) at: ShardTime,
-    /// The algorithm until then.
+    /// The algorithm before the change.
     pub(crate) from: Algorithm,
 }
 
@@ -54,7 +54,7 @@ impl LimitState {
         Self { algorithm, generation: 0, changes: Vec::new(), floor, spent_before, granted }
     }
 
-    /// Invariants of the limit after every command.
+    /// Asserts the invariants that hold after every command.
     pub(super) fn assert_consistent(&self) {
         debug_assert!(
             self.changes.len() <= MAX_CHANGES.min(self.generation as usize),
@@ -62,26 +62,26 @@ impl LimitState {
             self.changes.len(),
             self.generation
         );
-        debug_assert!(self.counts_like(&self.algorithm), "grants are of another algorithm than {:?}", self.algorithm);
+        debug_assert!(self.counts_like(&self.algorithm), "grants do not match algorithm {:?}", self.algorithm);
     }
 
-    /// True if its grants can be carried over to `algorithm`: both count on a time axis, in windows, or permits.
+    /// Returns whether the grants can carry over to `algorithm`: both are paced, both use windows, or both use permits.
     pub(super) fn counts_like(&self, algorithm: &Algorithm) -> bool {
         self.granted.counts_like(algorithm)
     }
 
-    /// True if buckets count as spent what an earlier leadership may have spent up to its `horizon`.
+    /// Returns whether buckets still count an earlier leader's `horizon` as spent.
     pub(super) fn recovers(&self, horizon: ShardTime, now: ShardTime) -> bool {
         now < self.floor && self.floor <= horizon
     }
 
-    /// The latest time up to which a bucket may have been spent by now, apart from debts, which have ceilings: a burst ahead, or more where
-    /// the limit gave more before it changed.
+    /// Returns an upper bound on any bucket's arrival time: one burst ahead, or more if the limit was larger before a
+    /// change. Debts are excluded, because they have ceilings.
     pub(super) fn spent_until(&self, now: ShardTime) -> ShardTime {
         now.plus(self.algorithm.window_ns()).max(self.spent_before)
     }
 
-    /// A leadership begins: whatever earlier ones may have spent up to `reach` counts as spent.
+    /// Counts every bucket as spent up to `reach`, at the start of a leadership.
     pub(super) fn take_over(&mut self, reach: ShardTime) {
         self.floor = self.floor.max(reach);
         let forgets_window =
@@ -91,7 +91,7 @@ impl LimitState {
         }
     }
 
-    /// Forgets the grants of a bucket.
+    /// Discards the grants of a bucket.
     pub(super) fn reset(&mut self, key: Key) {
         self.granted.remove(key);
     }
@@ -111,9 +111,9 @@ impl LimitState {
         }
     }
 
-    /// A permit is out from here on.
+    /// Adds or renews an outstanding permit.
     pub(super) fn give_permit(&mut self, key: Key, permit: Permit, now: ShardTime) {
-        debug_assert!(permit.units > 0, "a permit of nothing is none");
+        debug_assert!(permit.units > 0, "permit has zero units");
         if let Granted::Permits(table) = &mut self.granted {
             let permits = table.get_or_insert_with(key, || Vec::with_capacity(1));
             permits.retain(|old| old.expires > now && old.id != permit.id);
@@ -121,7 +121,7 @@ impl LimitState {
         }
     }
 
-    /// A permit is back.
+    /// Removes a released permit.
     pub(super) fn take_permit(&mut self, key: Key, permit: PermitId) {
         if let Granted::Permits(table) = &mut self.granted {
             let Some(permits) = table.get_mut(key) else { return };
@@ -132,7 +132,7 @@ impl LimitState {
         }
     }
 
-    /// Bytes that the grants take.
+    /// Memory used by the grants, in bytes.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.granted.bytes()
@@ -159,18 +159,18 @@ impl LimitState {
         }
     }
 
-    /// Arrival of buckets without a ceiling.
+    /// The initial arrival time of buckets without a ceiling.
     pub(crate) fn floor(&self) -> ShardTime {
         self.floor
     }
 
-    /// The last change; `None` when there was none, or it began afresh.
+    /// Returns the last change, or `None` if there was none or it reset the buckets.
     pub(crate) fn last_change(&self) -> Option<Change> {
         self.changes.last().copied()
     }
 
-    /// The algorithms since `generation`, each with the generation it was of and the change that ended it; `None` when it is too long
-    /// ago, or nothing of it counts any more.
+    /// Returns each past generation from `generation` on, with the change that ended it. Returns `None` if that
+    /// generation is too old, or a change has reset the buckets since.
     pub(crate) fn changes_since(&self, generation: u32) -> Option<impl Iterator<Item = (u32, Change)> + '_> {
         let back = self.generation.checked_sub(generation)? as usize;
         let first = self.changes.len().checked_sub(back)?;
@@ -183,8 +183,8 @@ impl LimitState {
         Some(change.map_or(self.algorithm, |(_, change)| change.from))
     }
 
-    /// The instant from which on nothing that was taken up to `taken` counts any more: whichever of the algorithms since it was taken
-    /// by, carried through the changes. Without further changes; after one, it may be later.
+    /// Returns when all units taken up to `taken` stop counting, under any earlier algorithm and through all changes
+    /// since. A future change can extend this time.
     pub(crate) fn counts_until(&self, taken: ShardTime) -> ShardTime {
         let mut until = ShardTime::MIN;
         for (index, change) in self.changes.iter().enumerate() {
@@ -192,7 +192,7 @@ impl LimitState {
             until = until.max(taken.min(change.at).plus(longest_count_ns(&change.from)));
             until = match (change.from.pace(), next.pace()) {
                 (Some(old), Some(new)) => old.rescaled_at(until, change.at, new),
-                // What still counts at the change counts in the new window that holds it.
+                // Usage that still counts moves to the new window that contains the change.
                 _ if until > change.at => until.max(change.at.plus(longest_count_ns(next))),
                 _ => until,
             };
@@ -209,7 +209,7 @@ impl LimitState {
         }
     }
 
-    /// Buckets of paces and windows that hold a grant that still counts.
+    /// Returns the paced and window buckets with an unexpired grant.
     pub(crate) fn live_keys(&self, now: ShardTime) -> Vec<Key> {
         match &self.granted {
             Granted::Ceilings(table) => {
@@ -227,12 +227,12 @@ impl LimitState {
         slices.iter().any(|slice| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now))
     }
 
-    /// Buckets that hold a grant.
+    /// Number of buckets that hold a grant.
     pub(crate) fn buckets(&self) -> usize {
         self.granted.len()
     }
 
-    /// Where a bucket starts of which the leader knows nothing: all that was ever granted counts as spent.
+    /// Returns the arrival time of a bucket that is absent from the leader's memory. All its grants count as spent.
     pub(crate) fn start(&self, key: Key) -> ShardTime {
         self.start_from(self.ceiling(key))
     }
@@ -258,7 +258,7 @@ impl LimitState {
         }
     }
 
-    /// The bucket's permits that were given, expired ones among them.
+    /// The bucket's issued permits, including expired ones.
     pub(crate) fn permits(&self, key: Key) -> &[Permit] {
         match &self.granted {
             Granted::Permits(permits) => permits.get(key).map_or(&[], Vec::as_slice),
@@ -266,7 +266,7 @@ impl LimitState {
         }
     }
 
-    /// Units that count as spent when all that was granted is, rounded up: maybe more than the bucket holds.
+    /// Returns the usage if all grants count as spent, rounded up. It can exceed the capacity.
     pub(super) fn units_spent(&self, key: Key, now: ShardTime) -> u64 {
         match &self.granted {
             Granted::Ceilings(_) => {
@@ -288,13 +288,13 @@ impl LimitState {
         }
     }
 
-    /// Units left in the bucket when all that was granted is spent.
+    /// Returns the remaining units if all grants count as spent.
     pub(super) fn remaining(&self, key: Key, now: ShardTime) -> u64 {
         match self.algorithm {
             Algorithm::TokenBucket(pace) => {
                 pace.remaining(pace.ticks(self.start(key).max(now).plus(self.allowance_ns())), pace.ticks(now))
             }
-            // Only what has drained lets anybody pass.
+            // Only a drained bucket admits a request.
             Algorithm::LeakyBucket(pace) if self.start(key) <= now => pace.burst(),
             Algorithm::LeakyBucket(_) => 0,
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) | Algorithm::Concurrency { .. } => {
@@ -314,8 +314,7 @@ impl LimitState {
         }
     }
 
-    /// Changes the algorithm. Units stay units: what was spent under the old one counts under the new one where both count alike,
-    /// and a limit that counts in another way starts afresh.
+    /// Changes the algorithm. Spent units carry over between compatible algorithms. Otherwise the buckets start full.
     pub(super) fn change(&mut self, shape: &LimitSpec, now: ShardTime) {
         let new = shape.algorithm;
         if self.algorithm == new {
@@ -338,7 +337,7 @@ impl LimitState {
 
         self.changes.push(Change { at: now, from: old });
         if let (Some(old), Some(new)) = (old.pace(), new.pace()) {
-            // The floor is a time up to which any bucket may have been spent, but none of them further than the limit ever let it.
+            // Cap the floor before rescaling, because no bucket can have spent more than the limit ever allowed.
             self.floor = old.rescaled_at(self.floor.min(spent_until), now, new);
             self.spent_before = old.rescaled_at(spent_until, now, new);
             self.granted.rescale_ceilings(|ceiling| old.rescaled_at(ceiling, now, new));
@@ -349,7 +348,7 @@ impl LimitState {
         }
     }
 
-    /// Units of a window that is cut in another way now count in the new slice that holds the change.
+    /// If the window boundaries change, moves the granted units into the new slice that contains the change.
     fn rehome_slices(&mut self, old: &Algorithm, new: &Algorithm, home: Slice, now: ShardTime) {
         let (Granted::Slices(table), Some(old), Some(new)) =
             (&mut self.granted, WindowRule::of(old), WindowRule::of(new))
@@ -362,7 +361,7 @@ impl LimitState {
         }
 
         for (_, slices) in table.iter_mut() {
-            // Whatever still counts goes into the window of the change.
+            // Only unexpired grants carry over.
             let live = slices.iter().filter(|slice| old.grant_counts_until(slice.end) > now);
             let units = live.fold(0_u64, |sum, slice| sum.saturating_add(slice.units));
             *slices =
@@ -387,8 +386,8 @@ impl LimitState {
     }
 }
 
-/// The longest time for which something that is taken counts, in nanoseconds. In a sliding window, the slice that it was taken in counts
-/// for as long as the last unit of it.
+/// Returns an upper bound on how long a spent unit counts, in nanoseconds. In a sliding window, a unit counts for as
+/// long as the last unit of its slice.
 fn longest_count_ns(algorithm: &Algorithm) -> i64 {
     let windows = if algorithm.pace().is_some() { 1 } else { 2 };
     algorithm.window_ns().saturating_mul(windows)
@@ -439,7 +438,7 @@ impl Granted {
     }
 }
 
-/// Ceilings as a snapshot has them, or lacks them: a mistake that the simulation plants.
+/// Serializes the ceilings, or omits them if the simulation has planted that bug.
 #[cfg(feature = "planted")]
 fn planted_ceilings<S: serde::Serializer>(ceilings: &Table<ShardTime>, serializer: S) -> Result<S::Ok, S::Error> {
     if Planted::SnapshotWithoutCeilings.is_made() {

@@ -1,4 +1,4 @@
-//! Spending ahead of the log: when it starts and ends, what it costs, and that it stays exact.
+//! Tests when allowances open and close, how much they lose in a crash, and that limits stay exact.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, BucketId, Consistency, Decision, Key, Leader, Limit, LimitId, LimitName, Limits, Pace,

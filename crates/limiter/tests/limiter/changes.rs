@@ -1,4 +1,4 @@
-//! Limits that change while leaders come and go.
+//! Tests limit changes interleaved with leader changes.
 
 use proptest::prelude::*;
 use tollgate_limiter::{Algorithm, Command, Key, LimitId, LimitSpec, Pace, Quota, ShardTime};

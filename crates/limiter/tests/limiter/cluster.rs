@@ -1,4 +1,4 @@
-//! Several nodes on one log, each of which has seen its own part of it, and leaders that do not know of each other.
+//! A test cluster whose nodes apply one log at different speeds, so that several can act as leader concurrently.
 
 use std::collections::BTreeMap;
 

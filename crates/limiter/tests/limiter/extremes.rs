@@ -1,4 +1,4 @@
-//! Arithmetic at the limits of its integers: debug builds panic where it overflows.
+//! Tests extreme values for integer overflow, which panics in debug builds.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, BucketId, Budget, Calendar, CalendarUnit, ClockReading, Command, Consistency, Decision,

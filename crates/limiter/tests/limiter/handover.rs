@@ -1,4 +1,4 @@
-//! The cost of a change of leaders: nothing when it is handed over, a bounded amount when it is not.
+//! Tests that a handover loses no units, and that a failover loses a bounded number.
 
 use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Consistency, Decision, Key, LimitId, Pace};

@@ -1,4 +1,4 @@
-//! Units that were admitted, and the checker that knows nothing of how: it looks at every window of every bucket.
+//! A black-box checker that verifies a history of admissions against every window of every bucket.
 
 use std::collections::BTreeSet;
 

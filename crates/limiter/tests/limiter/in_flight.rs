@@ -1,4 +1,4 @@
-//! Events of a bucket between a proposal and its commit.
+//! Tests bucket operations between a proposal and its commit.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Consistency, Decision, Key, Leader, LimitId, LimitSpec,

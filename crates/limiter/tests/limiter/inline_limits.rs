@@ -1,4 +1,4 @@
-//! Inline limits, which requests carry.
+//! Tests that inline limits keep their usage across parameter changes and crashes.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, BucketId, Decision, Key, LimitId, Pace, Quota, Receipt, Settlement, SettlementId,

@@ -1,4 +1,4 @@
-//! The limiter as a whole: scripts of its behaviour, naive models beside it, and histories of many leaders of one log.
+//! Integration tests of the limiter: golden scripts, reference models, and histories with several leaders.
 
 mod allowances;
 mod changes;

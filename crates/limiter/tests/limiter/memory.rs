@@ -1,4 +1,4 @@
-//! The cap on buckets, and what waits for what.
+//! Tests the bucket budget, eviction, and when requests wait for a commit.
 
 use proptest::prelude::*;
 use tollgate_limiter::{

@@ -1,4 +1,4 @@
-//! One leader, undisturbed, beside a naive model of each algorithm.
+//! Compares a single leader without faults to a naive model of each algorithm.
 
 use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, Algorithm, BucketStatus, Decision, Pace, Quota, Receipt};

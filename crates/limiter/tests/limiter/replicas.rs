@@ -1,4 +1,4 @@
-//! Replicas that apply the same commands hold the same, wherever they began.
+//! Tests that replicas reach the same state from the same commands, regardless of their starting snapshot.
 
 use proptest::prelude::*;
 use tollgate_limiter::{Applied, State};

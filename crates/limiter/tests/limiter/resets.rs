@@ -1,4 +1,4 @@
-//! Buckets that an operator resets.
+//! Tests bucket resets, including their interaction with deposed leaders and permits.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, BucketId, Consistency, DEPOSED_SPENDS_NS, Decision, LimitId, Pace, Quota,

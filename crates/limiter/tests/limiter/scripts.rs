@@ -1,6 +1,7 @@
-//! Golden scripts: each a behaviour, with what comes of every line.
+//! Runs the golden scripts. Each covers one behaviour and records the expected output of every line.
 //!
-//! `UPDATE_SCRIPTS=1 cargo test -p tollgate-limiter` writes what comes into the scripts; read the difference before you keep it.
+//! `UPDATE_SCRIPTS=1 cargo test -p tollgate-limiter` rewrites the expected output. Review the diff before committing
+//! it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

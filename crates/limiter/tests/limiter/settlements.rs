@@ -1,4 +1,4 @@
-//! Settlements through crashes.
+//! Tests settlements across crashes, handovers and retries.
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, Decision, LimitId, Pace, Quota, Receipt, SettleError, Settled, Settlement, SettlementId,

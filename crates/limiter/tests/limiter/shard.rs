@@ -1,4 +1,4 @@
-//! A shard in a box: one leader that is driven as a bucket actor drives it, with a clock to turn.
+//! A test shard with a manual clock. It drives one leader as a bucket actor does.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

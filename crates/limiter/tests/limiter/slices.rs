@@ -1,4 +1,4 @@
-//! Slices for clients: whenever their units are used, no span of time has more than the limit.
+//! Tests that client slices keep the limit in every time span, regardless of when their units are used.
 
 use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, Algorithm, Decision, Key, Pace, Quota, Receipt};

@@ -1,4 +1,4 @@
-//! No two leaders of one log, however little they know of each other, admit more than a limit allows.
+//! Tests that concurrent leaders of one log together never exceed a limit, however stale their state is.
 
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;

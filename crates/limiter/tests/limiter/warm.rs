@@ -1,4 +1,4 @@
-//! The shortcut for warm token buckets decides as the general path does.
+//! Tests that the fast path for warm token buckets matches the general path.
 
 use proptest::prelude::*;
 use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, Decision, DecisionMode, Key, Pace};

@@ -15,7 +15,7 @@ use crate::window::SliceGrant;
 /// Far enough ahead that no sweep drops the ceiling.
 const ORIGIN: ShardTime = ShardTime::from_nanos(i64::MAX - MAX_SPAN_NS / 10);
 
-/// The right to spend from any bucket of a limit beyond what is committed for it.
+/// Permission for every bucket of a limit to spend beyond its own committed grants.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Allowance {
     pub(crate) units: u64,
@@ -41,7 +41,7 @@ impl LimitState {
         }
     }
 
-    /// The allowances of a window that earlier leaderships left open, expired ones among them.
+    /// The allowances of a window that earlier leaderships left open, including expired ones.
     pub(crate) fn lost_slices(&self, leadership: u64) -> impl Iterator<Item = &SliceGrant> {
         self.slices(Key::ALLOWANCE)
             .iter()
@@ -60,7 +60,7 @@ impl LimitState {
         }
     }
 
-    /// Returns whether the table has an entry for allowances, which is no bucket.
+    /// Returns whether the table has an allowance entry, which does not count as a bucket.
     pub(crate) fn has_allowance(&self) -> bool {
         self.ceiling(Key::ALLOWANCE).is_some() || !self.slices(Key::ALLOWANCE).is_empty()
     }

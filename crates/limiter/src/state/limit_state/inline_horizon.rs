@@ -1,8 +1,8 @@
-//! The horizon of a busy inline limit, which is the ceiling of [`Key::ALLOWANCE`].
+//! The horizon of a busy inline limit, stored as the ceiling of [`Key::ALLOWANCE`].
 //!
-//! A new leader must know under which figures an inline bucket has spent. So this horizon covers only the buckets that have a
-//! ceiling in the limit's table, even one that has passed, and a takeover raises those ceilings to it. While the table has a
-//! horizon, it keeps its ceilings for [`KEPT_NS`] longer.
+//! A new leader must know the parameters under which an inline bucket has spent. This horizon therefore covers only
+//! buckets with a ceiling in the limit's table, even an expired one. A takeover raises those ceilings to the horizon.
+//! While the table has a horizon, it retains expired ceilings for [`KEPT_NS`].
 
 use super::{Granted, LimitState};
 use crate::key::Key;
@@ -17,7 +17,7 @@ impl LimitState {
         self.ceiling(Key::ALLOWANCE).filter(|_| self.allowance_ns() == 0)
     }
 
-    /// Before a first horizon, drops the ceilings that have passed. Their buckets may stand in other tables by now.
+    /// Drops expired ceilings before the first horizon is set, because their buckets may have moved to other tables.
     pub(in crate::state) fn prepare_horizon(&mut self, now: ShardTime) {
         if let (None, Granted::Ceilings(ceilings)) = (self.inline_horizon(), &mut self.granted) {
             let passed: Vec<_> = ceilings.iter().filter(|(_, ceiling)| **ceiling <= now).map(|(key, _)| key).collect();
