@@ -1,4 +1,4 @@
-//! The answer to an acquire: may it pass, and how every limit stands.
+//! The response to an acquire request: the decision and the state of each matching limit.
 
 use std::sync::Arc;
 
@@ -6,41 +6,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::SliceAnswer;
 
-/// The decision on one request. Its figures are those of the most restrictive limit that matched.
+/// The decision for one request. The top-level values are those of the most restrictive matching limit.
 ///
-/// The body of a 200; a 429 says the same and adds a problem document.
+/// This is the body of a 200 response. A 429 response has the same fields, plus problem details.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "an answer to an acquire")]
+#[serde(expecting = "an acquire response")]
 pub struct AcquireAnswer {
-    /// True if the request may pass. If not, nothing was taken from any limit.
+    /// Whether the request is allowed. A denied request is not charged to any limit.
     pub allowed: bool,
-    /// Units that could be taken at once after this; `null` when no limit matched, so that none
-    /// applies.
+    /// Units still available after this request, or `null` if no limit matched.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub remaining: Option<u64>,
-    /// When to ask again, in milliseconds from now, rounded up: alone, the same request is then
-    /// allowed. 0 if allowed; absent if a ban denies (a limit whose rate is 0). A request with
-    /// `cost: 0` takes nothing and is answered as one of a single unit would be.
+    /// Milliseconds to wait before a retry, rounded up. The retry succeeds unless other requests take the units first.
+    /// It is 0 if the request is allowed, and omitted if a ban (a limit with a rate of 0) denies it. A request with
+    /// `cost: 0` is not charged, and gets the decision for a cost of 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
-    /// When the most restrictive limit would be unspent again if nothing more were taken, in
-    /// milliseconds from now, rounded up. Others may take longer: see `limits`.
+    /// Milliseconds until the most restrictive bucket is full if nothing more is charged, rounded up. Other buckets may
+    /// take longer: see `limits`.
     pub reset_after_ms: u64,
-    /// True if a limit decided on its own because its group could not be reached
-    /// (`on_unavailable`).
+    /// Whether a limit was decided without a quorum, according to its `on_unavailable` policy.
     pub degraded: bool,
-    /// Every limit that matched, shadows too; empty if none did.
+    /// All matching limits, including shadow limits. Empty if no limit matched.
     pub limits: Vec<LimitAnswer>,
-    /// Names what was reserved, for `POST /v1/settle`; absent unless something was.
+    /// The reservation to pass to `POST /v1/settle`. Omitted if nothing was reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<String>,
-    /// Lifetime of the reservation, in milliseconds from now; then it counts as spent
-    /// in full.
+    /// Milliseconds until the reservation expires. An expired reservation counts as fully spent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Units for further requests, which the client decides by itself. Only if it asked for them.
+    /// Units that the client can spend locally on further requests. Present only if it requested a slice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub slice: Option<SliceAnswer>,
@@ -54,33 +51,31 @@ pub struct LimitAnswer {
     /// Name of the limit.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub name: Arc<str>,
-    /// Unit of the figures below; absent for requests.
+    /// Unit of `limit` and `remaining`. Omitted if the unit is `requests`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, nullable = false))]
     pub unit: Option<Arc<str>>,
-    /// True if this limit had room for the request. In a denied answer, `false` says who denied.
+    /// Whether this limit had capacity for the request. In a denial, `false` marks the limits that were exceeded.
     pub allowed: bool,
-    /// Most units that the limit ever gives at once: its burst, or the quota of its window.
+    /// Capacity of the bucket in units: the burst, or the window's quota.
     pub limit: u64,
-    /// Units that could be taken at once after this. In a denied answer, for a limit that did not
-    /// deny, what its bucket has. A leaky bucket lets one request pass at a time, so while it
-    /// drains nothing can be taken at once.
+    /// Units still available after this request. If another limit denied the request, its cost is not subtracted. A
+    /// leaky bucket admits one request at a time, so it reports 0 while it drains.
     pub remaining: u64,
-    /// When this limit would allow the request, in milliseconds from now, rounded up; 0 if it does,
-    /// absent for a ban.
+    /// Milliseconds until this limit would allow the request, rounded up. It is 0 if the limit allows it now, and
+    /// omitted for a ban.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
-    /// When this limit would be unspent again, in milliseconds from now, rounded up.
+    /// Milliseconds until the bucket is full, rounded up.
     pub reset_after_ms: u64,
-    /// The shard that holds the bucket: its leader (`GET /v1/cluster`) answers soonest.
+    /// The shard that hosts the bucket. Requests to its leader (see `GET /v1/cluster`) have the lowest latency.
     pub shard: u32,
-    /// True if the limit only watches: it is counted and reported but never denies. Absent when
-    /// `false`.
+    /// Whether this is a shadow limit, which counts and reports but never denies. Omitted if `false`.
     #[serde(default, skip_serializing_if = "is_false")]
     pub shadow: bool,
-    /// The bucket did not answer in time, so its figures are unknown. Only shadow limits, which deny nothing, are listed like this.
-    /// Absent when `false`.
+    /// Whether the bucket's state is unknown because its shard did not respond in time. Only shadow limits can be
+    /// undecided. Omitted if `false`.
     #[serde(default, skip_serializing_if = "is_false")]
     pub undecided: bool,
 }

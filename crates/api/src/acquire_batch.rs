@@ -1,4 +1,4 @@
-//! Many items at once for one upstream, and how the calls with them ended.
+//! Adaptive batching: acquiring units for many items, and reporting the outcome of upstream calls.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use crate::{
     validate_labels, validate_prefix,
 };
 
-/// Most items of a batch.
+/// Maximum number of items in a batch.
 pub const MAX_ITEMS: usize = 10_000;
 
-/// Most retries of a batch.
+/// Maximum value of `max_retries`.
 const MAX_RETRIES: u64 = 1_000;
 
-/// Longest latency that a report may name, in milliseconds: a day.
+/// Maximum latency in a report, in milliseconds (one day).
 const MAX_LATENCY_MS: f64 = 86_400_000.0;
 
-/// Asks for units for many items; the body of `POST /v1/acquire_batch`.
+/// The body of `POST /v1/acquire_batch`, which requests units for many items.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireBatchRequest<'a> {
-    /// Namespace of the request; equal labels under two prefixes are two buckets.
+    /// Namespace of the request. Each prefix has its own buckets.
     #[serde(borrow, default = "default_prefix")]
     #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
@@ -34,19 +34,19 @@ pub struct AcquireBatchRequest<'a> {
     #[serde(borrow)]
     #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
-    /// Labels of each item, which limits match and count by.
+    /// Labels that apply to every item. They select the limits and buckets.
     #[serde(borrow, default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
-    /// The items, 1 to 10,000; those that are granted come back as they are. Either these or `count`.
+    /// The items, 1 to 10,000. Granted items are returned unchanged. Set either `items` or `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Vec<serde_json::Value>>, nullable = false, min_items = 1, max_items = 10_000))]
     pub items: Option<Vec<Box<RawValue>>>,
-    /// Number of items, 1 to 10,000, where they are not sent; those that are granted come back as their places, from 0.
+    /// Number of items, 1 to 10,000, as an alternative to `items`. Granted items are returned as zero-based indexes.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 10_000))]
     pub count: Option<u64>,
-    /// Cost of each item in requests: one figure for all, or a list. Default: 1.
+    /// Cost of each item in requests: one number for all items, or a list with one per item. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub item_costs: Option<ItemCosts>,
@@ -54,56 +54,57 @@ pub struct AcquireBatchRequest<'a> {
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
-    /// A key for each item. Items of one key are granted in their order, and one that does not fit holds up no other key. Default: all items
-    /// are granted in their order.
+    /// An ordering key for each item, up to 256 bytes. Items with the same key are granted in order, and an item that
+    /// does not fit blocks only its own key. If omitted, all items are granted in order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub keys: Option<Vec<String>>,
-    /// The advised size of a call is a multiple of this, 1 to 10,000.
+    /// The recommended batch size is a multiple of this number, 1 to 10,000.
     #[serde(default = "one", deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 1, minimum = 1, maximum = 10_000))]
     pub tile: u64,
-    /// Longest time to wait for units, in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
+    /// Maximum time to wait for units, in milliseconds, 0 to 600,000 (ten minutes). With 0, the request does not wait.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub max_wait_ms: u64,
-    /// Number of times that units are asked for again within that time, 0 to 1,000.
+    /// Maximum number of times that the node retries acquiring units within `max_wait_ms`, 0 to 1,000.
     #[serde(default = "default_retries", deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 3, maximum = 1_000))]
     pub max_retries: u64,
-    /// Priority in the queue, 1 (the highest) to 5. In a reduced mode, low priorities are refused; a request without one never is.
+    /// Queue priority, 1 (highest) to 5. The `reduced` and `emergency` modes reject low priorities, but never a request
+    /// without a priority.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u64>,
 }
 
-/// Costs of the items of a batch, in requests.
+/// The costs of a batch's items, in requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(untagged, expecting = "a whole number, or a list of one for each item")]
+#[serde(untagged, expecting = "a whole number, or a list with one cost per item")]
 pub enum ItemCosts {
-    /// The same for all items.
+    /// One cost for all items.
     Same(#[serde(deserialize_with = "integer::whole")] u64),
-    /// One for each item.
+    /// One cost per item.
     Each(#[serde(deserialize_with = "integer::wholes")] Vec<u64>),
 }
 
 impl AcquireBatchRequest<'_> {
-    /// Number of items, once the request is valid.
+    /// Returns the number of items in a validated request.
     pub fn len(&self) -> usize {
         let count = self.count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
         self.items.as_ref().map(Vec::len).or(count).unwrap_or(0)
     }
 
-    /// True if there is no item; a valid request has one at least.
+    /// Returns whether the request has no items, which makes it invalid.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Checks sizes and characters, and what goes together.
+    /// Validates sizes, characters and field combinations.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         validate_prefix(&self.prefix)?;
         validate_endpoint(&self.endpoint)?;
@@ -111,8 +112,8 @@ impl AcquireBatchRequest<'_> {
         validate_endpoint_label(&self.labels, &self.endpoint)?;
         self.costs.validate("costs")?;
         let field = match (&self.items, self.count) {
-            (Some(_), Some(_)) => return Err(FieldError::new("count", "is given beside `items`: keep one of them")),
-            (None, None) => return Err(FieldError::new("items", "is missing: give the items, or their `count`")),
+            (Some(_), Some(_)) => return Err(FieldError::new("count", "cannot be combined with `items`")),
+            (None, None) => return Err(FieldError::new("items", "is missing: set `items` or `count`")),
             (Some(_), None) => "items",
             (None, Some(_)) => "count",
         };
@@ -124,8 +125,8 @@ impl AcquireBatchRequest<'_> {
         let one_each = |length: Option<usize>| length.is_none_or(|length| length == self.len());
         let costs = if let Some(ItemCosts::Each(costs)) = &self.item_costs { Some(costs.len()) } else { None };
         let is_one_figure = self.item_costs.is_none() || self.costs.requests.is_none();
-        check(is_one_figure, "item_costs", "is given beside `costs.requests`, which means the same: keep one of them")?;
-        check(one_each(costs), "item_costs", "must have one figure for each item, or be one for all")?;
+        check(is_one_figure, "item_costs", "cannot be combined with `costs.requests`")?;
+        check(one_each(costs), "item_costs", "must be a single number, or a list with one cost per item")?;
         check(one_each(self.keys.as_ref().map(Vec::len)), "keys", "must have one key for each item")?;
         let is_short = self.keys.iter().flatten().all(|key| key.len() <= MAX_LABEL_VALUE_BYTES);
         check(is_short, "keys", "must have keys of at most 256 bytes")?;
@@ -136,123 +137,124 @@ impl AcquireBatchRequest<'_> {
     }
 }
 
-/// The answer to `POST /v1/acquire_batch`; always a 200.
+/// The response to `POST /v1/acquire_batch`. The status is 200 even if no item is granted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "the answer to an acquire_batch")]
+#[serde(expecting = "an acquire_batch response")]
 pub struct AcquireBatchAnswer {
-    /// Number of items that may be sent.
+    /// Number of items that the caller may send upstream.
     pub granted: u64,
-    /// These items, or their places where only a `count` was sent.
+    /// The granted items, or their zero-based indexes if the request used `count`.
     #[cfg_attr(feature = "openapi", schema(value_type = Vec<serde_json::Value>))]
     pub allowed_items: Vec<Box<RawValue>>,
-    /// Names the granted items, for `POST /v1/report`; absent if none is granted.
+    /// The batch ID to pass to `POST /v1/report`. Omitted if no item was granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_id: Option<String>,
-    /// Advised number of items of one call to the upstream.
+    /// Recommended number of items per upstream call.
     pub batch_size: u64,
-    /// Why so many.
+    /// The reason for the recommended batch size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_size_reason: Option<SizeReason>,
-    /// Advised number of calls to the upstream at once, of all callers together.
+    /// Recommended number of concurrent upstream calls, across all callers.
     #[serde(default)]
     pub concurrency: u64,
-    /// Why not all items are granted; absent if they are.
+    /// The reason why some items were not granted. Omitted if all were granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub reason: Option<HoldReason>,
-    /// When to ask for the rest, in milliseconds from now, rounded up: 0 if there is no rest, absent if waiting does not help.
+    /// Milliseconds to wait before requesting the remaining items, rounded up. It is 0 if none remain, and omitted if
+    /// waiting would not help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
-    /// Requests that wait for units of this endpoint.
+    /// Number of requests queued for this endpoint.
     pub queue_length: u64,
 }
 
-/// Why items are not granted.
+/// The reason why items were not granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HoldReason {
-    /// The limits have no units left for them.
+    /// A limit has no capacity for the items.
     RateLimited,
-    /// An item costs more than a limit ever holds.
+    /// An item costs more than a full bucket holds.
     NeverFits,
-    /// Requests of the same user wait already.
+    /// Earlier requests from the same user are still queued.
     Queued,
     /// The circuit breaker of the endpoint is open.
     BreakerOpen,
-    /// The mode of the cluster refuses this priority.
+    /// The cluster's mode rejects this priority.
     Mode,
-    /// The user was denied so often that nothing is granted for a while (`penalty`).
+    /// The user is temporarily blocked after repeated denials. See the `penalty` setting.
     Penalty,
 }
 
-/// Why a call should have so many items.
+/// The reason for a recommended batch size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SizeReason {
-    /// Nothing is known yet.
+    /// The initial size, used until there are measurements.
     Start,
-    /// The most items are done in time with it.
+    /// The size that completes the most items within the latency target.
     Best,
-    /// On the way to a larger size.
+    /// A step toward a larger size.
     Growth,
-    /// A smaller size, to learn how latency depends on it.
+    /// A smaller size, to measure how latency depends on size.
     Look,
-    /// A smaller size, to learn why calls have become slower.
+    /// A smaller size, to find the cause of a slowdown.
     Test,
-    /// Between a size that is fine and one that is too large.
+    /// A size between one that works and one that is too large.
     Bisection,
-    /// Just below a size from which on calls are much slower.
+    /// Just below the ceiling, the size at which latency rises sharply.
     Ceiling,
-    /// A probe of such a ceiling, to see whether it still stands.
+    /// A probe that checks whether the latency ceiling still applies.
     CeilingProbe,
-    /// As many items as the upstream took of late.
+    /// The number of items that the upstream recently accepted.
     Headroom,
-    /// More than that, to see whether it takes them.
+    /// A probe that checks whether the upstream accepts more items.
     HeadroomProbe,
 }
 
-/// Tells how one call with items of a batch ended; the body of `POST /v1/report`.
+/// The body of `POST /v1/report`, which reports the outcome of one upstream call with 1 to 10,000 items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ReportRequest {
-    /// The `batch_id` of the items.
+    /// The `batch_id` returned by `POST /v1/acquire_batch`.
     pub batch_id: String,
-    /// Items that were done.
+    /// Number of items that succeeded.
     #[serde(deserialize_with = "integer::whole")]
     pub succeeded: u64,
-    /// Items that failed. A call of which none succeeded and some failed counts as failed.
+    /// Number of items that failed. The call counts as failed if some items failed and none succeeded.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub failed: u64,
-    /// Items that the upstream refused for a limit of its own, as with a 429. That is no failure.
+    /// Number of items that the upstream rate limited, for example with a 429. They do not count as failures.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub throttled: u64,
-    /// Latency of the call in milliseconds, with fractions; at most a day.
+    /// Latency of the call in milliseconds, 0 to 86,400,000 (one day). Fractions are allowed.
     #[cfg_attr(feature = "openapi", schema(minimum = 0, maximum = 86_400_000))]
     pub latency_ms: f64,
-    /// Pause that the upstream asked for, in milliseconds.
+    /// Retry delay that the upstream requested, in milliseconds.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub retry_after_ms: u64,
 }
 
 impl ReportRequest {
-    /// Checks that it tells of a call that can have been.
+    /// Validates the item counts and the latency.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         let items = self.succeeded.saturating_add(self.failed).saturating_add(self.throttled);
         if !(1..=MAX_ITEMS as u64).contains(&items) {
-            let problem = "must be 1 to 10000 items together with `failed` and `throttled`";
+            let problem = "the sum of `succeeded`, `failed` and `throttled` must be 1 to 10000";
             return Err(FieldError::new("succeeded", problem));
         }
         if !(0.0..=MAX_LATENCY_MS).contains(&self.latency_ms) {
@@ -267,12 +269,12 @@ impl ReportRequest {
     }
 }
 
-/// The answer to `POST /v1/report`.
+/// The response to `POST /v1/report`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "the answer to a report")]
+#[serde(expecting = "a report response")]
 pub struct ReportAnswer {
-    /// Advised number of items of the next call.
+    /// Recommended number of items for the next upstream call.
     pub batch_size: u64,
 }
 
@@ -285,7 +287,7 @@ fn default_retries() -> u64 {
 }
 
 impl<'a> AcquireBatchRequest<'a> {
-    /// A request for so many items, with no labels and no patience.
+    /// Creates a request for `count` items that has no labels and does not wait.
     pub fn new(endpoint: impl Into<Cow<'a, str>>, count: u64) -> Self {
         Self {
             prefix: DEFAULT_PREFIX.into(),

@@ -1,10 +1,10 @@
-//! Many acquires in one call, each decided on its own.
+//! Several acquire requests in one call, each decided independently.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{AcquireAnswer, AcquireRequest, FieldError, Problem, QuotaExceeded, object};
 
-/// Most requests in one `acquire_many`.
+/// Maximum number of requests in one `acquire_many` call.
 pub const MAX_REQUESTS: usize = 1000;
 
 /// The body of `POST /v1/acquire_many`.
@@ -12,18 +12,18 @@ pub const MAX_REQUESTS: usize = 1000;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireManyRequest<'a> {
-    /// At most 1000, answered in this order.
+    /// Up to 1,000 requests. The results have the same order.
     #[serde(borrow, deserialize_with = "object::list")]
     #[cfg_attr(feature = "openapi", schema(max_items = 1000))]
     pub requests: Vec<AcquireRequest<'a>>,
 }
 
 impl AcquireManyRequest<'_> {
-    /// Checks how many requests there are. Each is checked by [`AcquireRequest::validate`] when its
-    /// turn comes, so that one that is not allowed fails alone.
+    /// Validates the number of requests. Each request is validated later by [`AcquireRequest::validate`], so that an
+    /// invalid one does not fail the others.
     ///
     /// # Errors
-    /// Names the field `requests`.
+    /// Fails if `requests` has too many entries.
     pub fn validate(&self) -> Result<(), FieldError> {
         let count = self.requests.len();
         if count <= MAX_REQUESTS {
@@ -33,36 +33,35 @@ impl AcquireManyRequest<'_> {
     }
 }
 
-/// The answer to `POST /v1/acquire_many`; always a 200.
+/// The response to `POST /v1/acquire_many`. The status is 200 even if requests are denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "the answer to an acquire_many")]
+#[serde(expecting = "an acquire_many response")]
 pub struct AcquireManyAnswer {
-    /// One a request, in the order of the requests.
+    /// One result per request, in request order.
     pub results: Vec<AcquireResult>,
 }
 
-/// Outcome of one request of many. All kinds have a `status`, that of the same request sent
-/// alone.
+/// The result of one request. Its `status` is the HTTP status that `POST /v1/acquire` would have returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(untagged, expecting = "an answer to an acquire, or a problem document")]
+#[serde(untagged, expecting = "an acquire response or a problem document")]
 pub enum AcquireResult {
-    /// It may not pass now: status 429.
+    /// The request is denied (status 429).
     Denied(QuotaExceeded),
-    /// It may pass: status 200.
+    /// The request is allowed (status 200).
     Allowed(AnswerWithStatus),
-    /// It could not be decided, and nothing was taken for it.
+    /// The request could not be decided and was not charged.
     Failed(Problem),
 }
 
-/// An answer with the HTTP status that it would have had alone.
+/// The decision for an allowed request, with its HTTP status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AnswerWithStatus {
     /// Always 200.
     pub status: u16,
-    /// The answer, whose fields stand beside the status.
+    /// The decision. Its fields are at the same level as `status`.
     #[serde(flatten)]
     pub answer: AcquireAnswer,
 }

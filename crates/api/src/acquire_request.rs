@@ -1,4 +1,4 @@
-//! The question that Tollgate answers: may this request pass?
+//! Requests to acquire or reserve units.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -9,26 +9,25 @@ use crate::{
     FieldError, Labels, LimitDocument, UnitCosts, integer, validate_endpoint, validate_labels, validate_prefix,
 };
 
-/// Largest number of requests that a client can ask to decide by itself.
+/// Maximum slice size that a client can request, in requests.
 const MAX_SLICE: u64 = 1_000_000;
 
-/// Prefix of a request that names none.
+/// The prefix of requests that do not set one.
 pub const DEFAULT_PREFIX: &str = "app";
-/// Longest patience of a request, in milliseconds: ten minutes, beyond which clients and proxies
-/// have hung up.
+/// Maximum wait of a request, in milliseconds. Clients and proxies usually time out within these ten minutes.
 pub const MAX_WAIT_MS: u64 = 600_000;
 
-/// Largest number of entries in `limits`.
+/// Maximum number of entries in `limits`.
 const MAX_INLINE_LIMITS: usize = 16;
 
 const DEFAULT_COST: u64 = 1;
 
-/// Asks for units of every limit that matches; the body of `POST /v1/acquire`.
+/// The body of `POST /v1/acquire`, which requests units from every matching limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AcquireRequest<'a> {
-    /// Namespace of the request; equal labels under two prefixes are two buckets.
+    /// Namespace of the request. Each prefix has its own buckets.
     #[serde(borrow, default = "default_prefix")]
     #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
@@ -36,41 +35,44 @@ pub struct AcquireRequest<'a> {
     #[serde(borrow)]
     #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
-    /// Labels of the request, which limits match and count by.
+    /// Labels of the request. They select the limits and buckets.
     #[serde(borrow, default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
-    /// Cost in requests, the unit of limits that name none; 0 takes nothing and only looks. The same as `costs.requests`.
+    /// Cost in `requests`, the default unit. A cost of 0 checks the limits without charging them. Equivalent to
+    /// `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 1, format = "uint64", maximum = 18446744073709551615u64))]
     pub cost: u64,
-    /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
+    /// Costs by unit, such as `{"tokens": 1200}`. A limit with a `unit` matches only requests with a cost in that unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
-    /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
+    /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes). With 0, the request does not wait.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. It has one
-    /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
-    /// anything else, such as `per` or the optional `name`, have separate buckets.
+    /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
+    /// `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
+    /// in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per` or the
+    /// optional `name`, selects a separate bucket.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
-    /// Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from none.
+    /// Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub limits: Vec<LimitDocument>,
-    /// Number of further requests like this one that the client wants to decide by itself, up to 1,000,000. If this one is allowed and all its limits
-    /// have `slices`, the answer may hold a `slice` of as many or fewer. Only `POST /v1/acquire` grants slices.
+    /// Number of further identical requests that the client wants to decide locally, up to 1,000,000. If this request
+    /// is allowed and all its limits enable `slices`, the response may contain a `slice` of up to this size. Only `POST
+    /// /v1/acquire` grants slices.
     #[serde(default, deserialize_with = "integer::whole", skip_serializing_if = "is_zero")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 1_000_000))]
     pub slice: u64,
 }
 
 impl<'a> AcquireRequest<'a> {
-    /// A request for one unit, with no labels and no patience.
+    /// Creates a request for one unit that has no labels and does not wait.
     pub fn new(endpoint: impl Into<Cow<'a, str>>) -> Self {
         Self {
             prefix: default_prefix(),
@@ -85,10 +87,10 @@ impl<'a> AcquireRequest<'a> {
         }
     }
 
-    /// Checks sizes and characters. Allocates nothing if all is well.
+    /// Validates sizes and characters. Allocates only on failure.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         validate_prefix(&self.prefix)?;
         validate_endpoint(&self.endpoint)?;
@@ -96,7 +98,7 @@ impl<'a> AcquireRequest<'a> {
         validate_endpoint_label(&self.labels, &self.endpoint)?;
         self.costs.validate("costs")?;
 
-        // Whether a cost of one was written or left out, the other figure is what was meant.
+        // An explicit cost of 1 is indistinguishable from the default, so `costs.requests` overrides it.
         self.costs.validate_beside("cost", Some(self.cost).filter(|cost| *cost != DEFAULT_COST))?;
         self.validate_wait()?;
         if self.slice > MAX_SLICE {
@@ -122,7 +124,7 @@ impl<'a> AcquireRequest<'a> {
             .map_or_else(|| "limit".to_owned(), |index| format!("limits[{index}]"))
     }
 
-    /// The same request, which borrows nothing.
+    /// Converts the request into one that owns its data.
     pub fn into_owned(self) -> AcquireRequest<'static> {
         AcquireRequest {
             prefix: Cow::Owned(self.prefix.into_owned()),
@@ -138,13 +140,13 @@ impl<'a> AcquireRequest<'a> {
         self.costs.requests.unwrap_or(self.cost)
     }
 
-    /// The cost in a unit, `None` for requests; 0 if the request has none.
+    /// Returns the cost in `unit` (`None` means requests), or 0 if the request has no cost in that unit.
     pub fn cost_in(&self, unit: Option<&str>) -> u64 {
         let Some(unit) = unit else { return self.cost_in_requests() };
         self.costs.others().iter().find(|(other, _)| other == unit).map_or(0, |(_, cost)| *cost)
     }
 
-    /// True if it takes nothing and only looks.
+    /// Returns whether all costs are 0, so that the request only reads the limits.
     pub fn is_peek(&self) -> bool {
         self.cost_in_requests() == 0 && self.costs.others().iter().all(|(_, cost)| *cost == 0)
     }
@@ -157,18 +159,17 @@ impl<'a> AcquireRequest<'a> {
     }
 }
 
-/// Shortest and longest time in which a reservation can be settled that a request may ask for, in milliseconds: a second, below which it
-/// could not be settled over a network with retries, and a day.
+/// Minimum `ttl_ms` of a reservation (one second). A shorter one would leave no time to retry a settlement.
 pub const MIN_TTL_MS: u64 = 1_000;
-/// See [`MIN_TTL_MS`].
+/// Maximum `ttl_ms` of a reservation (one day).
 pub const MAX_TTL_MS: u64 = 86_400_000;
 
-/// Reserves units of every limit that matches; the body of `POST /v1/reserve`.
+/// The body of `POST /v1/reserve`, which reserves units from every matching limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ReserveRequest<'a> {
-    /// Namespace of the request; equal labels under two prefixes are two buckets.
+    /// Namespace of the request. Each prefix has its own buckets.
     #[serde(borrow, default = "default_prefix")]
     #[cfg_attr(feature = "openapi", schema(value_type = String, default = "app", pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Cow<'a, str>,
@@ -176,44 +177,46 @@ pub struct ReserveRequest<'a> {
     #[serde(borrow)]
     #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[A-Za-z0-9._/-]{1,128}$"))]
     pub endpoint: Cow<'a, str>,
-    /// Labels of the request, which limits match and count by.
+    /// Labels of the request. They select the limits and buckets.
     #[serde(borrow, default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
-    /// Cost in requests, the unit of limits that name none; what is really spent is told by settling. The same as `costs.requests`.
+    /// Estimated cost in `requests`, the default unit. Report the actual usage with `POST /v1/settle`. Equivalent to
+    /// `costs.requests`.
     #[serde(default = "default_cost", deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 1, format = "uint64", maximum = 18446744073709551615u64))]
     pub cost: u64,
-    /// Costs by unit, for limits with a `unit`, such as `{"tokens": 1200}`. A limit is not met by a request without a cost in its unit.
+    /// Costs by unit, such as `{"tokens": 1200}`. A limit with a `unit` matches only requests with a cost in that unit.
     #[serde(borrow, default, skip_serializing_if = "UnitCosts::is_empty")]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::costs))]
     pub costs: UnitCosts<'a>,
-    /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes); 0 answers immediately.
+    /// Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes). With 0, the request does not wait.
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
-    /// Inline limit, applied beside the configured ones: any fields of a limit but `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. It has one
-    /// bucket for each prefix, endpoint and labels (those of `by`, if given). A changed rate or burst keeps the usage. Limits that differ in
-    /// anything else, such as `per` or the optional `name`, have separate buckets.
+    /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
+    /// `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
+    /// in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per` or the
+    /// optional `name`, selects a separate bucket.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
-    /// Up to 16 further inline limits, each written like `limit`. The request takes from all of its limits or from none.
+    /// Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub limits: Vec<LimitDocument>,
-    /// Time to live of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Default: the shortest `ttl` of its limits.
-    /// It does not apply to permits, which last for their own limit's `ttl`.
+    /// Lifetime of the reservation in milliseconds, 1,000 to 86,400,000 (one day). Defaults to the shortest `ttl` of
+    /// its limits. It does not apply to permits, which last for their own limit's `ttl`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1_000, maximum = 86_400_000, format = "uint64"))]
     pub ttl_ms: Option<u64>,
 }
 
 impl<'a> ReserveRequest<'a> {
-    /// The acquire request to decide, and the time to live of the reservation if one was given.
+    /// Splits this into an acquire request and the reservation's lifetime, if set.
     ///
     /// # Errors
-    /// Names the field `ttl_ms`. The other fields are checked by [`AcquireRequest::validate`].
+    /// Fails if `ttl_ms` is out of range. [`AcquireRequest::validate`] checks the other fields.
     pub fn into_acquire(self) -> Result<(AcquireRequest<'a>, Option<Duration>), FieldError> {
         let Self { prefix, endpoint, labels, cost, costs, wait_ms, limit, limits, ttl_ms } = self;
         if ttl_ms.is_some_and(|ttl_ms| !(MIN_TTL_MS..=MAX_TTL_MS).contains(&ttl_ms)) {
@@ -228,7 +231,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Checks an inline limit: its request says itself to whom it applies.
+/// Validates an inline limit, rejecting the fields that only configured limits support.
 fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
     let fields = [
         ("prefix", limit.prefix.is_none()),
@@ -238,21 +241,22 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("max_loss", limit.max_loss.is_none()),
     ];
     match fields.into_iter().find(|(_, is_absent)| !is_absent) {
-        Some((field, _)) => Err(FieldError::new(field, "is for limits of the cluster: leave it out")),
+        Some((field, _)) => Err(FieldError::new(field, "is not supported in inline limits")),
         None => limit.validate(),
     }
 }
 
-/// Reads a limit that may be absent, and may not be `null`.
+/// Deserializes an optional limit, rejecting `null`.
 fn inline_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<LimitDocument>>, D::Error> {
     Box::deserialize(deserializer).map(Some)
 }
 
-/// Checks a label `endpoint` beside the field: two different endpoints would let a request be matched by one and counted by the other.
+/// Rejects an `endpoint` label that differs from the `endpoint` field. Otherwise, a request could be matched by one
+/// value and keyed by the other.
 pub(crate) fn validate_endpoint_label(labels: &Labels<'_>, endpoint: &str) -> Result<(), FieldError> {
     match labels.get("endpoint") {
         Some(label) if label != endpoint => {
-            Err(FieldError::new("labels.endpoint", "must be left out or be equal to the field `endpoint`"))
+            Err(FieldError::new("labels.endpoint", "must be omitted or equal the `endpoint` field"))
         }
         Some(_) | None => Ok(()),
     }

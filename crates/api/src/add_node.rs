@@ -1,4 +1,4 @@
-//! Telling a cluster of a node that is to come.
+//! The request to add a node to a cluster.
 
 use std::net::SocketAddr;
 
@@ -11,20 +11,20 @@ use crate::{FieldError, integer, port_of_address};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct AddNodeRequest {
-    /// Number of the node, at least 1.
+    /// ID of the new node, at least 1.
     #[serde(deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(minimum = 1, format = "uint64"))]
     pub id: u64,
-    /// Where the other nodes reach it, as `host:port`.
+    /// Address at which the other nodes reach the new node, as `host:port`.
     #[cfg_attr(feature = "openapi", schema(example = "127.0.0.1:9104"))]
     pub peer: String,
 }
 
 impl AddNodeRequest {
-    /// Checks that the number is at least 1, and that the address is one with a port other than 0.
+    /// Checks that the ID is at least 1, and that the address has a specific host and a nonzero port.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         if self.id == 0 {
             return Err(FieldError::new("id", "must be at least 1"));
@@ -32,7 +32,7 @@ impl AddNodeRequest {
         match port_of_address(&self.peer) {
             Some(0) => Err(FieldError::new("peer", "must have a port other than 0")),
             Some(_) if self.peer.parse().is_ok_and(|address: SocketAddr| address.ip().is_unspecified()) => {
-                Err(FieldError::new("peer", "must be where the other nodes reach it, which is no address of this kind"))
+                Err(FieldError::new("peer", "must be reachable by the other nodes, not a wildcard address"))
             }
             Some(_) => Ok(()),
             None => Err(FieldError::new("peer", "must be an address such as `127.0.0.1:9101` or `host:9101`")),

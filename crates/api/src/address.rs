@@ -1,15 +1,15 @@
-//! Network addresses as people write them.
+//! Syntax checks for network addresses and URLs.
 
 use std::net::Ipv6Addr;
 
 use crate::FieldError;
 
-/// Longest name of a host, in bytes (RFC 1035, section 2.3.4).
+/// Maximum length of a host name, in bytes (RFC 1035, section 2.3.4).
 const MAX_HOST_BYTES: usize = 253;
 
-/// The port of an address such as `127.0.0.1:8080`, `[::1]:8080` or `host:8080`; `None` if `text` is no address.
+/// Returns the port of an address such as `127.0.0.1:8080`, `[::1]:8080` or `host:8080`, or `None` if it is malformed.
 ///
-/// A name is not resolved, only looked at.
+/// Host names are not resolved.
 pub fn port_of_address(text: &str) -> Option<u16> {
     let (host, port) = text.rsplit_once(':')?;
     let is_number = (1..=5).contains(&port.len()) && port.bytes().all(|byte| byte.is_ascii_digit());
@@ -25,7 +25,7 @@ pub fn validate_url(field: &str, url: &str, schemes: &[&str]) -> Result<(), Fiel
     let authority = rest.and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
 
-    // Of several hosts with commas between them, as some schemes have them, each has a port of its own.
+    // Some schemes allow a comma-separated list of hosts, each with its own port.
     let has_host = !host.is_empty() && host.split(',').all(has_port_if_any);
     if has_host && !url.contains(|character: char| character.is_whitespace() || character.is_control()) {
         Ok(())
@@ -34,7 +34,7 @@ pub fn validate_url(field: &str, url: &str, schemes: &[&str]) -> Result<(), Fiel
     }
 }
 
-/// True unless a host is followed by something that is no port, or the bracket of its address is not closed.
+/// Returns false if the host has an invalid port or an unclosed IPv6 bracket.
 fn has_port_if_any(host: &str) -> bool {
     let port = match host.strip_prefix('[') {
         Some(rest) => match rest.split_once(']') {

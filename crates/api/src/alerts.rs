@@ -1,4 +1,4 @@
-//! Alerts, their receivers, and the reasons for both.
+//! Wire types for alerts, notifications and silences.
 
 use std::collections::BTreeMap;
 
@@ -6,128 +6,128 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FieldError, LabelPatterns, integer, unique_map};
 
-/// Severity of an alert, in the words of PagerDuty's events.
+/// Severity of an alert. The levels are those of PagerDuty events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AlertSeverity {
-    /// Good to know.
+    /// Informational. No action is needed.
     Info,
-    /// Something may fail soon.
+    /// A failure may be imminent.
     Warning,
-    /// Something fails.
+    /// A failure is occurring.
     Error,
-    /// Somebody must act now.
+    /// Immediate action is required.
     Critical,
 }
 
-/// The answer to `GET /v1/alerts`. Times are in milliseconds since 1970.
+/// The response to `GET /v1/alerts`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of alerts")]
 pub struct AlertsAnswer {
-    /// The node that evaluates the rules; `null` while none is known to.
+    /// ID of the node that evaluates the alert rules, or `null` if unknown.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub evaluator: Option<u64>,
-    /// Receivers that are configured, by name.
+    /// Names of the configured receivers.
     pub receivers: Vec<String>,
-    /// The alerts that fire, in the order of their rules; at most 1,000.
+    /// Up to 1,000 firing alerts, ordered by rule.
     pub firing: Vec<FiringAlert>,
-    /// Number of further alerts that fire.
+    /// Number of firing alerts that are not listed.
     pub more_firing: u64,
-    /// Alerts that are over, the latest first; at most 100.
+    /// Up to 100 resolved alerts, newest first.
     pub recent: Vec<RecentAlert>,
-    /// Messages that wait to be delivered, the oldest first; at most 1,000.
+    /// Up to 1,000 pending notifications, oldest first.
     pub waiting: Vec<WaitingMessage>,
-    /// Number of further messages that wait.
+    /// Number of pending notifications that are not listed.
     pub more_waiting: u64,
-    /// Messages that were given up, the latest first; at most 100.
+    /// Up to 100 notifications whose delivery was abandoned, newest first.
     pub undelivered: Vec<UndeliveredMessage>,
 }
 
-/// An alert that fires.
+/// A firing alert.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "an alert that fires")]
+#[serde(expecting = "a firing alert")]
 pub struct FiringAlert {
     /// The name of the rule.
     pub rule: String,
-    /// Metric that the rule looks at.
+    /// The metric that the rule evaluates.
     pub metric: String,
-    /// Subject of the alert: a node, a shard, a limit; empty for the whole cluster.
+    /// Labels that identify the affected node, shard or limit. Empty for a cluster-wide alert.
     pub labels: BTreeMap<String, String>,
-    /// Severity of the alert; `null` where this node is configured without the rule.
+    /// Severity of the alert, or `null` if this node's configuration does not contain the rule.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub severity: Option<AlertSeverity>,
-    /// The value when it changed last.
+    /// The metric's value when the alert last changed state.
     pub value: f64,
-    /// Since when it fires.
+    /// Time when the alert started firing, in Unix milliseconds.
     pub since_ms: i64,
-    /// True if it goes on and off, and is told of no more until it is steady.
+    /// Whether the alert is flapping. Its notifications are suppressed until it stabilizes.
     pub flapping: bool,
-    /// The silences by which nobody is told, by their numbers.
+    /// IDs of the silences that suppress the alert's notifications.
     pub silenced_by: Vec<u64>,
-    /// The node that is down, of which this is a consequence that nobody is told of; `null` if there is none.
+    /// The node whose outage causes this alert and suppresses its notifications, or `null` if there is none.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub inhibited_by: Option<String>,
 }
 
-/// An alert that is over.
+/// A resolved alert.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "an alert that is over")]
+#[serde(expecting = "a resolved alert")]
 pub struct RecentAlert {
     /// The name of the rule.
     pub rule: String,
-    /// Subject of the alert.
+    /// Labels that identify the affected node, shard or limit.
     pub labels: BTreeMap<String, String>,
-    /// From when it fired.
+    /// Time when the alert started firing, in Unix milliseconds.
     pub from_ms: i64,
-    /// Until when it fired.
+    /// Time when the alert resolved, in Unix milliseconds.
     pub until_ms: i64,
 }
 
-/// A message that waits to be delivered.
+/// A notification that is waiting for delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "a message that waits")]
+#[serde(expecting = "a pending notification")]
 pub struct WaitingMessage {
-    /// Its number.
+    /// ID of the notification.
     pub id: u64,
-    /// Receiver of the message.
+    /// Name of the receiver.
     pub receiver: String,
-    /// The rule that it is of; `null` for a digest.
+    /// Name of the alert rule, or `null` for a digest.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub rule: Option<String>,
-    /// Kind of the message: `firing`, `resolved`, `flapping`, `undelivered` or `digest`.
+    /// Type of notification: `firing`, `resolved`, `flapping`, `undelivered` or `digest`.
     pub says: String,
-    /// When it was written.
+    /// Creation time, in Unix milliseconds.
     pub written_ms: i64,
-    /// Number of attempts to deliver it.
+    /// Number of delivery attempts so far.
     pub attempts: u32,
-    /// When it is tried next, at the earliest.
+    /// Earliest time of the next attempt, in Unix milliseconds.
     pub due_ms: i64,
-    /// True if it may have arrived already.
+    /// Whether an earlier attempt may have reached the receiver.
     pub may_have_arrived: bool,
 }
 
-/// A message that was given up.
+/// A notification whose delivery was abandoned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "a message that was given up")]
+#[serde(expecting = "an undelivered notification")]
 pub struct UndeliveredMessage {
-    /// Receiver of the message.
+    /// Name of the receiver.
     pub receiver: String,
-    /// The rule that it was of; `null` for a digest.
+    /// Name of the alert rule, or `null` for a digest.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub rule: Option<String>,
-    /// Kind of the message.
+    /// Type of notification, such as `firing` or `resolved`.
     pub says: String,
-    /// When it was written.
+    /// Creation time, in Unix milliseconds.
     pub written_ms: i64,
-    /// When it was given up.
+    /// Time when delivery was abandoned, in Unix milliseconds.
     pub given_up_ms: i64,
-    /// Why.
+    /// The reason why delivery was abandoned.
     pub reason: String,
 }
 
@@ -136,126 +136,127 @@ pub struct UndeliveredMessage {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TestAlertRequest {
-    /// Receiver of the test message, by its name in the configuration.
+    /// Name of the configured receiver to send a test notification to.
     #[cfg_attr(feature = "openapi", schema(example = "slack"))]
     pub receiver: String,
 }
 
-/// The answer to `POST /v1/alerts/test`.
+/// The response to `POST /v1/alerts/test`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the receipt of a test message")]
 pub struct TestAlertAnswer {
-    /// Receiver that got it.
+    /// Name of the receiver that accepted the notification.
     pub receiver: String,
-    /// Answer of the receiver.
+    /// The receiver's response.
     pub receipt: String,
 }
 
-/// The answer to `GET /v1/alerts/explain`.
+/// The response to `GET /v1/alerts/explain`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "what becomes of an alert")]
+#[serde(expecting = "an alert explanation")]
 pub struct ExplainAnswer {
     /// The name of the rule.
     pub rule: String,
-    /// Subject that the alert would have.
+    /// Labels that the alert would have.
     pub labels: BTreeMap<String, String>,
     /// Thresholds and receivers: one entry for each metric of the rule.
     pub metrics: Vec<ExplainedMetric>,
 }
 
-/// When a rule fires by one metric, and who is told.
+/// The thresholds and receivers for one metric of an alert rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "what becomes of an alert")]
+#[serde(expecting = "an alert explanation")]
 pub struct ExplainedMetric {
-    /// Metric that it looks at.
+    /// The metric that the rule evaluates.
     pub metric: String,
-    /// Fires above this value.
+    /// The alert fires above this value.
     pub fire: f64,
-    /// Is over at or below this value.
+    /// The alert resolves at or below this value.
     pub clear: f64,
-    /// Time for which the value must be above before it fires.
+    /// Milliseconds that the value must stay above `fire` before the alert fires.
     pub for_ms: u64,
-    /// Time for which the value must be clear before it is over.
+    /// Milliseconds that the value must stay at or below `clear` before the alert resolves.
     pub keep_firing_for_ms: u64,
     /// Severity of the alert.
     pub severity: AlertSeverity,
-    /// The route that says who is told, counted from 0; `null` where the rule does.
+    /// Zero-based index of the route that selects the receivers, or `null` if the rule selects them.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub route: Option<u64>,
-    /// Receivers by name.
+    /// Names of the receivers to notify.
     pub receivers: Vec<String>,
-    /// The silences by which nobody is told now, by their numbers.
+    /// IDs of the silences that would currently suppress the alert.
     pub silenced_by: Vec<u64>,
-    /// The node that is down, of which it would be a consequence; `null` if there is none.
+    /// The node whose outage would suppress the alert, or `null` if there is none.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub inhibited_by: Option<String>,
 }
 
-/// The most labels by which a silence chooses alerts, and the most patterns of one of them.
+/// Maximum number of matchers in a silence, and of patterns in a matcher.
 const MAX_MATCHERS: usize = 16;
 const MAX_PATTERNS: usize = 16;
 
-/// Longest name of a label, longest pattern and longest text of a silence, in bytes.
+/// Maximum lengths of a silence's label names, patterns and free text, in bytes.
 const MAX_LABEL_BYTES: usize = 64;
 const MAX_PATTERN_BYTES: usize = 256;
 const MAX_TEXT_BYTES: usize = 1_024;
 
-/// The body of `POST /v1/silences`: nobody is to be told of some alerts for a while.
+/// The body of `POST /v1/silences`, which temporarily suppresses notifications for matching alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SilenceRequest {
-    /// The labels that an alert must have, each with a value that fits; `rule` and `severity` are labels of every alert. At least one.
+    /// The 1 to 16 labels that an alert must match, each with up to 16 patterns. Every alert has the labels `rule` and
+    /// `severity`.
     #[serde(deserialize_with = "unique_map::deserialize")]
     #[cfg_attr(feature = "openapi", schema(example = json!({"rule": "disk_*", "node": ["1", "2"]})))]
     pub matchers: BTreeMap<String, LabelPatterns>,
-    /// From when, in milliseconds since 1970; from now if absent.
+    /// Start time, in Unix milliseconds. If omitted, the silence starts immediately.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
     #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub from_ms: Option<u64>,
-    /// Until when, in milliseconds since 1970.
+    /// End time, in Unix milliseconds. Set either `until_ms` or `duration_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
     #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub until_ms: Option<u64>,
-    /// For how long, in place of `until_ms`.
+    /// Duration in milliseconds, at least 1, as an alternative to `until_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "integer::some_whole")]
     #[cfg_attr(feature = "openapi", schema(format = "uint64"))]
     pub duration_ms: Option<u64>,
-    /// Author of the silence.
+    /// Author of the silence, 1 to 1,024 bytes.
     pub author: String,
-    /// Why.
+    /// Reason for the silence, up to 1,024 bytes.
     #[serde(default)]
     pub comment: String,
 }
 
 impl SilenceRequest {
-    /// Checks that there are matchers, that it is said until when, once, and that texts are not too long.
+    /// Validates the matchers, the end time, the author and the comment.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         let count = self.matchers.len();
         if !(1..=MAX_MATCHERS).contains(&count) {
-            return Err(FieldError::new("matchers", format!("must have 1 to {MAX_MATCHERS} labels, and has {count}")));
+            return Err(FieldError::new("matchers", format!("must have 1 to {MAX_MATCHERS} labels, but has {count}")));
         }
 
         self.matchers.iter().try_for_each(|(label, patterns)| check_matcher(label, patterns))?;
 
-        // Exactly one way to say the end: with both, either could be what the caller meant.
+        // Require exactly one of the two, because they could disagree.
         match (self.until_ms, self.duration_ms) {
-            (None, None) => return Err(FieldError::new("until_ms", "is missing: say until when, or `duration_ms`")),
+            (None, None) => return Err(FieldError::new("until_ms", "is missing: set `until_ms` or `duration_ms`")),
             (Some(_), Some(_)) => {
-                return Err(FieldError::new("duration_ms", "says the same as `until_ms`: give one of them"));
+                return Err(FieldError::new("duration_ms", "cannot be combined with `until_ms`"));
             }
             (None, Some(0)) => return Err(FieldError::new("duration_ms", "must be at least 1")),
             (Some(_), None) | (None, Some(_)) => {}
         }
 
         if self.author.trim().is_empty() {
-            return Err(FieldError::new("author", "must say who wants it"));
+            return Err(FieldError::new("author", "must not be empty"));
         }
 
         check_text(("author", &self.author, MAX_TEXT_BYTES))?;
@@ -266,13 +267,13 @@ impl SilenceRequest {
 fn check_matcher(label: &str, patterns: &LabelPatterns) -> Result<(), FieldError> {
     let of = |problem: String| FieldError::new(format!("matchers.{label}"), problem);
     if label.is_empty() || label.len() > MAX_LABEL_BYTES {
-        return Err(of(format!("a label has 1 to {MAX_LABEL_BYTES} bytes")));
+        return Err(of(format!("label names must be 1 to {MAX_LABEL_BYTES} bytes long")));
     }
     if patterns.as_slice().len() > MAX_PATTERNS {
         return Err(of(format!("must have at most {MAX_PATTERNS} values")));
     }
     if label.contains(char::is_control) {
-        return Err(FieldError::new("matchers", "a label must not hold control characters"));
+        return Err(FieldError::new("matchers", "label names must not contain control characters"));
     }
     let mut patterns = patterns.as_slice().iter();
     patterns.try_for_each(|pattern| check_text((&format!("matchers.{label}"), pattern, MAX_PATTERN_BYTES)))
@@ -282,39 +283,39 @@ fn check_text((field, text, most_bytes): (&str, &String, usize)) -> Result<(), F
     if text.len() > most_bytes {
         return Err(FieldError::new(field, format!("must have at most {most_bytes} bytes")));
     }
-    // They are shown on terminals.
+    // These strings are printed to terminals.
     if text.contains(char::is_control) {
-        return Err(FieldError::new(field, "must not hold control characters"));
+        return Err(FieldError::new(field, "must not contain control characters"));
     }
     Ok(())
 }
 
-/// A silence.
+/// A silence, which suppresses notifications for matching alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a silence")]
 pub struct SilenceAnswer {
-    /// Its number.
+    /// ID of the silence.
     pub id: u64,
-    /// The labels that an alert must have, each with a value that fits.
+    /// The labels that an alert must match, each with its patterns.
     pub matchers: BTreeMap<String, LabelPatterns>,
-    /// From when, in milliseconds since 1970.
+    /// Start time, in Unix milliseconds.
     pub from_ms: i64,
-    /// Until when, in milliseconds since 1970.
+    /// End time, in Unix milliseconds.
     pub until_ms: i64,
     /// Author of the silence.
     pub author: String,
-    /// Why.
+    /// Reason for the silence.
     pub comment: String,
-    /// True if it has begun.
+    /// Whether the silence has started.
     pub active: bool,
 }
 
-/// The answer to `GET /v1/silences`.
+/// The response to `GET /v1/silences`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "silences")]
 pub struct SilenceList {
-    /// The silences that last, or begin later, in the order of their numbers.
+    /// Active and scheduled silences, ordered by ID.
     pub silences: Vec<SilenceAnswer>,
 }

@@ -1,6 +1,6 @@
-//! Measurements of a node over days.
+//! Historical metrics of a node.
 //!
-//! Nodes read what earlier versions wrote in this form, so a new field needs a default.
+//! Nodes read reports that earlier versions stored in this format, so every new field needs a default.
 
 use std::collections::BTreeMap;
 
@@ -8,86 +8,87 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BatchStats, GuardEvent, LaneStats, LatencyStats, NodeMode};
 
-/// Version of the form of reports. It grows when a field changes its meaning or goes.
+/// Version of the report format. Increment it when a field is removed or changes its meaning.
 pub const ANALYTICS_SCHEMA: u32 = 1;
 
-/// The answer to `GET /v1/analytics`: what a node measured, in intervals of five minutes.
+/// The response to `GET /v1/analytics`: a node's metrics in five-minute intervals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the measurements of a node")]
 pub struct AnalyticsAnswer {
-    /// Version of this form: 1.
+    /// Version of the report format, currently 1.
     pub schema_version: u32,
-    /// The number of the node.
+    /// ID of the node.
     pub node: u64,
-    /// The intervals, the oldest first; the last one may not be over yet. At most 288, which is a day.
+    /// Up to 288 intervals (one day), oldest first. The last one may be incomplete.
     pub intervals: Vec<AnalyticsInterval>,
-    /// `from_ms` of the request for the intervals after these; absent if there are none.
+    /// The `from_ms` value that fetches the next page. Omitted on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub next_ms: Option<i64>,
 }
 
-/// Measurements of an interval.
+/// The metrics of one interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the measurements of an interval")]
 pub struct AnalyticsInterval {
-    /// When it began, in Unix milliseconds.
+    /// Start of the interval, in Unix milliseconds.
     pub from_ms: i64,
-    /// When it ended, in Unix milliseconds.
+    /// End of the interval, in Unix milliseconds.
     pub until_ms: i64,
-    /// All requests.
+    /// Request totals across all endpoints.
     pub requests: RequestStats,
-    /// Requests by endpoint, of those that limits name, and `other` for the rest; without those that had none.
+    /// Requests by endpoint. Endpoints that no limit names are grouped as `other`. Idle endpoints are omitted.
     pub endpoints: BTreeMap<String, RequestStats>,
-    /// Batches by how much of them was granted.
+    /// Numbers of batches that were granted fully, partly or not at all.
     pub batches: BatchStats,
-    /// Batches and calls by prefix and endpoint, such as `app:embeddings`, for which the node decided; of the 100 with the most calls.
+    /// Batching statistics by prefix and endpoint, such as `app:embeddings`. Of the endpoints that this node manages,
+    /// the 100 with the most calls are listed.
     pub lanes: BTreeMap<String, LaneStats>,
-    /// Calls to AI providers by provider and model, such as `openai/gpt-5`; without those that had none.
+    /// LLM calls by provider and model, such as `openai/gpt-5`. Models without calls are omitted.
     #[serde(default)]
     pub models: BTreeMap<String, ModelCalls>,
-    /// Highest fill level of a queue, 0 to 1.
+    /// Peak queue utilization, 0 to 1.
     pub queue_utilization: f64,
     /// Number of times that circuit breakers opened.
     pub breaker_trips: u64,
-    /// Mode of the cluster at the end.
+    /// The cluster's mode at the end of the interval.
     pub mode: NodeMode,
-    /// Changes of the mode, of circuit breakers and of sizing, the first one first.
+    /// Mode, circuit breaker and sizing changes, oldest first.
     pub changes: Vec<GuardEvent>,
 }
 
-/// Calls to a model of an AI provider.
+/// Call statistics for one model of an LLM provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "counts of calls")]
 pub struct ModelCalls {
-    /// All calls.
+    /// Total number of calls.
     pub calls: u64,
-    /// Calls without an answer.
+    /// Number of failed calls.
     pub failed_calls: u64,
-    /// Tokens that the provider has counted.
+    /// Token usage reported by the provider.
     pub tokens: u64,
-    /// Tokens of answers that cost nothing, because they were there already.
+    /// Tokens saved by reusing responses.
     pub tokens_saved: u64,
-    /// Price in millionths of a dollar, as far as prices are known.
+    /// Cost in millionths of a dollar. Calls without a configured price are excluded.
     pub cost_micros: u64,
 }
 
-/// Requests by what became of them.
+/// Request counts by outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "counts of requests")]
 pub struct RequestStats {
-    /// Requests that may pass.
+    /// Number of allowed requests.
     pub allowed: u64,
-    /// Requests that may not.
+    /// Number of denied requests.
     pub denied: u64,
-    /// Requests that the node could not decide.
+    /// Number of requests that the node could not decide.
     pub failed: u64,
-    /// Of the decided ones, those that were decided without their shard.
+    /// Number of allowed or denied requests that were decided without a quorum.
     pub degraded: u64,
-    /// Latencies of decisions.
+    /// Decision latency percentiles, in milliseconds.
     pub latency_ms: LatencyStats,
 }

@@ -1,36 +1,37 @@
-//! The audit trail.
+//! Wire types for the audit log.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A change that somebody asked for.
+/// An audit log entry, which records one requested change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditEntryAnswer {
-    /// Counts the entries of the cluster, from 1.
+    /// Cluster-wide sequence number, starting at 1.
     pub number: u64,
-    /// Unix milliseconds, by the clock of the node that was asked.
+    /// Time of the change in Unix milliseconds, according to the node that received the request.
     pub at_ms: i64,
-    /// Author: a token by its name and id, `operator` over the admin socket, `anonymous`, or a node's configuration file.
+    /// Author of the change: a token's name and ID, `operator` for the admin socket, `anonymous`, or a node's
+    /// configuration file.
     pub by: String,
-    /// Address of the author; `null` on the node itself.
+    /// The client's address, or `null` if the change was made locally on the node.
     pub address: Option<String>,
-    /// The change, such as `limit_changed`.
+    /// Type of change, such as `limit_changed`.
     pub action: String,
     /// Subject of the change, such as the name of a limit.
     pub subject: String,
-    /// The subject before; `null` if there was none, or the action says it all.
+    /// The subject before the change, or `null` if it did not exist or the action has no details.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
     pub before: Option<Value>,
-    /// The subject after, likewise.
+    /// The subject after the change, or `null` if it was deleted or the action has no details.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
     pub after: Option<Value>,
 }
 
-/// Answer to `GET /v1/audit`.
+/// The response to `GET /v1/audit`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AuditList {
-    /// The latest entries before the one that was asked for, the latest first.
+    /// The entries that precede the requested sequence number, newest first.
     pub entries: Vec<AuditEntryAnswer>,
 }

@@ -4,27 +4,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FieldError, LimitDocument, Problem, ProviderDocument, RouteDocument, TokenAnswer, parse_json};
 
-/// Version of the format of backups.
+/// Version of the backup format.
 pub const BACKUP_FORMAT: u32 = 1;
 
-/// The definitions of a cluster at one instant. It holds no buckets, no Raft state and no signing key, so restoring it cannot roll back what was spent.
+/// A snapshot of a cluster's definitions. It contains no buckets, Raft state or signing key, so restoring it cannot
+/// roll back usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, expecting = "a backup, as `tollgate backup` writes it")]
+#[serde(deny_unknown_fields, expecting = "a backup created by `tollgate backup`")]
 pub struct Backup {
-    /// Version of this format.
+    /// Version of the backup format.
     pub format: u32,
-    /// Version of the node that wrote it.
+    /// Tollgate version of the node that created the backup.
     pub version: String,
     /// Time of the backup, in Unix milliseconds.
     pub taken_ms: i64,
-    /// The limits, without those that providers set.
+    /// The limits, except those defined by providers.
     pub limits: Vec<LimitDocument>,
-    /// The providers of AI models.
+    /// The LLM providers.
     pub providers: Vec<BackupProvider>,
-    /// The routes that have a provider.
+    /// The routes that have at least one provider.
     pub routes: Vec<RouteDocument>,
-    /// The tokens of clients, without their secrets.
+    /// The API tokens, without their secrets.
     pub tokens: Vec<TokenAnswer>,
 }
 
@@ -33,44 +34,44 @@ pub struct Backup {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object with `provider`")]
 pub struct BackupProvider {
-    /// Its settings.
+    /// The provider's settings.
     pub provider: ProviderDocument,
-    /// Its key, encrypted by the master key, and bound to its id and host.
+    /// The provider's API key, encrypted with the master key and bound to the provider's ID and host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub sealed_key: Option<String>,
 }
 
-/// Answer to `POST /v1/restore`. Definitions are named by kind and name, such as `limit search`.
+/// The response to `POST /v1/restore`. Definitions are identified by type and name, such as `limit search`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RestoreAnswer {
     /// Definitions that were added or replaced.
     pub restored: Vec<String>,
-    /// Definitions that differ from the backup and were left as they are.
+    /// Existing definitions that differ from the backup and were not replaced.
     pub kept: Vec<String>,
-    /// Tokens that were issued again, with their new secrets, which are shown only here.
+    /// Reissued tokens with their new secrets, which are shown only once.
     pub tokens: Vec<TokenAnswer>,
 }
 
-/// The field that every format has.
+/// The field common to all backup formats.
 #[derive(Deserialize)]
 struct Versioned {
     format: u32,
 }
 
 impl Backup {
-    /// Reads a backup. The format is checked first, since another one may have other fields.
+    /// Parses a backup. Checks the format version first, because other versions may have different fields.
     ///
     /// # Errors
-    /// Another format, or a text that is no backup.
+    /// Fails if the format version is unsupported or the backup is malformed.
     // Inline, so that this large and rarely used parser is not compiled with full optimization.
     #[inline]
     pub fn parse(text: &[u8]) -> Result<Self, Problem> {
         let Versioned { format } = parse_json(text)?;
         if format != BACKUP_FORMAT {
             let problem = format!(
-                "is {format}, and this release reads {BACKUP_FORMAT}: restore it with the release that wrote it"
+                "is {format}, but this release supports {BACKUP_FORMAT}: use the release that created the backup"
             );
             return Err(FieldError::new("format", problem).into());
         }

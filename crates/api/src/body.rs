@@ -1,42 +1,40 @@
-//! From the bytes of a body to a value, with errors that say which field is wrong.
+//! Parses JSON bodies, with errors that identify the invalid field.
 //!
-//! Almost every body is right, so the first pass only reads. A body that is wrong is read a second
-//! time by a parser that remembers where it is, which the first pass would pay for on every
-//! request.
+//! Tracking the field path would slow down every request, and almost all bodies are valid. Only an invalid body is
+//! therefore parsed a second time, with path tracking.
 
 use serde::Deserialize;
 
 use crate::object::Object;
 
-/// Longest text that an error quotes, in bytes: it may hold a key or value of the body, which can
-/// be a megabyte.
+/// Maximum length of the text in an error, in bytes. It may quote a key or value, which can be a megabyte long.
 const MAX_QUOTED_BYTES: usize = 512;
 
-/// Why a body could not be read. Both are the sender's mistake.
+/// An error from parsing a body. Both variants are the sender's fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// The bytes are not JSON, or are followed by something else.
+    /// The body is not valid JSON, or has trailing data.
     #[error("the body is not JSON: {}{problem}", lead(field.as_deref()))]
     NotJson {
-        /// The field whose value is not JSON, such as `cost` for `{"cost":NaN}`; `None` if it is not in a value.
+        /// The field with the syntax error, such as `cost` for `{"cost":NaN}`. `None` if the error is outside a value.
         field: Option<String>,
-        /// Error of the parser, with its line and column.
+        /// The parser's message, with line and column.
         problem: String,
     },
-    /// The bytes are JSON, but not what the call takes.
+    /// The body is valid JSON but does not match the expected schema.
     #[error("{}{problem}", lead(field.as_deref()))]
     WrongShape {
-        /// The field at fault, such as `requests[3].cost`; `None` if it is the body as a whole.
+        /// The invalid field, such as `requests[3].cost`. `None` if the error concerns the whole body.
         field: Option<String>,
         /// The unexpected value and the expected one.
         problem: String,
     },
 }
 
-/// Reads `body` as the JSON object that `T` is made from.
+/// Parses `body`, which must be a JSON object, into a `T`.
 ///
 /// # Errors
-/// [`BodyError`], which names the field if it is one field that is wrong. Its text is short whatever the body holds.
+/// Returns a [`BodyError`] that identifies the invalid field, if any. Long messages are truncated.
 pub fn parse_json<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, BodyError> {
     match serde_json::from_slice(body) {
         Ok(Object(value)) => Ok(value),
@@ -44,10 +42,10 @@ pub fn parse_json<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, BodyEr
     }
 }
 
-/// Reads a JSON value that stands at `place` in a body, such as `messages[3]`.
+/// Parses a JSON value located at the path `place` in a body, such as `messages[3]`.
 ///
 /// # Errors
-/// See [`parse_json`]; the field begins with the place.
+/// See [`parse_json`]. The field path starts with `place`.
 pub fn parse_value<'de, T: Deserialize<'de>>(value: &'de [u8], place: &str) -> Result<T, BodyError> {
     serde_json::from_slice(value).map_err(|error| {
         let mut deserializer = serde_json::Deserializer::from_slice(value);
@@ -57,21 +55,21 @@ pub fn parse_value<'de, T: Deserialize<'de>>(value: &'de [u8], place: &str) -> R
     })
 }
 
-/// The error of reading `body` again while keeping track of the path; `None` if what is wrong comes after the object.
+/// Parses `body` again with path tracking and returns the error. `None` if the error comes after the object.
 fn locate<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Option<BodyError> {
     let mut deserializer = serde_json::Deserializer::from_slice(body);
     let error = serde_path_to_error::deserialize::<_, Object<T>>(&mut deserializer).err()?;
     Some(describe(known_path(error.path()), error.inner()))
 }
 
-/// The path without the `?` that stands for a key that could not be read; `None` for the body as a whole.
+/// Returns the path without the `?` that marks an unreadable key, or `None` for the root.
 fn known_path(path: &serde_path_to_error::Path) -> Option<String> {
     let path = path.to_string();
     let known = path.strip_suffix('?').unwrap_or(&path).trim_end_matches('.');
     (!known.is_empty()).then(|| known.to_owned())
 }
 
-/// The error of a parser. Its text is short whatever the body holds.
+/// Converts a parser error, truncating a long message.
 impl From<&serde_json::Error> for BodyError {
     fn from(error: &serde_json::Error) -> Self {
         describe(None, error)
@@ -81,14 +79,14 @@ impl From<&serde_json::Error> for BodyError {
 fn describe(path: Option<String>, error: &serde_json::Error) -> BodyError {
     let problem = error.to_string();
     let field = field_at_fault(path, &problem).map(clip);
-    // A number such as `1e400` is JSON, only beyond what the parser can hold.
+    // A number such as `1e400` is valid JSON, although the parser cannot represent it.
     if error.is_data() || problem.starts_with("number out of range") {
         return BodyError::WrongShape { field, problem: clip(problem) };
     }
     BodyError::NotJson { field, problem: clip(problem) }
 }
 
-/// The path ends at the object that lacks a field or has it twice, not at the field; the message then knows its name.
+/// Appends the name of a missing or duplicate field, taken from the message. The parser's path ends at its parent.
 fn field_at_fault(path: Option<String>, problem: &str) -> Option<String> {
     let starts = ["missing field `", "duplicate field `", "duplicate label `"];
     let rest = starts.into_iter().find_map(|start| problem.strip_prefix(start));

@@ -1,10 +1,10 @@
-//! One bucket, looked at.
+//! The response to a bucket lookup.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /v1/buckets/{limit}`: how a limit stands for one combination of label values.
+/// The response to `GET /v1/buckets/{limit}`: the state of a limit for one combination of label values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a bucket")]
@@ -13,17 +13,16 @@ pub struct BucketAnswer {
     pub name: String,
     /// Prefix that the bucket belongs to.
     pub prefix: String,
-    /// The labels that the limit counts by, with this bucket's values.
+    /// The limit's `by` labels, with this bucket's values.
     pub labels: BTreeMap<String, String>,
-    /// Most units that the bucket ever gives at once.
+    /// Capacity of the bucket, in units.
     pub limit: u64,
-    /// Units that could be taken at once now.
+    /// Units currently available.
     pub remaining: u64,
-    /// When one unit could be taken, in milliseconds from now, rounded up; 0 if it can, absent for a
-    /// ban.
+    /// Milliseconds until one unit is available, rounded up. It is 0 if one is available now, and omitted for a ban.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
-    /// When the bucket would be unspent again, in milliseconds from now, rounded up; 0 if it is.
+    /// Milliseconds until the bucket is full, rounded up. It is 0 for a full bucket.
     pub reset_after_ms: u64,
 }

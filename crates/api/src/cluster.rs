@@ -1,17 +1,17 @@
-//! The cluster as one of its nodes knows it.
+//! One node's view of the cluster's membership and shards.
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /v1/cluster`, and to every call that changes which nodes there are.
+/// The response to `GET /v1/cluster` and to every membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a cluster")]
 pub struct ClusterAnswer {
-    /// Its nodes, in the order of their numbers.
+    /// The nodes, ordered by ID.
     pub nodes: Vec<NodeAnswer>,
-    /// Its shards, in the order of their numbers.
+    /// The shards, ordered by ID.
     pub shards: Vec<ShardAnswer>,
-    /// True if the node that was asked answers by the cluster's limits. If not, what it knows may be old.
+    /// Whether the responding node is ready to enforce the cluster's limits. If not, this response may be stale.
     pub ready: bool,
 }
 
@@ -20,31 +20,31 @@ pub struct ClusterAnswer {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a node")]
 pub struct NodeAnswer {
-    /// Its number, at least 1.
+    /// ID of the node, at least 1.
     pub id: u64,
-    /// Where its HTTP API is, as `host:port`; `null` until it has said so.
+    /// Address of the node's HTTP API as `host:port`, or `null` until the node announces it.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub http: Option<String>,
-    /// Where the other nodes reach it, as `host:port`.
+    /// Address at which the other nodes reach this node, as `host:port`.
     pub peer: String,
-    /// The node is connected in both directions to the node that answers: each has heard from the other within the last second.
+    /// Whether this node and the responding node each received a message from the other within the last second.
     pub alive: bool,
-    /// Shards that it leads.
+    /// Number of shards that the node leads.
     pub leads: u64,
-    /// Duty of the node.
+    /// Whether the node is serving, draining or leaving.
     pub duty: NodeDuty,
 }
 
-/// Duty of a node in its cluster.
+/// A node's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeDuty {
-    /// It keeps shards and leads some.
+    /// The node hosts shards and can lead them.
     Serving,
-    /// It keeps shards and is to lead none.
+    /// The node hosts shards but transfers their leadership to other nodes.
     Draining,
-    /// Its shards are moving to other nodes; then it is no part of the cluster any more.
+    /// The node's shards are moving to other nodes. It then leaves the cluster.
     Leaving,
 }
 
@@ -53,13 +53,13 @@ pub enum NodeDuty {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a shard")]
 pub struct ShardAnswer {
-    /// Its number, from 0.
+    /// ID of the shard, starting at 0.
     pub id: u32,
-    /// The node that leads it, and so decides what is asked of its buckets; `null` while none is known to.
+    /// ID of the leader, which makes the decisions for the shard's buckets, or `null` if no leader is known.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub leader: Option<u64>,
-    /// The nodes that keep it, as its leader says.
+    /// IDs of the nodes that host a replica, as reported by the leader.
     pub replicas: Vec<u64>,
-    /// Its Raft term, which grows with every election.
+    /// The shard's Raft term, which increases with every election.
     pub term: u64,
 }

@@ -1,25 +1,24 @@
-//! Errors in one field of a request or of a limit.
+//! Validation errors for a single field of a request or limit.
 
 use std::fmt;
 
-/// A field whose value is of the right type but not allowed.
+/// A field that has the correct type but an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct FieldError {
-    /// Where the field is, from the outermost object inwards: `cost`, `labels.user`,
-    /// `requests[3].prefix`.
+    /// Path of the field, such as `cost`, `labels.user` or `requests[3].prefix`.
     pub field: String,
-    /// The mistake and what would be right, without the field's name.
+    /// Describes the error and the valid values, without the field's name.
     pub problem: String,
 }
 
 impl FieldError {
-    /// An error about `field`.
+    /// Creates an error for `field`.
     pub fn new(field: impl Into<String>, problem: impl Into<String>) -> Self {
         Self { field: field.into(), problem: problem.into() }
     }
 
-    /// The same error as seen from the object that has the faulty value under `key`, or the list that has it at `[index]`.
+    /// Prepends `key`, an object key or a list `[index]`, to the field's path.
     #[must_use]
     pub fn within(self, key: impl fmt::Display) -> Self {
         let separator = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };

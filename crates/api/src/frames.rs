@@ -1,18 +1,19 @@
-//! The binary protocol of `POST /v1/pipeline`: a frame of requests, answered by a frame of results in the same order.
+//! The binary protocol of `POST /v1/pipeline`. A frame of requests returns a frame of results in the same order.
 //!
 //! ```text
 //! frame   = version:u8 item*                     version 1, at most 1,000 items
 //! request = 0 prefix:text endpoint:text cost:u64 count:u8 (name:text value:text)*      labels sorted by name
 //!         | 1 json                               the body of POST /v1/acquire
 //! result  = 0 figures count:u8 (name:text limit:u64 shard:u32 figures)*
-//!         | 1 json                               the answer of POST /v1/acquire
+//!         | 1 json                               the response to POST /v1/acquire
 //!         | 2 json                               a problem document
 //! figures = allowed:u8 remaining:u64 retry_after_ms:u64 reset_after_ms:u64
 //! text    = length:u8 UTF-8
 //! json    = length:u32 UTF-8
 //! ```
 //!
-//! Integers are little-endian. Form 0 covers the common case. Everything else travels as JSON, so a new field needs no new version.
+//! Integers are little-endian. Form 0 covers the common case. Everything else is encoded as JSON, so a new field needs
+//! no new version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub const MEDIA_TYPE: &str = "application/vnd.tollgate.frame";
 /// First byte of a frame.
 pub const VERSION: u8 = 1;
 
-/// Forms of an item.
+/// Tags that identify an item's encoding.
 const COMPACT: u8 = 0;
 const JSON: u8 = 1;
 const PROBLEM: u8 = 2;
@@ -59,23 +60,23 @@ pub fn write_answer(frame: &mut Vec<u8>, answer: &AcquireAnswer) {
     write_item(frame, answer, write_compact_answer);
 }
 
-/// Reads a frame of requests. They borrow their texts from it, and are not validated yet.
+/// Parses a frame of requests without validating them. The requests borrow their strings from the frame.
 ///
 /// # Errors
-/// A malformed frame, or one of another version.
+/// Fails if the frame is malformed or its version is unsupported.
 #[inline]
 pub fn read_requests(frame: &[u8]) -> Result<Vec<AcquireRequest<'_>>, FrameError> {
     read_items(frame, |reader| match reader.byte()? {
         COMPACT => reader.request(),
         JSON => reader.json(),
-        form => Err(reader.error(format!("unknown form {form} of a request"))),
+        form => Err(reader.error(format!("unknown request encoding {form}"))),
     })
 }
 
-/// Reads a frame of results.
+/// Parses a frame of results.
 ///
 /// # Errors
-/// A malformed frame, or one of another version.
+/// Fails if the frame is malformed or its version is unsupported.
 #[inline]
 pub fn read_results(frame: &[u8]) -> Result<Vec<Result<AcquireAnswer, Problem>>, FrameError> {
     let mut last_name = Arc::from("");
@@ -83,11 +84,11 @@ pub fn read_results(frame: &[u8]) -> Result<Vec<Result<AcquireAnswer, Problem>>,
         COMPACT => reader.answer(&mut last_name).map(Ok),
         JSON => reader.json().map(Ok),
         PROBLEM => reader.json().map(Err),
-        form => Err(reader.error(format!("unknown form {form} of a result"))),
+        form => Err(reader.error(format!("unknown result encoding {form}"))),
     })
 }
 
-/// Appends an item in its compact form, or as JSON if `write_compact` finds that it has none.
+/// Appends an item in compact form, or as JSON if `write_compact` cannot encode it.
 fn write_item<T: Serialize>(frame: &mut Vec<u8>, item: &T, write_compact: impl Fn(&mut Vec<u8>, &T) -> Option<()>) {
     let start = frame.len();
     frame.push(COMPACT);
@@ -98,9 +99,9 @@ fn write_item<T: Serialize>(frame: &mut Vec<u8>, item: &T, write_compact: impl F
 }
 
 fn write_json(frame: &mut Vec<u8>, form: u8, item: &impl Serialize) {
-    let json = serde_json::to_vec(item).expect("documents of the API have texts and numbers only");
+    let json = serde_json::to_vec(item).expect("API types always serialize to JSON");
     frame.push(form);
-    // A node refuses a body long before it has 4 GiB.
+    // A node's body size limit is far below 4 GiB.
     frame.extend(u32::try_from(json.len()).unwrap_or(u32::MAX).to_le_bytes());
     frame.extend(json);
 }
@@ -256,7 +257,7 @@ impl<'a> Reader<'a> {
     #[inline]
     fn text(&mut self) -> Result<&'a str, FrameError> {
         let length = self.byte()?;
-        str::from_utf8(self.bytes(length.into())?).map_err(|_| self.error("a text is not UTF-8"))
+        str::from_utf8(self.bytes(length.into())?).map_err(|_| self.error("string is not UTF-8"))
     }
 
     #[inline]
@@ -270,12 +271,12 @@ impl<'a> Reader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
-        Ok(self.bytes(N)?.try_into().expect("as many bytes as were asked for"))
+        Ok(self.bytes(N)?.try_into().expect("the slice has the requested length"))
     }
 
     #[inline]
     fn bytes(&mut self, length: usize) -> Result<&'a [u8], FrameError> {
-        self.rest.split_off(..length).ok_or_else(|| self.error("it is truncated"))
+        self.rest.split_off(..length).ok_or_else(|| self.error("frame is truncated"))
     }
 
     #[cold]
@@ -303,11 +304,11 @@ mod tests {
     fn a_malformed_frame_is_refused_with_the_place_and_the_cause() {
         let too_many = [REQUEST, &REQUEST[1..].repeat(MAX_REQUESTS)].concat();
         for (frame, expected) in [
-            (&b""[..], "0: it is truncated"),
+            (&b""[..], "0: frame is truncated"),
             (b"{}", "1: version 123 is unknown: use version 1, or JSON"),
-            (b"\x01\x02", "2: unknown form 2 of a request"),
-            (b"\x01\x00\x01\xff", "4: a text is not UTF-8"),
-            (b"\x01\x01\xff\xff\xff\xff{}", "6: it is truncated"),
+            (b"\x01\x02", "2: unknown request encoding 2"),
+            (b"\x01\x00\x01\xff", "4: string is not UTF-8"),
+            (b"\x01\x01\xff\xff\xff\xff{}", "6: frame is truncated"),
             (b"\x01\x00\x00\x00\0\0\0\0\0\0\0\0\x02\x01a\x00\x01a\x00", "19: labels are unsorted or repeated"),
             (&too_many, "24001: more than 1000 items"),
         ] {

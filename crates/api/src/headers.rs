@@ -1,19 +1,17 @@
-//! The header fields that tell a client where it stands.
+//! Renders the rate limit response headers.
 //!
-//! `RateLimit-Policy` and `RateLimit` follow draft-ietf-httpapi-ratelimit-headers: lists of strings
-//! with parameters in the syntax of structured fields, RFC 9651. They hold one item for every limit
-//! that matched, in the same order. The values are ASCII without line breaks whatever a limit is
-//! called.
+//! `RateLimit-Policy` and `RateLimit` follow draft-ietf-httpapi-ratelimit-headers. Each is a structured field (RFC
+//! 9651): a list of strings with parameters. Both have one item per matching limit, in the same order. The values are
+//! always ASCII without line breaks, regardless of the limit names.
 
 /// Name of the field that [`rate_limit_policy`] renders.
 pub const RATE_LIMIT_POLICY: &str = "ratelimit-policy";
 /// Name of the field that [`rate_limit`] renders.
 pub const RATE_LIMIT: &str = "ratelimit";
 
-/// Largest integer of a structured field: fifteen digits (RFC 9651, 3.3.1). Anything larger is sent
-/// as this.
+/// Maximum integer in a structured field: fifteen digits (RFC 9651, 3.3.1). Larger values are clamped.
 const MAX_STRUCTURED_INTEGER: u64 = 999_999_999_999_999;
-/// Room for one item with a name and figures of usual length, in bytes.
+/// Buffer size for one typical item, in bytes.
 const ITEM_BYTES: usize = 48;
 
 /// Quota of a limit, for `RateLimit-Policy`.
@@ -21,9 +19,9 @@ const ITEM_BYTES: usize = 48;
 pub struct PolicyItem<'a> {
     /// Name of the limit.
     pub name: &'a str,
-    /// Units that it gives in one window.
+    /// Units allowed per window.
     pub quota: u64,
-    /// Unit of the quota, one that the draft registers; `None` for requests, and for units that it does not know.
+    /// Unit of the quota, as registered by the draft. `None` for requests and for unregistered units.
     pub unit: Option<&'a str>,
     /// Length of the window in seconds; `None` for a limit that has none, such as `concurrency`.
     pub window_seconds: Option<u64>,
@@ -34,14 +32,13 @@ pub struct PolicyItem<'a> {
 pub struct StateItem<'a> {
     /// Name of the limit.
     pub name: &'a str,
-    /// Units that can be taken at once now.
+    /// Units currently available.
     pub remaining: u64,
-    /// Time until more quota is available, in milliseconds; `None` where waiting changes nothing.
+    /// Milliseconds until more quota is available, or `None` if waiting would not help.
     pub reset_after_ms: Option<u64>,
 }
 
-/// The value of `RateLimit-Policy`, such as `"pro";q=100;w=12`; empty without items, and the field
-/// is then left out.
+/// Renders `RateLimit-Policy`, such as `"pro";q=100;w=12`. Without items, the value is empty: omit the header.
 pub fn rate_limit_policy<'a>(items: impl IntoIterator<Item = PolicyItem<'a>>) -> String {
     let mut value = String::with_capacity(ITEM_BYTES);
     push_rate_limit_policy(&mut value, items);
@@ -63,8 +60,7 @@ pub fn push_rate_limit_policy<'a>(value: &mut String, items: impl IntoIterator<I
     })
 }
 
-/// The value of `RateLimit`, such as `"pro";r=99;t=1`; empty without items, and the field is then
-/// left out.
+/// Renders `RateLimit`, such as `"pro";r=99;t=1`. Without items, the value is empty: omit the header.
 pub fn rate_limit<'a>(items: impl IntoIterator<Item = StateItem<'a>>) -> String {
     let mut value = String::with_capacity(ITEM_BYTES);
     push_rate_limit(&mut value, items);
@@ -82,7 +78,7 @@ pub fn push_rate_limit<'a>(value: &mut String, items: impl IntoIterator<Item = S
     })
 }
 
-/// The value of `Retry-After`: whole seconds, rounded up, so that nobody comes back too early.
+/// Renders `Retry-After` in whole seconds, rounded up so that clients do not retry too early.
 pub fn retry_after(retry_after_ms: u64) -> String {
     whole_seconds(retry_after_ms).to_string()
 }
@@ -100,7 +96,7 @@ fn render<T>(value: &mut String, items: impl IntoIterator<Item = T>, push: impl 
     }
 }
 
-/// A string of RFC 9651, 3.3.3; it can hold printable ASCII only, anything else becomes `?`.
+/// Appends a string as defined in RFC 9651, 3.3.3. Characters other than printable ASCII become `?`.
 fn push_string(value: &mut String, text: &str) {
     value.push('"');
     for character in text.chars() {

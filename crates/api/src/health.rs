@@ -1,41 +1,41 @@
-//! State of a node, part by part.
+//! The health of a node and its components.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /health`: a 200, or a 503 when the node cannot serve.
+/// The response to `GET /health`. The status is 200, or 503 if the node cannot serve requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the health of a node")]
 pub struct Health {
-    /// The node as a whole.
+    /// Overall health of the node.
     pub status: HealthStatus,
-    /// Its parts by name: `raft`, `store`, and `redis` where one is configured.
+    /// Health by component: `raft`, `store` and, if configured, `redis`.
     pub components: BTreeMap<String, ComponentHealth>,
 }
 
-/// State of one part of a node.
+/// The health of one component of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the health of a component")]
 pub struct ComponentHealth {
-    /// True if it works.
+    /// Health of the component.
     pub status: HealthStatus,
-    /// Description of the problem, for people; absent when there is none.
+    /// Human-readable description of the problem. Omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
-/// True if something works.
+/// The health of a node or component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
-    /// It does.
+    /// Fully operational.
     Ok,
-    /// It does, with less than it should have: Redis gone, or limits deciding on their own.
+    /// Operational but impaired, for example because Redis is unreachable or limits use their local fallback.
     Degraded,
-    /// It does not.
+    /// Not operational.
     Unavailable,
 }

@@ -1,15 +1,14 @@
-//! Whole numbers as JSON and YAML writers produce them.
+//! Deserializes unsigned integers from JSON and YAML.
 //!
-//! Many JSON libraries know only one kind of number and write `1.0` or `1e3` for an integer, so a
-//! float without a fraction is read as the integer it stands for. A string of digits is not a
-//! number.
+//! Many JSON libraries have a single number type and write integers as `1.0` or `1e3`, so floats without a fractional
+//! part are accepted. Strings of digits are rejected.
 
 use std::fmt;
 
 use serde::de::{self, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// First whole number beyond `u64`, exactly: 2⁶⁴.
+/// Exactly 2⁶⁴, the smallest integer that overflows `u64`.
 const TWO_POW_64: f64 = 18_446_744_073_709_551_616.0;
 
 /// Reads a whole number; for `#[serde(deserialize_with)]`.
@@ -17,7 +16,7 @@ pub(crate) fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D
     deserializer.deserialize_any(WholeVisitor)
 }
 
-/// Reads a whole number into a field that may be absent but, when present, may not be `null`.
+/// Reads an optional whole number, rejecting `null`.
 pub(crate) fn some_whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     whole(deserializer).map(Some)
 }
@@ -33,8 +32,7 @@ pub(crate) fn wholes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u
 #[serde(transparent)]
 pub(crate) struct Whole(#[serde(deserialize_with = "whole")] pub(crate) u64);
 
-/// The integer that `number` stands for; `None` for fractions, negatives, NaN and anything from 2⁶⁴
-/// up.
+/// Converts a float to an integer. Returns `None` for fractions, negatives, NaN and values of 2⁶⁴ or more.
 pub(crate) fn from_float(number: f64) -> Option<u64> {
     let is_whole = (0.0..TWO_POW_64).contains(&number) && number.fract() == 0.0;
     is_whole.then_some(number as u64)

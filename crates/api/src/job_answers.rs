@@ -1,4 +1,4 @@
-//! Answers of the batch service.
+//! Response types of the batch job API.
 
 use std::collections::BTreeMap;
 
@@ -7,88 +7,88 @@ use serde_json::{Map, Value};
 
 use crate::jobs::{BatchOutcome, QueueChange, WorkerCount};
 
-/// A queue.
+/// A job queue with its settings and message counts.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueAnswer {
-    /// Its name and settings, all of them.
+    /// The queue's name and complete settings.
     #[serde(flatten)]
     pub settings: QueueChange,
-    /// `running`, `paused` or `draining`.
+    /// State of the queue: `running`, `paused` or `draining`.
     pub state: String,
-    /// Messages that wait.
+    /// Number of messages waiting to run.
     pub waiting: u64,
-    /// Messages that workers have.
+    /// Number of messages leased to workers.
     pub in_flight: u64,
-    /// Messages that failed.
+    /// Number of failed messages.
     pub dead: u64,
-    /// When it was made: RFC 3339, in UTC.
+    /// Creation time (RFC 3339, UTC).
     pub created_at: String,
 }
 
-/// Queues in the order of their names.
+/// A list of job queues.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueList {
-    /// The queues.
+    /// The queues, ordered by name.
     pub queues: Vec<QueueAnswer>,
 }
 
-/// The cluster's own secret for webhooks.
+/// The cluster's default secret for signing webhooks.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WebhookSecretAnswer {
-    /// `whsec_` and base64.
+    /// The secret: `whsec_` followed by base64.
     pub secret: String,
 }
 
-/// A batch, and how far it is.
+/// A batch and its progress.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchAnswer {
-    /// Its id.
+    /// ID of the batch.
     pub id: String,
-    /// Its queue.
+    /// Name of the batch's queue.
     pub queue: String,
-    /// `in_progress`, `finalizing`, `cancelling`, `completed`, `cancelled` or `expired`.
+    /// Status of the batch: `in_progress`, `finalizing`, `cancelling`, `completed`, `cancelled` or `expired`.
     pub status: String,
-    /// Outcome of its messages; `null` until it has ended.
+    /// Aggregate outcome of the messages, or `null` until the batch finishes.
     pub outcome: Option<BatchOutcome>,
-    /// Number of messages.
+    /// Total number of messages.
     pub request_count: u32,
-    /// Messages that have ended.
+    /// Number of finished messages, with any outcome.
     pub response_count: u32,
-    /// Messages that were answered.
+    /// Number of messages that succeeded.
     pub succeeded: u32,
-    /// Messages that no attempt has answered.
+    /// Number of messages that failed on every attempt.
     pub failed: u32,
-    /// Messages that were cancelled.
+    /// Number of cancelled messages.
     pub cancelled: u32,
-    /// Messages that were not run in time.
+    /// Number of messages that expired before they ran.
     pub expired: u32,
-    /// Part of the messages that has ended.
+    /// Percentage of messages that have finished, 0 to 100.
     pub percent: f64,
-    /// Messages that have ended by the provider that was called last.
+    /// Number of finished messages per provider. Each counts toward the provider of its last attempt.
     #[serde(default)]
     pub providers: BTreeMap<String, u32>,
-    /// Tokens of all inputs.
+    /// Total number of input tokens.
     pub input_tokens: u64,
-    /// Tokens of all outputs.
+    /// Total number of output tokens.
     pub output_tokens: u64,
-    /// Costs at the prices of the providers, in millionths of a dollar.
+    /// Total cost at the providers' prices, in millionths of a dollar.
     #[serde(default)]
     pub cost_micros: u64,
-    /// When it was submitted: RFC 3339, in UTC.
+    /// Submission time (RFC 3339, UTC).
     pub created_at: String,
-    /// When it ended.
+    /// Time when the batch finished (RFC 3339, UTC), or `null` until then.
     pub ended_at: Option<String>,
-    /// As it was submitted.
+    /// The metadata submitted with the batch.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub metadata: Map<String, Value>,
-    /// The first hundred lines of the upload that were left out, because `skip_invalid` was asked for.
+    /// The first 100 invalid lines that were skipped because the upload set `skip_invalid`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<InvalidLine>,
-    /// Number of lines that were left out.
+    /// Total number of skipped lines.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub skipped_count: u64,
 }
@@ -97,75 +97,75 @@ pub struct BatchAnswer {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchProgress {
-    /// The batch as it is now.
+    /// Current state of the batch.
     #[serde(flatten)]
     pub batch: BatchAnswer,
-    /// Messages that end in a second, as a moving average.
+    /// Messages finished per second, as a moving average.
     pub rate: f64,
-    /// Seconds until all have ended at that rate; `null` if none ends.
+    /// Estimated seconds until the batch finishes at this rate, or `null` if no messages are finishing.
     pub eta_s: Option<u64>,
 }
 
-/// A line of an upload that is no message.
+/// An uploaded line that is not a valid message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct InvalidLine {
-    /// Its number, from 1 on.
+    /// Line number, starting at 1.
     pub line: u64,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub error: String,
 }
 
-/// Batches, the latest first.
+/// A list of batches.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BatchList {
-    /// The batches.
+    /// The batches, newest first.
     pub batches: Vec<BatchAnswer>,
 }
 
-/// A message, and its result as soon as there is one.
+/// A message and, once it has finished, its result.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MessageAnswer {
-    /// Its id.
+    /// ID of the message.
     pub message_id: String,
-    /// Id that the client knows it by.
+    /// The ID that the client assigned, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub custom_id: String,
-    /// `waiting`, `running`, `succeeded`, `failed`, `cancelled` or `expired`.
+    /// Status of the message: `waiting`, `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     pub status: String,
-    /// As it was submitted.
+    /// The submitted prompt.
     pub prompt: Option<String>,
-    /// As it was submitted.
+    /// The value submitted with the message, unchanged.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub supportive_variable: Value,
-    /// Text of the answer.
+    /// Text of the model's response.
     pub result: Option<String>,
-    /// Answer of the provider, where the message had a `body`.
+    /// The provider's full response, if the message had a `body`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub response: Option<Value>,
-    /// Why it failed.
+    /// The reason why the message failed.
     pub error_message: Option<String>,
-    /// Class of the failure.
+    /// Error class of the failure, such as `timeout`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub error_class: Option<String>,
-    /// Provider that was called last.
+    /// Provider of the last attempt.
     pub provider: Option<String>,
-    /// Model that was called last.
+    /// Model of the last attempt.
     pub model: Option<String>,
     /// Number of attempts.
     pub attempts: u32,
-    /// Those among them whose worker stopped before it reported: a provider may have answered nobody.
+    /// Number of attempts whose worker stopped before reporting a result. The provider may have processed them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_attempts: u32,
-    /// Tokens of the input.
+    /// Number of input tokens.
     pub input_tokens: u64,
-    /// Tokens of the output.
+    /// Number of output tokens.
     pub output_tokens: u64,
-    /// Costs at the prices of the provider, in millionths of a dollar.
+    /// Cost at the provider's prices, in millionths of a dollar.
     #[serde(default)]
     pub cost_micros: u64,
 }
@@ -178,7 +178,7 @@ fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ResultList {
-    /// In the order of the batch.
+    /// The messages and their results, in submission order.
     pub results: Vec<MessageAnswer>,
 }
 
@@ -190,7 +190,7 @@ pub struct MessageList {
     pub messages: Vec<MessageAnswer>,
 }
 
-/// Outcome of a redrive.
+/// The result of a redrive, which requeues failed messages.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RedriveAnswer {
@@ -202,15 +202,15 @@ pub struct RedriveAnswer {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerAnswer {
-    /// Its id, which it has until it ends.
+    /// ID of the worker, which is stable for its lifetime.
     pub id: String,
-    /// Number of its node.
+    /// ID of the node that runs the worker.
     pub node: u64,
-    /// Its queue.
+    /// Name of the worker's queue.
     pub queue: String,
-    /// Messages that it has.
+    /// Number of messages leased to the worker.
     pub in_flight: u32,
-    /// When it was heard last, which is every 15 s: RFC 3339, in UTC.
+    /// Time of the last heartbeat (RFC 3339, UTC). A worker sends one every 15 seconds.
     pub heard_at: String,
 }
 
@@ -218,7 +218,7 @@ pub struct WorkerAnswer {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerLogLine {
-    /// Time of the line: RFC 3339, in UTC.
+    /// Time when the line was logged (RFC 3339, UTC).
     pub at: String,
     /// Text of the line.
     pub text: String,
@@ -228,7 +228,7 @@ pub struct WorkerLogLine {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerLog {
-    /// Up to 100, the latest last.
+    /// Up to 100 lines, oldest first.
     pub lines: Vec<WorkerLogLine>,
 }
 
@@ -236,8 +236,8 @@ pub struct WorkerLog {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WorkerList {
-    /// Number of them that there should be.
+    /// The desired number of workers.
     pub wanted: WorkerCount,
-    /// Those that are alive.
+    /// The live workers.
     pub workers: Vec<WorkerAnswer>,
 }

@@ -1,4 +1,4 @@
-//! Requests to the batch service.
+//! Request types of the batch job API.
 
 use std::collections::BTreeMap;
 
@@ -8,65 +8,65 @@ use serde_json::{Map, Value};
 
 use crate::{FieldError, Secret, integer};
 
-/// The longest custom id or key of a message, and the longest idempotency key, in bytes.
+/// Maximum length of a custom ID, ordering key or idempotency key, in bytes.
 pub const MAX_JOB_TEXT_BYTES: usize = 256;
 
-/// The most bytes of the metadata of a batch or queue, as JSON.
+/// Maximum size of a batch's or queue's metadata, in bytes of JSON.
 const MAX_METADATA_BYTES: usize = 64 << 10;
 
-/// The longest address of a webhook, in bytes.
+/// Maximum length of a webhook URL, in bytes.
 const MAX_URL_BYTES: usize = 2_048;
 
-/// The most providers of a queue.
+/// Maximum number of providers per queue.
 const MAX_PROVIDERS: usize = 32;
 
-/// The most tenants with a share of their own.
+/// Maximum number of tenants with an explicit weight.
 const MAX_WEIGHTS: usize = 1_000;
 
-/// A message: a text to ask, or a body in a provider's form.
+/// One LLM request in a job queue: either a prompt, or a request body in a provider's format.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct JobMessage {
-    /// Id that the client knows it by; unique in its batch.
+    /// A client-assigned ID of up to 256 bytes. It must be unique within the batch.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub custom_id: String,
-    /// Text to ask.
+    /// The prompt to send to the model. Set either `prompt` or `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub prompt: Option<String>,
-    /// How the model is to answer `prompt`.
+    /// The system prompt. Requires `prompt`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub system_prompt: Option<String>,
-    /// Any value, which comes back with the result.
+    /// Any JSON value. It is returned unchanged with the result.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub supportive_variable: Value,
-    /// Model; default: that of the queue.
+    /// The model to call. Defaults to the queue's model.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub model: Option<String>,
-    /// Path of a provider's API that takes `body`. Default: `/v1/chat/completions`.
+    /// The provider API path to send `body` to. Default: `/v1/chat/completions`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub url: Option<String>,
-    /// Request in the form of `url`, instead of `prompt`.
+    /// A request body in the format that `url` expects, as an alternative to `prompt`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub body: Option<Map<String, Value>>,
-    /// Messages of one key are run one after the other, in their order.
+    /// An ordering key of up to 256 bytes. Messages with the same key run one at a time, in order.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key: String,
-    /// 1, the highest, to 5. Default: that of the batch.
+    /// Priority, 1 (highest) to 5. Defaults to the batch's priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
-    /// Time before which it is not run: RFC 3339.
+    /// Earliest time at which the message may run (RFC 3339).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub not_before: Option<String>,
 }
 
-/// A text alone is a prompt.
+/// Accepts a plain string as a prompt.
 impl<'de> Deserialize<'de> for JobMessage {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct MessageVisitor;
@@ -91,7 +91,7 @@ impl<'de> Deserialize<'de> for JobMessage {
     }
 }
 
-/// The fields of a message that is an object. `method` is known from OpenAI's batches, where it is always POST.
+/// The object form of a message. `method` is accepted for OpenAI batch files, where it is always POST.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Fields {
@@ -128,19 +128,19 @@ impl From<Fields> for JobMessage {
 }
 
 impl JobMessage {
-    /// Checks sizes and ranges.
+    /// Validates sizes, ranges and field combinations.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         match (&self.prompt, &self.body) {
-            (Some(_), Some(_)) => return Err(FieldError::new("body", "stands beside `prompt`: keep one of them")),
-            (None, None) => return Err(FieldError::new("prompt", "is missing, and so is `body`")),
+            (Some(_), Some(_)) => return Err(FieldError::new("body", "cannot be combined with `prompt`")),
+            (None, None) => return Err(FieldError::new("prompt", "is missing: set `prompt` or `body`")),
             (None, Some(_)) if self.system_prompt.is_some() => {
-                return Err(FieldError::new("system_prompt", "belongs to `prompt`: put it into `body`"));
+                return Err(FieldError::new("system_prompt", "requires `prompt`: move the system prompt into `body`"));
             }
             (Some(_), None) if self.url.is_some() => {
-                return Err(FieldError::new("url", "belongs to `body`, which is missing"));
+                return Err(FieldError::new("url", "requires `body`"));
             }
             _ => {}
         }
@@ -161,143 +161,144 @@ fn check_metadata(metadata: &Map<String, Value>) -> Result<(), FieldError> {
 
 fn check_priority(priority: Option<u8>) -> Result<(), FieldError> {
     let is_valid = priority.is_none_or(|priority| (1..=5).contains(&priority));
-    if is_valid { Ok(()) } else { Err(FieldError::new("priority", "must be from 1, the highest, to 5")) }
+    if is_valid { Ok(()) } else { Err(FieldError::new("priority", "must be from 1 (highest) to 5")) }
 }
 
-/// The body of `POST /v1/queues/{queue}/messages`: a message, and how long its result is waited for.
+/// The body of `POST /v1/queues/{queue}/messages`, which submits one message and can wait for its result.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MessageRequest {
     /// The message.
     #[serde(flatten)]
     pub message: JobMessage,
-    /// Milliseconds for which the answer waits for the result, up to ten minutes.
+    /// Maximum time to wait for the result, in milliseconds, 0 to 600,000 (ten minutes).
     #[serde(default, deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000, format = "uint64"))]
     pub wait_ms: u64,
 }
 
-/// Failed messages of a queue that are to run again: all, if nothing is named.
+/// Selects the failed messages to run again. Set at most one field. An empty object selects all in the queue.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"class\": \"timeout\"}")]
 pub struct RedriveRequest {
-    /// Those with this class of failure.
+    /// Selects the messages with this error class.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub class: Option<String>,
-    /// Those of this batch.
+    /// Selects the messages of the batch with this ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch: Option<String>,
-    /// These, by their ids, up to 1,000.
+    /// Selects up to 1,000 messages by ID.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<String>,
 }
 
 impl RedriveRequest {
-    /// Checks that at most one selection is made.
+    /// Validates the selection.
     ///
     /// # Errors
-    /// The field that stands beside another, or that is too long.
+    /// Fails if more than one field is set, or if `messages` has too many entries.
     pub fn validate(&self) -> Result<(), FieldError> {
         if self.messages.len() > 1_000 {
-            return Err(FieldError::new("messages", "must be at most 1000"));
+            return Err(FieldError::new("messages", "must have at most 1000 entries"));
         }
         match (&self.class, &self.batch, self.messages.is_empty()) {
-            (Some(_), Some(_), _) => Err(FieldError::new("batch", "stands beside `class`: keep one of them")),
+            (Some(_), Some(_), _) => Err(FieldError::new("batch", "cannot be combined with `class`")),
             (Some(_), _, false) | (_, Some(_), false) => {
-                Err(FieldError::new("messages", "stand beside another selection: keep one of them"))
+                Err(FieldError::new("messages", "cannot be combined with `class` or `batch`"))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// Treatment of messages that meet a limit.
+/// The action to take when a message is rate limited.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum JobOnLimit {
-    /// They wait, which uses up no attempt.
+    /// The message waits for capacity. This does not count as an attempt.
     #[default]
     Wait,
-    /// They fail.
+    /// The message fails.
     Fail,
 }
 
-/// Most that a tenant may have open in a queue.
+/// The maximum unfinished work per tenant in a queue.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"messages\": 100000}")]
 pub struct QueueQuota {
-    /// Messages that have not ended.
+    /// Maximum number of unfinished messages.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub messages: Option<u64>,
-    /// Their estimated tokens.
+    /// Maximum total of estimated tokens in unfinished messages.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub tokens: Option<u64>,
 }
 
-/// Number of a queue's workers: one of the two.
+/// The number of workers for a queue. Set either `per_node` or `total`.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object such as {\"per_node\": 2} or {\"total\": 3}")]
 pub struct WorkerCount {
-    /// So many on each node.
+    /// Number of workers on each node, up to 64.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 64))]
     pub per_node: Option<u32>,
-    /// So many in the cluster.
+    /// Number of workers in the whole cluster, up to 1,024.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 1024))]
     pub total: Option<u32>,
 }
 
-/// Settings of a queue. Those that are left out stay as they are, or have their defaults in a new queue.
+/// The settings of a queue. Omitted fields keep their current values, or take their defaults in a new queue.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object with the settings of a queue")]
 pub struct QueueChange {
-    /// Name of a new queue: 1 to 64 characters of `A-Z a-z 0-9 _ . -`. It stays as it is.
+    /// Name of the queue: 1 to 64 characters from `A-Z a-z 0-9 _ . -`. It cannot be changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub name: Option<String>,
-    /// Route of its calls. Default: each message's model finds its own.
+    /// The route for the queue's calls. By default, each message's model selects the route.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub route: Option<String>,
-    /// Instead of a route: ids of up to 32 providers, of which the first is asked first, and the others where it fails or has no units left.
+    /// Up to 32 provider IDs, as an alternative to `route`. Calls go to the first provider, and fall back to the others
+    /// if it fails or is rate limited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, max_items = 32))]
     pub providers: Option<Vec<String>>,
-    /// Model of messages that name none.
+    /// The model for messages that do not set one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub model: Option<String>,
-    /// Priority of batches that name none, from 1, the highest, to 5. Default: 3.
+    /// The priority for batches that do not set one, 1 (highest) to 5. Default: 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
-    /// Most attempts of a message, 1 to 20. Default: 4.
+    /// Maximum number of attempts per message, 1 to 20. Default: 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 20))]
     pub attempts: Option<u32>,
-    /// Treatment of messages that meet a limit.
+    /// The action to take when a message is rate limited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub on_limit: Option<JobOnLimit>,
-    /// Shares of tenants, 1 to 1000; 1 for one that is not named.
+    /// Scheduling weights by tenant, each 1 to 1,000. Unlisted tenants have a weight of 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub weights: Option<BTreeMap<String, u32>>,
-    /// Most that a tenant may have open.
+    /// The maximum unfinished work per tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub quota: Option<QueueQuota>,
-    /// Hours for which results are kept after the end of their batch, up to 8760. Default: 168.
+    /// Hours to retain results after their batch finishes, up to 8,760 (one year). Default: 168.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 8760))]
     pub keep_results_hours: Option<u32>,
@@ -305,17 +306,17 @@ pub struct QueueChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub workers: Option<WorkerCount>,
-    /// Any object.
+    /// Any JSON object of up to 64 KiB, stored with the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Object, nullable = false))]
     pub metadata: Option<Map<String, Value>>,
 }
 
 impl QueueChange {
-    /// Checks sizes and ranges.
+    /// Validates sizes, ranges and field combinations.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         check_priority(self.priority)?;
         if self.attempts.is_some_and(|attempts| !(1..=20).contains(&attempts)) {
@@ -328,14 +329,14 @@ impl QueueChange {
         }
         let has_route = self.route.as_ref().is_some_and(|route| !route.is_empty());
         if has_route && self.providers.as_ref().is_some_and(|providers| !providers.is_empty()) {
-            return Err(FieldError::new("providers", "stand beside `route`: keep one of them"));
+            return Err(FieldError::new("providers", "cannot be combined with `route`"));
         }
         if self.providers.as_ref().is_some_and(|providers| providers.len() > MAX_PROVIDERS) {
-            return Err(FieldError::new("providers", format!("must be at most {MAX_PROVIDERS}")));
+            return Err(FieldError::new("providers", format!("must have at most {MAX_PROVIDERS} entries")));
         }
         self.metadata.as_ref().map_or(Ok(()), check_metadata)?;
         if self.weights.as_ref().is_some_and(|weights| weights.len() > MAX_WEIGHTS) {
-            return Err(FieldError::new("weights", format!("must be of at most {MAX_WEIGHTS} tenants")));
+            return Err(FieldError::new("weights", format!("must have at most {MAX_WEIGHTS} tenants")));
         }
         let mut weights = self.weights.iter().flatten();
         if let Some((tenant, _)) = weights.find(|(_, weight)| !(1..=1_000).contains(*weight)) {
@@ -359,24 +360,24 @@ impl QueueChange {
     }
 }
 
-/// Receiver of the news that a batch has ended.
+/// A webhook that is called when a batch finishes.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"url\": \"https://example.com/hook\"}")]
 pub struct BatchWebhook {
-    /// Where the news is posted.
+    /// The URL that receives the POST request, up to 2,048 bytes.
     pub url: String,
-    /// Secret that signs it, as Standard Webhooks 1.0 has it: `whsec_` and base64. While one replaces another, both, with a space between.
-    /// Default: the cluster's own.
+    /// The signing secret in Standard Webhooks 1.0 format: `whsec_` followed by base64. During a rotation, pass both
+    /// secrets separated by a space. Defaults to the cluster's secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = String, nullable = false))]
     pub secret: Option<Secret>,
-    /// Ends that it wants to hear of. Default: all.
+    /// The events that trigger the webhook. Defaults to all events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<BatchEvent>,
 }
 
-/// Event of a batch that a webhook subscribes to: the cause of its end, or the outcome of its messages.
+/// An event that a webhook can subscribe to: a batch's final status, or the outcome of its messages.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -400,11 +401,11 @@ pub enum BatchEvent {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BatchOutcome {
-    /// All succeeded.
+    /// All messages succeeded.
     Succeeded,
-    /// Some succeeded, and others did not.
+    /// Some messages succeeded, and others did not.
     Partial,
-    /// None succeeded.
+    /// No message succeeded.
     Failed,
 }
 
@@ -413,25 +414,25 @@ pub enum BatchOutcome {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object with `messages`")]
 pub struct BatchRequest {
-    /// The messages, up to 50,000: texts to ask, or objects.
+    /// Up to 50,000 messages, each a prompt string or an object.
     pub messages: Vec<JobMessage>,
-    /// Priority of messages that name none, from 1, the highest, to 5. Default: that of the queue.
+    /// The priority for messages that do not set one, 1 (highest) to 5. Defaults to the queue's priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 5))]
     pub priority: Option<u8>,
-    /// Seconds after which messages that wait expire, up to 30 days. Default: never.
+    /// Seconds until waiting messages expire, 1 to 2,592,000 (30 days). If omitted, they never expire.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 2_592_000, format = "uint64"))]
     pub expires_in: Option<u64>,
-    /// Time before which no message is run: RFC 3339.
+    /// Earliest time at which the messages may run (RFC 3339).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub not_before: Option<String>,
-    /// Receiver of the news that the batch has ended.
+    /// A webhook to call when the batch finishes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub webhook: Option<BatchWebhook>,
-    /// Any object.
+    /// Any JSON object of up to 64 KiB, stored with the batch.
     #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub metadata: Map<String, Value>,
 }
@@ -440,10 +441,10 @@ pub struct BatchRequest {
 const MONTH_S: u64 = 30 * 24 * 60 * 60;
 
 impl BatchRequest {
-    /// Checks all but the messages.
+    /// Validates all fields except `messages`.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         check_priority(self.priority)?;
         if self.expires_in.is_some_and(|seconds| seconds > MONTH_S) {
@@ -479,7 +480,7 @@ mod tests {
         check(r#"{"prompt": "why?", "system_prompt": "be short", "supportive_variable": {"row": 1}}"#, Ok(()));
         check(r#"{"custom_id": "1", "method": "POST", "url": "/v1/chat/completions", "body": {"model": "m"}}"#, Ok(()));
         check(r#"{}"#, Err("prompt"));
-        check(r#"{"prompt": "a", "body": {}}"#, Err("keep one"));
+        check(r#"{"prompt": "a", "body": {}}"#, Err("cannot be combined"));
         check(r#"{"prompt": "a", "url": "/v1/responses"}"#, Err("url"));
         check(r#"{"body": {}, "system_prompt": "a"}"#, Err("system_prompt"));
         check(r#"{"prompt": "a", "promt": "b"}"#, Err("promt"));

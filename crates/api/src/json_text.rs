@@ -1,7 +1,7 @@
-//! The JSON of answers to acquires, written in a few pieces each.
+//! Fast JSON serialization of acquire responses.
 //!
-//! It is the text that serde writes, byte by byte. Serde writes each name, colon and comma for itself and looks for characters to escape
-//! in names that have none, which takes as long as a decision.
+//! The output is identical to serde's. Serde writes each name, colon and comma separately and scans constant names for
+//! characters to escape, which takes as long as the decision itself.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use crate::quota_exceeded::QUOTA_EXCEEDED;
 use crate::{AcquireAnswer, AcquireResult, AnswerWithStatus, LimitAnswer, QuotaExceeded};
 
 impl AcquireAnswer {
-    /// Appends the answer as JSON.
+    /// Appends the response as JSON.
     pub fn write_json(&self, text: &mut Vec<u8>) {
         text.push(b'{');
         write_answer(text, self);
@@ -30,7 +30,7 @@ impl AcquireAnswer {
     }
 }
 
-/// The fields that a [`QuotaExceeded`] adds to a denial whose names need no escapes.
+/// Appends the fields that [`QuotaExceeded`] adds to a denial. The limit names must not need escaping.
 fn write_problem(text: &mut Vec<u8>, denial: &AcquireAnswer) {
     let names =
         || denial.limits.iter().filter(|limit| !limit.allowed && !limit.shadow).map(|limit| &*limit.name).enumerate();
@@ -43,8 +43,8 @@ fn write_problem(text: &mut Vec<u8>, denial: &AcquireAnswer) {
     ]);
     names().for_each(|(index, name)| write(&[if index == 0 { " by " } else { ", " }, name]));
     match denial.retry_after_ms {
-        Some(wait_ms) => write(&["; ask again in ", itoa::Buffer::new().format(wait_ms), " ms."]),
-        None => write(&[", which denies all that it matches."]),
+        Some(wait_ms) => write(&["; retry in ", itoa::Buffer::new().format(wait_ms), " ms."]),
+        None => write(&[", which denies all matching requests."]),
     }
     write(&[r#"","violated-policies":["#]);
     names().for_each(|(index, name)| write(&[if index == 0 { "\"" } else { ",\"" }, name, "\""]));
@@ -90,7 +90,7 @@ impl AcquireResult {
     }
 }
 
-/// The fields of an answer.
+/// Appends the fields of a response, without braces.
 fn write_answer(text: &mut Vec<u8>, answer: &AcquireAnswer) {
     let AcquireAnswer {
         allowed,
@@ -172,7 +172,7 @@ fn write_number(text: &mut Vec<u8>, name: &[u8], number: u64) {
     }
 }
 
-/// A number whose field is left out where there is none.
+/// Appends a numeric field, unless it is `None`.
 #[inline(always)]
 fn write_some(text: &mut Vec<u8>, name: &[u8], number: Option<u64>) {
     if let Some(number) = number {
@@ -186,7 +186,7 @@ fn write_flag(text: &mut Vec<u8>, name: &[u8], value: bool) {
     if value { text.extend_from_slice(b"true") } else { text.extend_from_slice(b"false") }
 }
 
-/// Appends a value as serde writes it, with the escapes that it needs.
+/// Appends a value using serde, which escapes strings.
 fn write_value(text: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
-    serde_json::to_writer(text, value).expect("texts and problems are JSON, and memory takes them");
+    serde_json::to_writer(text, value).expect("serializing API types to memory cannot fail");
 }

@@ -1,23 +1,23 @@
-//! The values of one label that a limit matches.
+//! The patterns that a label's value is matched against.
 
 use std::fmt;
 
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// One pattern or several, of which one must match; in each, `*` stands for any text. Never empty.
+/// One or more patterns, at least one of which must match. `*` matches any sequence of characters.
 ///
-/// One is written as a text, several as a list.
+/// A single pattern serializes as a string, and several as a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelPatterns(Vec<String>);
 
 impl LabelPatterns {
-    /// These patterns; `None` if there are none.
+    /// Wraps `patterns`, or returns `None` if the list is empty.
     pub fn new(patterns: Vec<String>) -> Option<Self> {
         (!patterns.is_empty()).then_some(Self(patterns))
     }
 
-    /// The patterns, of which there is at least one, as they were written.
+    /// Returns the patterns as written. The slice is never empty.
     pub fn as_slice(&self) -> &[String] {
         &self.0
     }
@@ -56,7 +56,7 @@ impl<'de> Visitor<'de> for PatternsVisitor {
     type Value = LabelPatterns;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a text such as `search` or \"42\", or a list of such texts")
+        formatter.write_str("a string such as `search` or \"42\", or a list of strings")
     }
 
     fn visit_str<E: de::Error>(self, pattern: &str) -> Result<LabelPatterns, E> {
@@ -69,7 +69,7 @@ impl<'de> Visitor<'de> for PatternsVisitor {
             patterns.push(pattern);
         }
         if patterns.is_empty() {
-            return Err(de::Error::invalid_length(0, &"at least one text, for an empty list would match nothing"));
+            return Err(de::Error::invalid_length(0, &"at least one pattern (an empty list matches nothing)"));
         }
         Ok(LabelPatterns(patterns))
     }

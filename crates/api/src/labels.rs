@@ -8,20 +8,20 @@ use std::ops::Deref;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A label, such as `user` and `42`. Texts that are read lie in the body that they came in, unless they have escapes.
+/// A label's name and value, such as `user` and `42`. Parsed strings borrow from the body unless they contain escapes.
 pub type Label<'a> = (Cow<'a, str>, Cow<'a, str>);
 
-/// Labels in the order of their names, none of them twice. On the wire, an object.
+/// Labels with unique names, sorted by name. Serialized as an object.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 pub struct Labels<'a>(Vec<Label<'a>>);
 
 impl<'a> Labels<'a> {
-    /// Labels from a list; `None` unless its names ascend.
+    /// Wraps a list of labels. Returns `None` unless the names are strictly ascending.
     pub(crate) fn from_sorted(labels: Vec<Label<'a>>) -> Option<Self> {
         labels.is_sorted_by(|(left, _), (right, _)| left < right).then_some(Self(labels))
     }
 
-    /// Gives a label a value, whatever it had.
+    /// Sets a label, replacing any existing value.
     pub fn set(&mut self, name: &str, value: &str) {
         match self.0.binary_search_by(|(other, _)| (**other).cmp(name)) {
             Ok(place) => self.0[place].1 = value.to_owned().into(),
@@ -29,7 +29,7 @@ impl<'a> Labels<'a> {
         }
     }
 
-    /// The same labels, which borrow nothing.
+    /// Converts the labels into ones that own their strings.
     pub(crate) fn into_owned(self) -> Labels<'static> {
         let owned = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
         Labels(self.0.into_iter().map(|(name, value)| (owned(name), owned(value))).collect())
@@ -67,12 +67,12 @@ impl<'de: 'a, 'a> Deserialize<'de> for Labels<'a> {
     }
 }
 
-/// A text of the body.
+/// A string that borrows from the body if possible.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// A label value. Integers and booleans stand for their text.
+/// A label value. Integers and booleans are converted to strings.
 struct Value<'a>(Cow<'a, str>);
 
 impl<'de> Deserialize<'de> for Value<'de> {
@@ -136,7 +136,7 @@ impl<'de> Visitor<'de> for LabelsVisitor {
             labels.push((name, value));
         }
 
-        // However many there are: those that are too many are refused by their number.
+        // Accept any number of labels here. Validation enforces the maximum.
         labels.sort_by(|(left, _), (right, _)| left.cmp(right));
         match labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => Err(Error::custom(format_args!("duplicate label `{}`", pair[0].0))),

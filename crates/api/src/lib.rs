@@ -1,14 +1,12 @@
-//! The JSON of Tollgate's HTTP API: requests, answers, problems and limits, as types.
+//! The wire types of Tollgate's HTTP API: requests, responses, errors and limit definitions.
 //!
-//! This crate is the compatibility boundary. Whoever speaks to a node, in either direction, uses
-//! these types, and nothing inside a node does: the server converts at its edge. So a change here
-//! is a change that clients see, and a change elsewhere is not.
+//! This crate is the compatibility boundary. Clients and the server's HTTP layer use these types, and the server
+//! converts them to its internal ones. A change here is therefore visible to clients.
 //!
-//! Input is read strictly, because a typo must never switch a limit off: unknown and
-//! repeated fields are errors, `null` is not a value, a list is not an object, and every error
-//! names its field. Reading is in two steps. [`parse_json`] gives a value of the right shape; its
-//! `validate` then checks sizes and characters, without allocating as long as nothing is wrong.
-//! The meaning of a combination of settings, and whether it is legal, is decided by the server.
+//! Parsing is strict, because a typo must never disable a limit. It rejects unknown and duplicate fields, `null`
+//! values, and lists in place of objects. Every error identifies its field. [`parse_json`] checks the structure. The
+//! type's `validate` method then checks sizes and characters, allocating only on failure. The server decides whether a
+//! combination of settings is valid and what it means.
 //!
 //! With the default feature `openapi`, the types implement `utoipa::ToSchema`.
 #![warn(missing_docs)]

@@ -1,4 +1,4 @@
-//! A limit as people write it.
+//! Limit definitions, as written in the configuration file and the API.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,29 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{FieldError, LabelPatterns, Period, SlicesDocument, integer, sizes, unique_map, validate_prefix};
 
-/// Most `*` in all patterns of a limit. Each costs every request a search; patterns without one are looked up.
+/// Maximum number of `*` wildcards per limit. Each adds a search to every request, whereas literals need only a lookup.
 const MAX_WILDCARDS: usize = 256;
 
-/// Most labels in `match` or `by`: those that a request can carry, and its endpoint.
+/// Maximum number of labels in `match` or `by`: the maximum for a request, plus its endpoint.
 const MAX_NAMED_LABELS: usize = sizes::MAX_LABELS + 1;
 
-/// A limit as in the configuration file and in `PUT /v1/limits/{name}`.
+/// A limit definition, as used in the configuration file and in `PUT /v1/limits/{name}`.
 ///
-/// It says only what was written. Which fields go together, and what an absent one means, depends
-/// on the algorithm and is decided by the server.
+/// The algorithm determines which fields are required and which can be combined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, expecting = "a limit: an object with `name`, a rate, and what it matches")]
+#[serde(deny_unknown_fields, expecting = "a limit: an object with `name` and a rate")]
 pub struct LimitDocument {
-    /// Name of the limit, in answers, headers and metrics. Empty where a PUT left it to the path.
+    /// Name of the limit in responses, headers and metrics: 1 to 64 characters from `A-Z a-z 0-9 _ . -`, not starting
+    /// with a dot. Required, except in an inline limit or when the URL path supplies it.
     #[serde(default)]
     pub name: String,
-    /// Matches only requests of this prefix; absent: of every prefix.
+    /// Restricts the limit to requests with this prefix. If omitted, the limit matches every prefix.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, pattern = "^[A-Za-z0-9][A-Za-z0-9_-]{0,31}$"))]
     pub prefix: Option<String>,
-    /// Matches only requests that have all these labels, each with a value that fits; empty: every
-    /// request.
+    /// Up to 17 labels that a request must match, each with a value, a `*` pattern or a list of them. If empty, the
+    /// limit matches every request. Default: `{}`.
     #[serde(
         default,
         rename = "match",
@@ -36,73 +36,84 @@ pub struct LimitDocument {
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     pub matches: BTreeMap<String, LabelPatterns>,
-    /// Unit that it counts, `requests` unless another is named. It takes a request's cost in this unit, and is not met by a request without
-    /// one.
+    /// The unit that the limit counts, such as `tokens`. The limit matches only requests with a cost in this unit.
+    /// Default: `requests`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, pattern = "^[A-Za-z0-9_.-]{1,64}$", example = "tokens"))]
     pub unit: Option<String>,
-    /// Counts apart for every combination of these labels' values; empty: one bucket for all. `ip/64` counts by the first 64 bits of the label `ip`.
+    /// Up to 17 labels whose values select the bucket. `ip/64` uses the first 64 bits of the `ip` label. If empty, the
+    /// limit has one bucket per prefix. Default: `[]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 17))]
     pub by: Vec<String>,
-    /// Algorithm of the limit.
+    /// The rate limiting algorithm. Default: `token_bucket`.
     #[serde(default)]
     pub algorithm: Algorithm,
-    /// Units a minute; short for `rate` with `per: 1m`. 0 is a ban.
+    /// Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all matching requests. If omitted, set
+    /// `rate` and `per`. Not allowed for `concurrency`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub requests_per_minute: Option<u64>,
-    /// Units for every `per`; for `concurrency`, permits that may be out at once. 0 is a ban: every request that the limit matches
-    /// is denied, and none is told to ask again.
+    /// Units allowed in each `per` period. A value of 0 is a ban, which denies all matching requests without a retry
+    /// time. For `concurrency`, this is an alternative to `burst_limit`. Other algorithms require either `rate` or
+    /// `requests_per_minute`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub rate: Option<u64>,
-    /// The time that `rate` is for. `1mo` needs `calendar`.
+    /// The period of `rate`, such as `1s` or `1d`. Required with a nonzero `rate`, except for `concurrency`, where it
+    /// is an alternative to `ttl`. `1mo` requires `calendar`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub per: Option<Period>,
-    /// Most units that can be taken at once.
+    /// Capacity of a token or leaky bucket in units, or the number of permits for `concurrency`. Not allowed for
+    /// windows. If omitted, it equals the rate.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub burst_limit: Option<u64>,
-    /// Calendar that a window follows in its days, weeks and months; absent: windows are counted from the epoch.
+    /// Aligns a `fixed_window` of `1d`, `1w` or `1mo` to the calendar in this time zone: `utc`, or a name such as
+    /// `Europe/Berlin`. If omitted, windows are aligned to the Unix epoch.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub calendar: Option<Calendar>,
-    /// Lifetime of a reservation; for `concurrency`, that of a permit.
+    /// Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`). If omitted,
+    /// reservations last ten minutes and permits one minute.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub ttl: Option<Period>,
-    /// The most units that a settlement may charge beyond what was reserved; absent: ten times the burst, or the quota of the window.
+    /// Maximum number of units that a settlement can charge beyond its reservation. If omitted, it is ten times the
+    /// burst or window quota.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_debt: Option<u64>,
-    /// The most units that a bucket may spend before they are committed. A failover under load costs every bucket that many. At most a tenth
-    /// of the burst or quota; absent: 1 %, and 0 for the unit `cost_micros`.
+    /// Maximum number of units that a bucket can spend before committing them. A failover under load can cost every
+    /// bucket this many. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and `concurrency`.
+    /// If omitted, it is 1%, or 0 for the unit `cost_micros`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_loss: Option<u64>,
-    /// Guarantee across the death of a node.
+    /// The guarantee that the limit provides when a node fails. Default: `exact`.
     #[serde(default)]
     pub consistency: Consistency,
-    /// Fallback while the limit's group cannot be reached.
+    /// How requests are decided while their shard has no quorum. Default: `local`.
     #[serde(default)]
     pub on_unavailable: OnUnavailable,
-    /// Counts and reports but never denies.
+    /// If `true`, the limit counts and reports usage but never denies a request. Default: `false`.
     #[serde(default)]
     pub shadow: bool,
-    /// Is cut while the cluster is in a reduced mode or under load: see `GET /v1/mode`. Never above what is written here.
+    /// If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes (see `GET /v1/mode`). It
+    /// never exceeds its configured value. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adaptive: bool,
-    /// Decided in Redis, together with older limiters that count there: for one endpoint, by a sliding window of a minute. While Redis does not answer
-    /// within 300 ms, `on_unavailable` says whether the request is denied; otherwise the cluster decides.
+    /// If `true`, requests are decided in Redis, using counters shared with legacy rate limiters. Requires a one-minute
+    /// sliding window that matches a single endpoint. If Redis does not respond within 300 ms, the cluster decides
+    /// instead, unless `on_unavailable` is `deny`. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_strict: bool,
-    /// Lets clients that ask often decide by themselves, out of units that were granted ahead. Absent: every request is decided by a node.
+    /// Lets busy clients take units in advance and decide requests locally. If omitted, a node decides every request.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub slices: Option<SlicesDocument>,
-    /// Origin of the limit as it is now, in `GET /v1/limits`. Ignored in requests.
+    /// Origin of the current definition, as reported by `GET /v1/limits`. Ignored on input.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<LimitSource>,
@@ -113,62 +124,61 @@ pub struct LimitDocument {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LimitSource {
-    /// The configuration of a node.
+    /// A node's configuration file.
     File,
-    /// A call. It holds until the limit is edited in a file.
+    /// An API request. The definition applies until the limit is edited in a configuration file.
     Api,
-    /// An AI provider.
+    /// The `limits` of an LLM provider.
     Provider,
 }
 
-/// Algorithm of a limit.
+/// A rate limiting algorithm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
-    /// Units come back steadily and add up to the burst (GCRA, the generic cell rate algorithm of
-    /// ITU-T I.371).
+    /// Refills at a steady rate, up to the burst. Implemented as GCRA, the generic cell rate algorithm of ITU-T I.371.
     #[default]
     TokenBucket,
-    /// At most the rate within any window, estimated from the current and the previous window.
+    /// Allows at most `rate` units in any interval of length `per`.
     SlidingWindow,
-    /// At most the rate within each window.
+    /// Allows at most `rate` units in each consecutive window of length `per`.
     FixedWindow,
-    /// Requests queue and pass in order, evenly spaced; `wait_ms` is their patience.
+    /// Queues requests and admits them in order, evenly spaced. A request waits for up to its `wait_ms`.
     LeakyBucket,
-    /// At most so many at once; a permit is given back by settling it, or dies with its `ttl`.
+    /// Allows at most `burst_limit` permits at a time. A permit is released on settlement or when its `ttl` expires.
     Concurrency,
 }
 
-/// Calendar of a window: `utc`, or a name of the IANA Time Zone Database.
+/// The time zone of a calendar window: `utc`, or a name from the IANA Time Zone Database.
 ///
-/// Where clocks are set forward or back, a day has 23 or 25 hours.
+/// A day with a daylight saving transition has 23 or 25 hours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(transparent, expecting = "`utc` or the name of a time zone, such as `Europe/Berlin`")]
 #[cfg_attr(feature = "openapi", schema(example = "Europe/Berlin"))]
 pub struct Calendar(pub String);
 
-/// Guarantee of a limit across the loss of a node.
+/// The guarantee that a limit provides when a node fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
-    /// No crash, partition or restart lets more through than the limit says.
+    /// The limit holds through crashes, partitions and restarts.
     #[default]
     Exact,
-    /// Decided from memory and replicated behind; a crash may let some through twice.
+    /// Decisions are made in memory and replicated asynchronously. After a crash, some units may be spent twice.
     Eventual,
 }
 
-/// Policy while no quorum of a limit's group has been heard for `cluster.quorum_timeout` (2 s). A request that is late before that is
-/// refused with 503 and `Retry-After`.
+/// How requests are decided once their shard has had no quorum for `cluster.quorum_timeout` (2 seconds by default).
+/// Before that, a request that times out is rejected with 503 and `Retry-After`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OnUnavailable {
-    /// The node, with its share of the limit, at most what it last knew to be left; the answer is marked `degraded`, and the bucket is charged
-    /// when the quorum is back.
+    /// Each node enforces its share of the limit, capped at the last known remaining units. Responses are marked
+    /// `degraded`, and the usage is charged to the bucket when the quorum returns.
     #[default]
     Local,
     /// Every request is denied.
@@ -177,20 +187,20 @@ pub enum OnUnavailable {
     Allow,
 }
 
-/// The answer to `GET /v1/limits`.
+/// The response to `GET /v1/limits`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a list of limits")]
 pub struct LimitList {
-    /// Every limit in force, in the order in which they are tried.
+    /// All active limits, in evaluation order.
     pub limits: Vec<LimitDocument>,
 }
 
 impl LimitDocument {
-    /// Checks the sizes and characters of the prefix and of the labels in `match` and `by`.
+    /// Validates the sizes and characters of the prefix and of the labels in `match` and `by`.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         self.prefix.as_deref().map_or(Ok(()), validate_prefix)?;
         self.matches.iter().try_for_each(|(name, patterns)| validate_patterns(name, patterns))?;
@@ -231,8 +241,7 @@ fn validate_patterns(name: &str, patterns: &LabelPatterns) -> Result<(), FieldEr
         .map_err(|problem| FieldError::new(format!("match.{name}"), problem))
 }
 
-/// Reads a field that may be absent but, when present, may not be `null`: an empty line in a
-/// configuration file would otherwise quietly drop the setting.
+/// Deserializes an optional field, rejecting `null`. Otherwise, a YAML key without a value would be silently ignored.
 fn present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,

@@ -1,4 +1,4 @@
-//! Statistics of calls to AI providers.
+//! Wire types for LLM call statistics.
 
 use std::collections::BTreeMap;
 
@@ -6,58 +6,58 @@ use serde::{Deserialize, Serialize};
 
 use crate::{GuardEvent, NodeMode};
 
-/// Answer to `GET /v1/llm/stats`: the calls at this node since it was started.
+/// The response to `GET /v1/llm/stats`, which covers this node's calls since it started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmStatsAnswer {
-    /// Number of the node.
+    /// ID of the node.
     pub node: u64,
     /// Mode of the cluster.
     pub mode: NodeMode,
-    /// Share of the calls that got an answer that was kept, or made for another call, 0 to 1.
+    /// Fraction of calls served from the cache or from an identical in-flight call, 0 to 1.
     pub hit_rate: f64,
-    /// Models that were called, by provider and name.
+    /// Statistics for each model that was called, ordered by provider and name.
     pub models: Vec<LlmModelStats>,
-    /// Latest changes of the mode and of circuit breakers, with the calls that they followed from.
+    /// Recent mode and circuit breaker changes, with the call counts that caused them.
     pub changes: Vec<GuardEvent>,
 }
 
-/// Calls of a model.
+/// Call statistics for one model.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmModelStats {
-    /// Id of the provider; empty for calls that reached none.
+    /// ID of the provider. Empty for calls that reached no provider.
     pub provider: String,
-    /// The model, as clients name it.
+    /// The model name that clients use.
     pub model: String,
-    /// Calls.
+    /// Total number of calls.
     pub calls: u64,
-    /// Calls without an answer, by their error classes: `invalid`, `limited`, `provider`, `timeout`, `broken_off`, `abandoned`.
+    /// Failed calls by error class: `invalid`, `limited`, `provider`, `timeout`, `broken_off` or `abandoned`.
     pub errors: BTreeMap<String, u64>,
-    /// Calls by the origin of their answers: `provider`, `shared`, `cache`, `stale_cache`.
+    /// Calls by response source: `provider`, `shared`, `cache` or `stale_cache`.
     pub sources: BTreeMap<String, u64>,
-    /// Tokens that the provider has counted.
+    /// Token usage reported by the provider.
     pub tokens: u64,
-    /// Tokens of answers that cost nothing.
+    /// Tokens saved by reusing responses.
     pub tokens_saved: u64,
-    /// Price in millionths of a dollar, as far as prices are known.
+    /// Cost in millionths of a dollar. Calls without a configured price are excluded.
     pub cost_micros: u64,
-    /// Attempts after the first.
+    /// Number of retries.
     pub retries: u64,
-    /// Calls that were answered after a retry.
+    /// Number of calls that succeeded after a retry.
     pub rescued: u64,
     /// Average latency of the last few calls, in milliseconds.
     pub recent_latency_ms: f64,
-    /// Average latency of the last hundreds of calls, in milliseconds.
+    /// Average latency of the last few hundred calls, in milliseconds.
     pub usual_latency_ms: f64,
-    /// True while calls take much longer than usual.
+    /// Whether recent latency is much higher than usual.
     pub degraded: bool,
 }
 
-/// Answer to `POST /v1/llm/cleanup`.
+/// The response to `POST /v1/llm/cleanup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmCleanupAnswer {
-    /// Files of records that were removed, each of an hour.
+    /// Number of call record files that were deleted. Each file covers one hour.
     pub removed: usize,
 }

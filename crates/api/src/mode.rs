@@ -1,36 +1,37 @@
-//! The mode of a cluster, and whether its sizes of calls adapt.
+//! Wire types for the cluster's operating mode and for freezing adaptive batch sizes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{FieldError, NodeMode, integer};
 
-/// Longest time for which a mode can be chosen, in milliseconds: a week.
+/// Maximum duration of a mode override, in milliseconds (one week).
 const MAX_CHOICE_MS: u64 = 604_800_000;
 
-/// Time for which a mode is chosen that names none, in milliseconds: an hour.
+/// Default duration of a mode override, in milliseconds (one hour).
 const DEFAULT_CHOICE_MS: u64 = 3_600_000;
 
-/// Chooses a mode, which the rules then leave alone; the body of `PUT /v1/mode`.
+/// The body of `PUT /v1/mode`, which temporarily overrides automatic mode selection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct ModeRequest {
-    /// The mode.
+    /// The mode to set.
     pub mode: NodeMode,
-    /// For how long, in milliseconds, at most a week; then the rules decide at once. 0 ends a choice.
+    /// Duration of the override in milliseconds, up to 604,800,000 (one week). Automatic selection then resumes
+    /// immediately. A value of 0 ends the current override.
     #[serde(default = "default_choice_ms", deserialize_with = "integer::whole")]
     #[cfg_attr(feature = "openapi", schema(default = 3_600_000, maximum = 604_800_000))]
     pub ttl_ms: u64,
-    /// Author of the choice, for the history.
+    /// Author to record in the history, up to 64 bytes.
     #[serde(default)]
     pub by: String,
 }
 
 impl ModeRequest {
-    /// Checks the time and the author.
+    /// Validates the duration and the author.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         if self.ttl_ms > MAX_CHOICE_MS {
             return Err(FieldError::new("ttl_ms", "must be at most 604800000 (a week)"));
@@ -39,23 +40,24 @@ impl ModeRequest {
     }
 }
 
-/// Freezes the sizes of calls, or has them adapt again; the body of `PUT /v1/sizing`.
+/// The body of `PUT /v1/sizing`, which freezes or resumes adaptive batch sizing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct SizingRequest {
-    /// True if each endpoint keeps the size that it has; one for which another node begins to decide has the first size.
+    /// If `true`, each endpoint keeps its current batch size. An endpoint that moves to another node returns to the
+    /// initial size.
     pub frozen: bool,
-    /// Author of the change, for the history.
+    /// Author to record in the history, up to 64 bytes.
     #[serde(default)]
     pub by: String,
 }
 
 impl SizingRequest {
-    /// Checks the author.
+    /// Validates the author.
     ///
     /// # Errors
-    /// An author that is too long, or has control characters.
+    /// Fails if `by` is too long or contains control characters.
     pub fn validate(&self) -> Result<(), FieldError> {
         check_author(&self.by)
     }
@@ -68,28 +70,28 @@ fn check_author(by: &str) -> Result<(), FieldError> {
     Ok(())
 }
 
-/// The answer to `GET /v1/mode`.
+/// The response to `GET /v1/mode`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the mode of a cluster")]
 pub struct ModeAnswer {
-    /// The mode.
+    /// The current mode.
     pub mode: NodeMode,
-    /// When it began, in Unix milliseconds; absent if it was never changed.
+    /// Time when the mode started, in Unix milliseconds. Omitted if the mode has never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub since_ms: Option<i64>,
-    /// When the choice of it ends, in Unix milliseconds; absent where the rules decide.
+    /// Time when the manual override ends, in Unix milliseconds. Omitted if there is no override.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub chosen_until_ms: Option<i64>,
-    /// True if the sizes of calls are frozen.
+    /// Whether batch sizes are frozen.
     pub sizes_frozen: bool,
-    /// The latest changes of the mode, of circuit breakers and of sizing, the last one first.
+    /// Recent mode, circuit breaker and sizing changes, newest first.
     pub history: Vec<GuardEvent>,
 }
 
-/// Subject of a change.
+/// The component whose state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -98,32 +100,32 @@ pub enum GuardSubject {
     Mode,
     /// A circuit breaker: `closed`, `open` or `half_open`.
     Breaker,
-    /// The sizes of calls: `adaptive` or `frozen`.
+    /// Batch sizing: `adaptive` or `frozen`.
     Sizing,
 }
 
-/// A change of the mode, of a circuit breaker, or of sizing.
+/// A mode, circuit breaker or batch sizing change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a change of the mode, of a circuit breaker, or of sizing")]
 pub struct GuardEvent {
-    /// When it was made, in Unix milliseconds.
+    /// Time of the change, in Unix milliseconds.
     pub at_ms: i64,
-    /// Subject of the change.
+    /// The component whose state changed.
     pub subject: GuardSubject,
-    /// Prefix and endpoint of the circuit breaker, such as `app:pay`; absent for others.
+    /// Prefix and endpoint of the circuit breaker, such as `app:pay`. Omitted for other subjects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub breaker: Option<String>,
-    /// State before.
+    /// State before the change.
     pub from: String,
-    /// State after.
+    /// State after the change.
     pub to: String,
-    /// Calls to upstreams that it followed from.
+    /// Number of upstream calls that the change was based on.
     pub calls: u64,
-    /// Those of them that failed.
+    /// Number of failures among `calls`.
     pub failed_calls: u64,
-    /// Author of a choice; absent for a change by the rules.
+    /// Author of a manual change. Omitted for an automatic change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub by: Option<String>,
@@ -133,7 +135,7 @@ fn default_choice_ms() -> u64 {
     DEFAULT_CHOICE_MS
 }
 
-/// Name of a state as JSON has it, such as `half_open`; empty for a value that has none.
+/// Returns the JSON name of a state, such as `half_open`, or an empty string if it does not serialize as a string.
 pub fn json_name(state: impl Serialize) -> String {
     serde_json::to_value(state).ok().and_then(|name| name.as_str().map(str::to_owned)).unwrap_or_default()
 }

@@ -1,12 +1,12 @@
-//! Objects that must be written as objects.
+//! Restricts struct deserialization to objects.
 //!
-//! A derived struct also reads itself from a list, by position: `["app", "users"]` would be a
-//! request. Nobody means that, and its meaning would change with the order of fields in the source.
+//! A derived struct also accepts a list of positional values, so `["app", "users"]` would be a valid request. Its
+//! meaning would depend on the field order in the source.
 
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 
-/// A `T` that is read from an object only.
+/// A `T` that deserializes only from an object.
 pub(crate) struct Object<T>(pub(crate) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
@@ -25,7 +25,7 @@ where
     Ok(objects.into_iter().map(|Object(value)| value).collect())
 }
 
-/// Answers a struct's wish to be read with a map, which a list is not.
+/// A deserializer that always requests a map, and therefore rejects lists.
 struct ObjectOnly<D>(D);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for ObjectOnly<D> {

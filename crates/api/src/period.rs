@@ -1,4 +1,4 @@
-//! Durations as people write them: `500ms`, `1s`, `2m`, `1h`, `1d`, `1w`, `1mo`.
+//! Parses and formats durations such as `500ms`, `1s`, `2m`, `1h`, `1d`, `1w` and `1mo`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,11 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::integer;
 
-/// A length of time, kept as it was written: `60s` is not turned into `1m`. A bare whole number is
-/// seconds.
+/// A duration that preserves its unit: `60s` is not normalized to `1m`. A bare integer means seconds.
 ///
-/// Any count can be written, 0 too. What a limit can do with it is for the server to say, which
-/// learns from [`Period::nanos`] what fits its arithmetic.
+/// Any count parses, including 0. The server checks the range, using [`Period::nanos`] to detect overflow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
     count: u64,
@@ -30,22 +28,22 @@ pub enum PeriodUnit {
     Minute,
     /// `h`
     Hour,
-    /// `d`: 24 hours, as every day of UTC is here.
+    /// `d`: always 24 hours.
     Day,
     /// `w`: 7 days.
     Week,
-    /// `mo`: a month of the calendar, which has no fixed length.
+    /// `mo`: a calendar month, which has no fixed length.
     Month,
 }
 
-/// Why a text is not a period.
+/// An error from parsing a period.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeriodError {
-    /// It is not a whole number followed by a unit.
+    /// The string is not a whole number followed by a unit.
     #[error("expected a duration such as `1s`, `500ms` or `1d` (units: ms, s, m, h, d, w, mo)")]
     Shape,
-    /// Its number is beyond 2⁶⁴ − 1.
-    #[error("the number of the duration is too large: expected at most {}", u64::MAX)]
+    /// The number exceeds 2⁶⁴ − 1.
+    #[error("the duration is too large: expected at most {}", u64::MAX)]
     TooLarge,
 }
 
@@ -55,7 +53,7 @@ impl Period {
         Self { count, unit }
     }
 
-    /// Count of the unit.
+    /// Returns the number of units.
     pub const fn count(self) -> u64 {
         self.count
     }
@@ -65,8 +63,7 @@ impl Period {
         self.unit
     }
 
-    /// Its length in nanoseconds; `None` for months, which have no fixed one, and beyond 2⁶³ − 1
-    /// (292 years).
+    /// Returns the length in nanoseconds, or `None` for months and for lengths above 2⁶³ − 1 (292 years).
     pub fn nanos(self) -> Option<i64> {
         i64::try_from(self.count).ok()?.checked_mul(self.unit.nanos()?)
     }
@@ -76,7 +73,7 @@ impl PeriodUnit {
     const ALL: [Self; 7] =
         [Self::Millisecond, Self::Second, Self::Minute, Self::Hour, Self::Day, Self::Week, Self::Month];
 
-    /// As it is written after the number.
+    /// Returns the unit's suffix, such as `ms`.
     pub const fn symbol(self) -> &'static str {
         match self {
             Self::Millisecond => "ms",
@@ -89,7 +86,7 @@ impl PeriodUnit {
         }
     }
 
-    /// Length of one in nanoseconds; `None` for a month.
+    /// Returns the unit's length in nanoseconds, or `None` for a month.
     const fn nanos(self) -> Option<i64> {
         const SECOND: i64 = 1_000_000_000;
         match self {

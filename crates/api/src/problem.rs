@@ -1,4 +1,4 @@
-//! Errors as they go over the wire: problem details, RFC 9457.
+//! Error responses in the problem details format (RFC 9457).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BodyError, FieldError};
 
-/// `type` of a problem that says no more than its status does.
+/// The `type` of a problem that its HTTP status fully describes.
 const ABOUT_BLANK: &str = "about:blank";
 
-/// Why a call was not carried out; the body of every answer from 400 up, in
+/// An error in the problem details format (RFC 9457). Responses with a status of 400 or above have this body, as
 /// `application/problem+json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a problem document")]
 pub struct Problem {
-    /// A URI that names the kind of problem; `about:blank` when the status says it all.
+    /// A URI that identifies the problem type, or `about:blank` if the HTTP status fully describes it.
     #[serde(rename = "type", default = "about_blank")]
     #[cfg_attr(feature = "openapi", schema(required, value_type = String, format = "uri-reference"))]
     pub kind: Cow<'static, str>,
-    /// The kind of problem in a few words, the same for every problem of the kind.
+    /// A short summary, which is the same for all problems of this type.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub title: Cow<'static, str>,
-    /// The HTTP status of the answer, 400 to 599.
+    /// The HTTP status of the response, 400 to 599.
     #[cfg_attr(feature = "openapi", schema(minimum = 400, maximum = 599))]
     pub status: u16,
-    /// Description of this occurrence.
+    /// A human-readable explanation of this error.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub detail: String,
-    /// The field of the request at fault, such as `labels.user`; absent when it is not one field.
+    /// The invalid request field, such as `labels.user`. Omitted if the error does not concern a single field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
-    /// When to ask again, in milliseconds from now, rounded up; absent where that is not known.
+    /// Milliseconds to wait before a retry, rounded up. Omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, nullable = false))]
     pub retry_after_ms: Option<NonZeroU32>,
@@ -44,7 +44,7 @@ impl Problem {
     /// Media type of a body that holds a problem.
     pub const MEDIA_TYPE: &'static str = "application/problem+json";
 
-    /// A problem of the kind `about:blank`.
+    /// Creates a problem of type `about:blank`.
     pub fn new(status: u16, title: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
         Self {
             kind: about_blank(),
@@ -56,19 +56,19 @@ impl Problem {
         }
     }
 
-    /// The same problem, of the kind that the URI `kind` names.
+    /// Sets the URI of the problem type.
     #[must_use]
     pub fn with_kind(self, kind: impl Into<Cow<'static, str>>) -> Self {
         Self { kind: kind.into(), ..self }
     }
 
-    /// The same problem, with `field` at fault.
+    /// Sets the invalid field.
     #[must_use]
     pub fn with_field(self, field: impl Into<String>) -> Self {
         Self { field: Some(field.into()), ..self }
     }
 
-    /// The same problem, which will be over in so many milliseconds.
+    /// Sets the retry delay, in milliseconds.
     #[must_use]
     pub fn with_retry_after(self, retry_after_ms: u64) -> Self {
         let retry_after_ms = u32::try_from(retry_after_ms).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! Providers of AI models, and routes to them.
+//! Wire types for LLM providers and routes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{Secret, integer};
 
-/// Kind of a provider.
+/// The type of an LLM provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -15,7 +15,7 @@ pub enum ProviderKind {
     /// OpenAI.
     #[serde(rename = "openai")]
     OpenAi,
-    /// OpenAI's models on Azure; needs `base_url`, such as `https://NAME.openai.azure.com/openai/v1`.
+    /// Azure OpenAI. Requires a `base_url` such as `https://NAME.openai.azure.com/openai/v1`.
     #[serde(rename = "azure_openai")]
     AzureOpenAi,
     /// Anthropic.
@@ -25,113 +25,124 @@ pub enum ProviderKind {
     /// DeepSeek.
     #[serde(rename = "deepseek")]
     DeepSeek,
-    /// Any other server that speaks OpenAI's form; needs `base_url`.
+    /// Any other server with an OpenAI-compatible API. Requires `base_url`.
     #[serde(rename = "openai_compatible")]
     OpenAiCompatible,
 }
 
-/// A model of a provider.
+/// A model that a provider serves.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a model: an object with `name`")]
 pub struct ModelDocument {
-    /// The provider's own name for it.
+    /// The model name to send to the provider, 1 to 256 bytes.
     pub name: String,
-    /// Tokens that a call may have, input and output together.
+    /// The model's context window in tokens, for input and output combined. It is informational, so omitting it does
+    /// not affect calls.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub context_window: Option<u64>,
-    /// Dollars for a million tokens of input.
+    /// Price in dollars per million input tokens, 0 to 1,000,000. If omitted, input is free. If `output_price` is also
+    /// omitted, the model has no known price.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub input_price: Option<f64>,
-    /// Dollars for a million tokens of input that the provider had in its cache.
+    /// Price in dollars per million input tokens served from the provider's cache, 0 to 1,000,000. If omitted,
+    /// `input_price` applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub cached_input_price: Option<f64>,
-    /// Dollars for a million tokens of output.
+    /// Price in dollars per million output tokens, 0 to 1,000,000. If omitted, output is free. If `input_price` is also
+    /// omitted, the model has no known price.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub output_price: Option<f64>,
 }
 
-/// Limits that a provider sets. Each holds for the whole cluster.
+/// A provider's rate limits. Each applies across the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "limits, such as {\"rpm\": 500, \"tpm\": 90000}")]
 pub struct ProviderLimitsDocument {
-    /// Requests a minute.
+    /// Maximum requests per minute, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub rpm: Option<u64>,
-    /// Tokens a minute, input and output together.
+    /// Maximum input and output tokens per minute, combined, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub tpm: Option<u64>,
-    /// Tokens of the input a minute.
+    /// Maximum input tokens per minute, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub itpm: Option<u64>,
-    /// Tokens of the output a minute.
+    /// Maximum output tokens per minute, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub otpm: Option<u64>,
-    /// Calls at once.
+    /// Maximum concurrent calls, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub concurrency: Option<u64>,
-    /// Requests in each `time_window`.
+    /// Maximum requests per `time_window`, at least 1. If omitted, no such limit is configured.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub limit: Option<u64>,
-    /// Seconds; goes with `limit`.
+    /// The period of `limit` in seconds, at least 1. Set both fields or neither.
     #[serde(deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, format = "uint64"))]
     pub time_window: Option<u64>,
 }
 
-/// A provider, as it is added: the body of `POST /v1/providers`. `PATCH /v1/providers/{id}` takes the fields that change (RFC 7396).
+/// An LLM provider definition, as used in the configuration file and in `POST /v1/providers`. `PATCH
+/// /v1/providers/{id}` takes only the changed fields (RFC 7396).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a provider: an object with `kind`")]
 pub struct ProviderDocument {
-    /// Names it in routes and limits: 1 to 32 of `A-Z a-z 0-9 _ . -`. Default: its kind.
+    /// ID of the provider in routes and limits: 1 to 32 characters from `A-Z a-z 0-9 _ . -`, not starting with a dot.
+    /// If omitted, it equals `kind`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "openapi", schema(pattern = "^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,31}$"))]
     pub id: String,
-    /// Its kind.
+    /// The type of provider, which determines its API format.
     pub kind: ProviderKind,
-    /// Its address, as its own client takes it. Default: that of its kind.
+    /// Base URL of the API, as you would pass it to the provider's SDK. If omitted, the provider's public URL is used.
+    /// Required for `azure_openai` and `openai_compatible`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uri"))]
     pub base_url: Option<String>,
-    /// Its key; written only, and stored encrypted.
+    /// The provider's API key, up to 4,096 characters. It is write-only and stored encrypted. Omit it if the provider
+    /// needs no key, or to set the key later through the API.
     #[serde(default, serialize_with = "exposed", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, value_type = Option<String>, write_only))]
     pub api_key: Option<Secret>,
-    /// Its models, by the names that clients use. Default: all that it has, by its own names.
+    /// Up to 500 models, keyed by the names that clients use. If empty, all the provider's models are available under
+    /// their own names. Default: `{}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub models: BTreeMap<String, ModelDocument>,
-    /// Its limits.
+    /// The provider's rate limits, enforced across the whole cluster. Default: `{}`.
     #[serde(default)]
     pub limits: ProviderLimitsDocument,
-    /// Longest time for a whole call in milliseconds, 1,000 to 3,600,000 (an hour). Default: 600,000 (ten minutes).
+    /// Timeout for a whole call in milliseconds, 1,000 to 3,600,000 (one hour). Default: `600000`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1_000, maximum = 3_600_000, format = "uint64"))]
     pub timeout_ms: Option<u64>,
-    /// Headers that it is sent beside those that every call has. No keys: they would be stored as they are.
+    /// Up to 16 extra HTTP headers to send with each call. They are stored unencrypted, so do not put secrets in them.
+    /// Default: `{}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// Only calls that name it reach it, as `ID/MODEL`, and queues that do; others find no model of it.
+    /// If `true`, the provider serves only the routes and queues that name it, and calls to `ID/MODEL`.
+    /// Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub private: bool,
-    /// Notes of its owner, of any shape.
+    /// Arbitrary metadata to store with the provider, up to 16 KiB of JSON. If omitted, none is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, value_type = Option<Object>))]
     pub config: Option<Value>,
 }
 
-/// A key on its way to a node, which is the only place where it is written out.
+/// Serializes the API key unredacted. Only a request to a node may contain it.
 fn exposed<S: Serializer>(key: &Option<Secret>, serializer: S) -> Result<S::Ok, S::Error> {
     key.as_ref().map(Secret::expose).serialize(serializer)
 }
@@ -141,46 +152,48 @@ fn exposed<S: Serializer>(key: &Option<Secret>, serializer: S) -> Result<S::Ok, 
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ProviderStatus {
-    /// It can be called.
+    /// The provider can be called.
     Ready,
-    /// Its key cannot be read with the master key of this node: give the node the right one, or the provider its key anew.
+    /// This node's master key cannot decrypt the provider's API key. Configure the correct master key, or set the API
+    /// key again.
     NeedsReconfiguration,
 }
 
-/// A provider, as it is shown.
+/// An LLM provider's settings and status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProviderAnswer {
-    /// Names it in routes and limits.
+    /// ID of the provider in routes and limits.
     pub id: String,
-    /// Its kind.
+    /// The type of provider.
     pub kind: ProviderKind,
-    /// Its address.
+    /// Base URL of the provider's API.
     pub base_url: String,
-    /// Beginning and end of its key; `null` if it has none.
+    /// The first and last characters of the API key, or `null` if there is no key.
     pub api_key: Option<String>,
-    /// Readiness at this node.
+    /// Whether the responding node can call the provider.
     pub status: ProviderStatus,
-    /// Its models, by the names that clients use; none for all that it has, by its own names.
+    /// The models, keyed by the names that clients use. If empty, all the provider's models are available under their
+    /// own names.
     pub models: BTreeMap<String, ModelDocument>,
-    /// Its limits.
+    /// The provider's rate limits.
     pub limits: ProviderLimitsDocument,
-    /// Longest time for a whole call in milliseconds.
+    /// Timeout for a whole call, in milliseconds.
     pub timeout_ms: u64,
-    /// Headers that it is sent.
+    /// Extra HTTP headers sent with each call.
     pub headers: BTreeMap<String, String>,
-    /// Only calls that name it reach it.
+    /// Whether the provider serves only the calls, routes and queues that name it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub private: bool,
-    /// Notes of its owner.
+    /// Arbitrary metadata stored with the provider.
     pub config: Option<Value>,
 }
 
-/// Answer to `GET /v1/providers`.
+/// The response to `GET /v1/providers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProviderList {
-    /// All providers, in the order of their ids.
+    /// All providers, ordered by ID.
     pub providers: Vec<ProviderAnswer>,
 }
 
@@ -189,55 +202,55 @@ pub struct ProviderList {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RouteStrategy {
-    /// By `priority`, then by chance as `weight` says.
+    /// Lowest `priority` value first. Ties are broken randomly, in proportion to `weight`.
     #[default]
     Priority,
-    /// By chance as `weight` says.
+    /// Random order, in proportion to `weight`.
     Weighted,
-    /// The one with the fewest calls under way at this node first.
+    /// The provider with the fewest in-flight calls on this node first.
     LeastLoaded,
-    /// The cheapest first.
+    /// The cheapest provider first.
     LowestCost,
 }
 
-/// Reaction to a limit that has no units left.
+/// The action to take when a provider's limit is exhausted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RouteOnLimit {
-    /// The call waits for its turn.
+    /// The call waits for capacity.
     #[default]
     Wait,
-    /// The next provider is asked.
+    /// The call falls back to the next provider.
     Fallback,
     /// The call is denied.
     Fail,
 }
 
-/// Random part of the pauses between attempts.
+/// The jitter applied to the backoff between attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RouteJitter {
-    /// From nothing to a bound that doubles.
+    /// A random delay from zero to a maximum that doubles with each attempt.
     #[default]
     Full,
-    /// From the least to three times the last pause.
+    /// A random delay from the minimum backoff to three times the previous delay.
     Decorrelated,
 }
 
-/// A provider of a route.
+/// One provider in a route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a provider of a route: an object with `id`")]
 pub struct RouteProviderDocument {
-    /// Its id.
+    /// ID of the provider.
     pub id: String,
-    /// The lowest is tried first.
+    /// Rank of the provider in the `priority` strategy. The lowest value is tried first. Default: `0`.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(default = 0))]
     pub priority: u32,
-    /// Its share among those of the same priority.
+    /// Relative share of calls among providers that the strategy ranks equally. Default: `1`.
     #[serde(default = "one")]
     #[cfg_attr(feature = "openapi", schema(default = 1))]
     pub weight: u32,
@@ -247,69 +260,72 @@ fn one() -> u32 {
     1
 }
 
-/// A route: the body of `PUT /v1/routes/{name}`.
+/// A route, which distributes LLM calls among providers. Used in the configuration file and in `PUT /v1/routes/{name}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "a route: an object with `providers`")]
 pub struct RouteDocument {
-    /// Its name. A PUT may leave it to the path.
+    /// Name of the route: 1 to 32 characters from `A-Z a-z 0-9 _ . -`, not starting with a dot. Required, unless the
+    /// URL path supplies it.
     #[serde(default)]
     pub name: String,
-    /// Its providers.
+    /// The route's providers, 1 to 32.
     #[cfg_attr(feature = "openapi", schema(min_items = 1, max_items = 32))]
     pub providers: Vec<RouteProviderDocument>,
-    /// Names of the models that it serves. Default: all of its providers'.
+    /// Names of up to 500 models that the route serves. If empty, it serves all its providers' models. Default: `[]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub models: Vec<String>,
-    /// Order in which the providers are tried.
+    /// The order in which providers are tried. Default: `priority`.
     #[serde(default)]
     pub strategy: RouteStrategy,
-    /// Reaction to a limit that has no units left.
+    /// The action to take when a provider's limit is exhausted. Default: `wait`.
     #[serde(default)]
     pub on_limit: RouteOnLimit,
-    /// The most attempts for a call, 1 to 10. Default: 4.
+    /// Maximum number of attempts per call, 1 to 10. Default: `4`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1, maximum = 10))]
     pub attempts: Option<u32>,
-    /// Longest time for a call with all its attempts and waits, in milliseconds, 100 to 3,600,000. Default: the `timeout_ms` of all its
-    /// providers together.
+    /// Deadline for a call, including retries and waits, in milliseconds, 100 to 3,600,000. If omitted, it is the sum
+    /// of the providers' `timeout_ms`.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 100, maximum = 3_600_000, format = "uint64"))]
     pub deadline_ms: Option<u64>,
-    /// Random part of the pauses between attempts.
+    /// The jitter applied to the backoff between attempts. Default: `full`.
     #[serde(default)]
     pub jitter: RouteJitter,
-    /// `false`: no answers of before are given, and none are kept. Default: as `llm.cache` of the node's configuration says.
+    /// Set to `false` to neither read nor write the response cache. If omitted, the node's `llm.cache` setting applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub cache: Option<bool>,
-    /// `false`: identical calls at the same time are made each for itself. Default: as `llm.deduplication` of the node's configuration says.
+    /// Set to `false` to send identical concurrent calls to the provider separately. If omitted, the node's
+    /// `llm.deduplication` setting applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub deduplication: Option<bool>,
-    /// The model for calls that do not fit into the context window of the one that they ask for. Default: they are answered with the provider's
-    /// error.
+    /// The fallback model for calls that exceed the requested model's context window. If omitted, such calls return the
+    /// provider's error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub larger_model: Option<String>,
-    /// Make a call a second time, at the next provider if there is one, when it takes longer than 95 of 100 do. The first answer counts. Only calls
-    /// whose answers may be kept, while the cluster is in normal mode, and one of twenty at most: both are paid for.
+    /// If `true`, a call that exceeds the p95 latency is sent again, to the next provider if there is one. The first
+    /// response wins, but you pay for both. Hedging applies only to cacheable calls in `normal` mode, and to at most 5%
+    /// of calls. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hedge: bool,
 }
 
-/// Answer to `GET /v1/routes`.
+/// The response to `GET /v1/routes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RouteList {
-    /// All routes, in the order of their names.
+    /// All routes, ordered by name.
     pub routes: Vec<RouteDocument>,
 }
 
-/// Answer to `POST /v1/secrets/rotate`.
+/// The response to `POST /v1/secrets/rotate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RotationAnswer {
-    /// Number of keys that were encrypted by another master key before.
+    /// Number of keys that were re-encrypted with the current master key.
     pub rotated: usize,
 }

@@ -1,4 +1,4 @@
-//! A denial as a problem document.
+//! The problem document for a denied request.
 
 use std::borrow::Cow;
 
@@ -6,32 +6,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::AcquireAnswer;
 
-/// The kind of problem that a denial is, as registered with IANA.
+/// The IANA-registered problem type for a denial.
 pub(crate) const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#quota-exceeded";
 
-/// The body of a 429: the answer, and the same as problem details (RFC 9457).
+/// The body of a 429 response: problem details (RFC 9457) combined with the decision.
 ///
-/// A client that reads it as the answer to an acquire finds all its fields.
+/// It contains all fields of an acquire response, so clients can parse it as one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "a denied answer")]
+#[serde(expecting = "a denial response")]
 pub struct QuotaExceeded {
     /// Always `https://iana.org/assignments/http-problem-types#quota-exceeded`.
     #[serde(rename = "type")]
     #[cfg_attr(feature = "openapi", schema(value_type = String, format = "uri-reference"))]
     pub kind: Cow<'static, str>,
-    /// The kind of problem in words.
+    /// A short summary of the problem type.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub title: Cow<'static, str>,
     /// Always 429.
     #[cfg_attr(feature = "openapi", schema(minimum = 429, maximum = 429))]
     pub status: u16,
-    /// Which limits denied, and when to ask again.
+    /// A human-readable message that names the exceeded limits and the retry delay.
     pub detail: String,
-    /// Names of the limits that denied.
+    /// Names of the limits that denied the request.
     #[serde(rename = "violated-policies")]
     pub violated_policies: Vec<String>,
-    /// The answer, whose fields stand beside the others.
+    /// The decision. Its fields are at the same level as the problem details.
     #[serde(flatten)]
     pub answer: AcquireAnswer,
 }
@@ -50,7 +50,7 @@ impl From<AcquireAnswer> for QuotaExceeded {
     }
 }
 
-/// A shadow may be over its limit too, but it did not deny.
+/// Returns the limits that denied the request. Shadow limits never deny, even when exceeded.
 fn violated_policies(answer: &AcquireAnswer) -> Vec<String> {
     let denying = answer.limits.iter().filter(|limit| !limit.allowed && !limit.shadow);
     denying.map(|limit| limit.name.to_string()).collect()
@@ -59,7 +59,7 @@ fn violated_policies(answer: &AcquireAnswer) -> Vec<String> {
 fn detail(violated_policies: &[String], retry_after_ms: Option<u64>) -> String {
     let by = if violated_policies.is_empty() { String::new() } else { format!(" by {}", violated_policies.join(", ")) };
     match retry_after_ms {
-        Some(wait_ms) => format!("The request was denied{by}; ask again in {wait_ms} ms."),
-        None => format!("The request was denied{by}, which denies all that it matches."),
+        Some(wait_ms) => format!("The request was denied{by}; retry in {wait_ms} ms."),
+        None => format!("The request was denied{by}, which denies all matching requests."),
     }
 }

@@ -1,4 +1,4 @@
-//! Import of what older limiters have counted in Redis.
+//! Wire types for importing usage from legacy Redis rate limiters.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::DEFAULT_PREFIX;
 
-/// Asks for what older limiters have counted in Redis to be charged; the body of `POST /v1/redis/import`.
+/// The body of `POST /v1/redis/import`, which charges the usage recorded by legacy Redis rate limiters.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields, expecting = "an object")]
 pub struct RedisImportRequest {
-    /// True to look only, and charge nothing.
+    /// If `true`, reports the usage without charging it.
     pub dry_run: bool,
-    /// True to count requests whose times are hours off, because of a wrong time zone, as if they were right.
+    /// If `true`, corrects and counts requests whose timestamps are off by hours because of a wrong time zone.
     pub fix_tz: bool,
-    /// Patterns of the keys of counters and tokens, such as `rate_limit:{user}:{window}`: the names in braces are those of labels. The number behind
-    /// `{window}` is that of the window that was counted in; without it, a key holds the units that are left.
+    /// Up to 16 Redis key patterns, such as `rate_limit:{user}:{window}`. Names in braces are labels. `{window}`
+    /// matches the window number of a counter. A key without `{window}` stores the remaining units.
     #[cfg_attr(feature = "openapi", schema(max_items = 16))]
     pub keys: Vec<String>,
-    /// Labels that the requests had beside those in their keys.
+    /// Labels to add to those extracted from each key.
     pub labels: BTreeMap<String, String>,
-    /// Prefix of the requests.
+    /// The prefix to charge the usage to.
     pub prefix: String,
 }
 
@@ -37,37 +37,37 @@ impl Default for RedisImportRequest {
     }
 }
 
-/// The answer to `POST /v1/redis/import`.
+/// The response to `POST /v1/redis/import`.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "keys of older limiters")]
+#[serde(expecting = "a Redis import response")]
 pub struct RedisImportAnswer {
-    /// Keys that were read, in the order of their names: the first 1,000.
+    /// The first 1,000 keys, ordered by name.
     pub keys: Vec<RedisKey>,
-    /// Number of all keys.
+    /// Total number of keys read.
     pub total: u64,
-    /// Number of those that are charged to a limit, or would be without `dry_run`.
+    /// Number of keys that were charged to a limit, or would be without `dry_run`.
     pub charged: u64,
-    /// Number of those with a problem.
+    /// Number of keys with a problem.
     pub problems: u64,
 }
 
-/// A key of an older limiter.
+/// The import result for one key of a legacy rate limiter.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(expecting = "a key of an older limiter")]
+#[serde(expecting = "the import result for a Redis key")]
 pub struct RedisKey {
-    /// Its name.
+    /// Name of the Redis key.
     pub key: String,
-    /// Units that are to be charged: requests of the last minute, or what was spent since the last import.
+    /// Units to charge: the requests of the last minute, or the usage since the last import.
     pub spent: u64,
-    /// Requests whose times are off, and so count only with `fix_tz`.
+    /// Number of requests with skewed timestamps. They count only with `fix_tz`.
     pub requests_off: u64,
-    /// Minutes by which most of these are off; negative if they are too early.
+    /// The most common timestamp skew, in minutes. Negative if the timestamps are too early.
     pub minutes_off: i64,
-    /// Limits whose buckets lack these units now, or would without `dry_run`.
+    /// The limits that were charged, or would be without `dry_run`.
     pub limits: Vec<String>,
-    /// The reason why it is charged to no limit, or not in full; absent if it is.
+    /// The reason why the key was not fully charged. Omitted on success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub problem: Option<String>,

@@ -13,7 +13,7 @@ pub struct RenewRequest {
 }
 
 impl RenewRequest {
-    /// A renewal of this reservation.
+    /// Creates a request to renew `reservation`.
     pub fn new(reservation: impl Into<String>) -> Self {
         Self { reservation: reservation.into() }
     }
@@ -25,6 +25,6 @@ impl RenewRequest {
 pub struct RenewAnswer {
     /// The reservation, unchanged.
     pub reservation: String,
-    /// Time until its first permit expires, in milliseconds.
+    /// Milliseconds until the reservation's first permit expires.
     pub ttl_ms: u64,
 }

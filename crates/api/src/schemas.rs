@@ -12,21 +12,22 @@ use crate::{LabelPatterns, MAX_LABEL_VALUE_BYTES, MAX_LABELS, Period, Share};
 const LABEL_NAME_PATTERN: &str = "^[A-Za-z0-9_.-]{1,64}$";
 const LABEL_VALUE_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
 
-/// The schema of a request's labels; derived, it could not state the rules for names and values.
+/// The schema of a request's labels. A derived schema could not express the rules for names and values.
 pub(crate) fn labels() -> Object {
     let value = string_schema(LABEL_VALUE_PATTERN)
         .schema_type(SchemaType::from_iter([Type::String, Type::Integer, Type::Boolean]))
         .max_length(Some(MAX_LABEL_VALUE_BYTES))
         .build();
     ObjectBuilder::new()
-        .description(Some("Names and values of the request's labels; values are at most 256 bytes of UTF-8. Integers and booleans stand for their text."))
+        .description(Some("Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of \
+            UTF-8. Integers and booleans are converted to strings."))
         .max_properties(Some(MAX_LABELS))
         .property_names(Some(Schema::from(string_schema(LABEL_NAME_PATTERN).build())))
         .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(value)))))
         .build()
 }
 
-/// The schema of costs; derived, it could not state the rule for names.
+/// The schema of costs. A derived schema could not express the rule for unit names.
 pub(crate) fn costs() -> Object {
     let figure = ObjectBuilder::new()
         .schema_type(Type::Integer)
@@ -34,7 +35,7 @@ pub(crate) fn costs() -> Object {
         .minimum(Some(0))
         .build();
     ObjectBuilder::new()
-        .description(Some("Figures by unit, such as `{\"tokens\": 1200, \"requests\": 1}`."))
+        .description(Some("Amounts by unit, such as `{\"tokens\": 1200, \"requests\": 1}`."))
         .max_properties(Some(MAX_UNITS + 1))
         .property_names(Some(Schema::from(string_schema(LABEL_NAME_PATTERN).build())))
         .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(figure)))))
@@ -49,7 +50,7 @@ impl PartialSchema for LabelPatterns {
     fn schema() -> RefOr<Schema> {
         let text = ObjectBuilder::new().schema_type(Type::String).build();
         OneOfBuilder::new()
-            .description(Some("One pattern or several, of which one must match; `*` stands for any text."))
+            .description(Some("A pattern, or a list of alternative patterns. `*` matches any characters."))
             .item(text.clone())
             .item(ArrayBuilder::new().items(text).min_items(Some(1)))
             .into()

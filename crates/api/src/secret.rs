@@ -1,4 +1,4 @@
-//! Texts that must not be seen.
+//! A string type that keeps secrets out of logs and responses.
 
 use std::fmt;
 
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize, Serializer};
 
 const REDACTED: &str = "(secret)";
 
-/// A text that must not be seen: `Debug`, `Display` and `Serialize` show a placeholder.
+/// A secret string. `Debug`, `Display` and `Serialize` write `(secret)` instead of the value.
 #[derive(Clone, Deserialize, Eq, PartialEq)]
 #[serde(transparent)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Keeps `text` from being shown.
+    /// Wraps `text` as a secret.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for the one who needs it: never for a log, an error or an answer.
+    /// Returns the secret value. Never put it in a log, error or response.
     pub fn expose(&self) -> &str {
         &self.0
     }

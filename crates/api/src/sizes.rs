@@ -1,13 +1,13 @@
-//! The sizes and characters that names and values may have.
+//! Validates the lengths and characters of names and values.
 //!
-//! Every request passes these checks, so they are plain byte loops that allocate only to describe
-//! an error. The schemas of the OpenAPI document state the same rules as patterns.
+//! These checks run on every request, so they are plain byte loops that allocate only on failure. The OpenAPI schemas
+//! express the same rules as patterns.
 
 use crate::FieldError;
 
-/// Most labels that a request may carry.
+/// Maximum number of labels per request.
 pub const MAX_LABELS: usize = 16;
-/// Longest value of a label, in bytes of UTF-8.
+/// Maximum length of a label value, in bytes of UTF-8.
 pub const MAX_LABEL_VALUE_BYTES: usize = 256;
 
 const MAX_PREFIX_BYTES: usize = 32;
@@ -17,27 +17,27 @@ const MAX_LABEL_NAME_BYTES: usize = 64;
 /// Checks a prefix, the namespace of a request: `[A-Za-z0-9][A-Za-z0-9_-]{0,31}`.
 ///
 /// # Errors
-/// Names the field `prefix`.
+/// Returns an error for the field `prefix`.
 pub fn validate_prefix(prefix: &str) -> Result<(), FieldError> {
     let starts_well = prefix.as_bytes().first().is_some_and(u8::is_ascii_alphanumeric);
     let is_prefix = starts_well && is_made_of(prefix, MAX_PREFIX_BYTES, b"_-");
-    check(is_prefix, "prefix", "must be 1 to 32 of A-Z a-z 0-9 _ - and start with a letter or digit")
+    check(is_prefix, "prefix", "must be 1 to 32 characters of A-Z a-z 0-9 _ - and start with a letter or digit")
 }
 
 /// Checks an endpoint: `[A-Za-z0-9._/-]{1,128}`, so never a colon.
 ///
 /// # Errors
-/// Names the field `endpoint`.
+/// Returns an error for the field `endpoint`.
 pub fn validate_endpoint(endpoint: &str) -> Result<(), FieldError> {
     let is_endpoint = is_made_of(endpoint, MAX_ENDPOINT_BYTES, b"._/-");
-    check(is_endpoint, "endpoint", "must be 1 to 128 of A-Z a-z 0-9 . _ / -")
+    check(is_endpoint, "endpoint", "must be 1 to 128 characters of A-Z a-z 0-9 . _ / -")
 }
 
 /// Checks labels: at most [`MAX_LABELS`], names `[A-Za-z0-9_.-]{1,64}`, values of at most
 /// [`MAX_LABEL_VALUE_BYTES`] without control characters.
 ///
 /// # Errors
-/// Names the field `labels`, or `labels.NAME` where one label is at fault.
+/// Returns an error for the field `labels`, or for `labels.NAME` if a value is invalid.
 pub fn validate_labels(
     labels: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>), IntoIter: ExactSizeIterator>,
 ) -> Result<(), FieldError> {
@@ -57,18 +57,18 @@ fn validate_label(name: &str, value: &str) -> Result<(), FieldError> {
     validate_label_value(value).map_err(|problem| FieldError::new(format!("labels.{name}"), problem))
 }
 
-/// Checks the name of a label that was given in the object or list `field`.
+/// Checks a label name in the object or list `field`.
 pub(crate) fn validate_label_name(field: &str, name: &str) -> Result<(), FieldError> {
     let is_label_name = is_made_of(name, MAX_LABEL_NAME_BYTES, b"_.-");
-    check(is_label_name, field, "must have label names of 1 to 64 of A-Z a-z 0-9 _ . -")
+    check(is_label_name, field, "label names must be 1 to 64 characters of A-Z a-z 0-9 _ . -")
 }
 
 /// Checks the name of a unit that was given in `field`.
 pub(crate) fn validate_unit(field: &str, unit: &str) -> Result<(), FieldError> {
-    check(is_made_of(unit, MAX_LABEL_NAME_BYTES, b"_.-"), field, "must have units of 1 to 64 of A-Z a-z 0-9 _ . -")
+    check(is_made_of(unit, MAX_LABEL_NAME_BYTES, b"_.-"), field, "unit names must be 1 to 64 characters of A-Z a-z 0-9 _ . -")
 }
 
-/// Checks the value of a label, or a pattern for one; the error says what is wrong.
+/// Checks a label value or pattern.
 pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
     if value.len() > MAX_LABEL_VALUE_BYTES {
         return Err("must be at most 256 bytes long");
@@ -79,10 +79,10 @@ pub(crate) fn validate_label_value(value: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Checks a pattern for endpoints: one that no endpoint can match would make a limit that never holds.
+/// Checks an endpoint pattern. A pattern that cannot match any endpoint would silently disable its limit.
 pub(crate) fn validate_endpoint_pattern(pattern: &str) -> Result<(), &'static str> {
     let is_pattern = is_made_of(pattern, MAX_ENDPOINT_BYTES, b"._/-*");
-    if is_pattern { Ok(()) } else { Err("must be 1 to 128 of A-Z a-z 0-9 . _ / - and *, for no endpoint has others") }
+    if is_pattern { Ok(()) } else { Err("must be 1 to 128 characters of A-Z a-z 0-9 . _ / - and *") }
 }
 
 fn is_made_of(text: &str, max_bytes: usize, punctuation: &[u8]) -> bool {

@@ -1,18 +1,18 @@
-//! Slices: units that a client is granted ahead, to decide requests by itself for a moment.
+//! Wire types for slices: units that a client receives in advance and spends locally.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::{Period, PeriodUnit};
 
-/// Slices of a limit for the Tollgate clients. All units of a slice are counted before it is granted, so that no limit is exceeded whatever happens to
-/// the client; what a client that dies has not used is lost until it refills.
+/// The slice settings of a limit. A slice is charged in full before it is granted, so the limit holds even if the
+/// client fails. If a client crashes, its unused units are lost until the bucket refills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default, expecting = "slices: an object with `max_share` and `ttl`")]
 pub struct SlicesDocument {
-    /// Largest share of what a bucket has left that one slice takes.
+    /// Maximum fraction of a bucket's remaining units in one slice, 0.001 to 1. Default: `0.1`.
     pub max_share: Share,
-    /// Time in which a client may use a slice: 10 ms to 5 s.
+    /// Maximum lifetime of a slice, `10ms` to `5s`. Default: `200ms`.
     pub ttl: Period,
 }
 
@@ -22,14 +22,14 @@ impl Default for SlicesDocument {
     }
 }
 
-/// A share: a number from 0.001 to 1, in steps of a thousandth.
+/// A fraction from 0.001 to 1, in steps of 0.001.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     permille: u32,
 }
 
 impl Share {
-    /// The share of so many thousandths, at least 1 and at most 1,000.
+    /// Creates a share from thousandths, clamped to between 1 and 1,000.
     pub fn of_permille(permille: u32) -> Self {
         Self { permille: permille.clamp(1, 1_000) }
     }
@@ -57,15 +57,15 @@ impl<'de> Deserialize<'de> for Share {
     }
 }
 
-/// A slice that was granted: the client decides up to `requests` requests like the one that was answered by itself.
+/// A granted slice, which lets the client allow further identical requests locally.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "a slice")]
 pub struct SliceAnswer {
-    /// Number of requests.
+    /// Number of requests that the client may allow locally.
     pub requests: u64,
-    /// Time in which they may pass, in milliseconds, counted from when the client sent its request.
+    /// Lifetime of the slice in milliseconds, measured from when the client sent its request.
     pub ttl_ms: u64,
-    /// Reservation of their units, for `POST /v1/settle`: with the units that were used, as soon as the slice is over.
+    /// The slice's reservation. As soon as the slice ends, pass it to `POST /v1/settle` with the units used.
     pub reservation: String,
 }

@@ -1,50 +1,50 @@
-//! Recent measurements of a node.
+//! Wire types for a node's rolling statistics.
 
 use serde::{Deserialize, Serialize};
 
 use crate::SizeReason;
 
-/// The answer to `GET /v1/stats`: rolling statistics of the node that is asked, or of one endpoint on it.
+/// The response to `GET /v1/stats`: rolling statistics for the responding node, or for one endpoint on it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of a node")]
 pub struct StatsAnswer {
-    /// The endpoint that was asked for; `null` for all requests of the node.
+    /// The requested endpoint, or `null` if the statistics cover the whole node.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub endpoint: Option<String>,
-    /// The number of the node.
+    /// ID of the node.
     pub node: u64,
     /// Statistics by window.
     pub windows: StatsWindows,
-    /// Requests that wait on the node.
+    /// State of the node's fullest request queue.
     pub queue: QueueStats,
     /// The node's circuit breaker.
     pub breaker: BreakerStats,
     /// Mode of the cluster.
     pub mode: NodeMode,
-    /// Batches for the endpoint, and the calls with them, since the node that decides for it began to; absent for all requests, and where
-    /// there were none.
+    /// Batching statistics for the endpoint, since its current node began managing it. Omitted if no endpoint was
+    /// requested or it had no batches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub lane: Option<LaneStats>,
-    /// The limits that denied most on the node within the last minute, the one that denied most first; at most 100.
+    /// Up to 100 limits with the most denials on this node in the last minute, in descending order.
     pub limits: Vec<LimitDenials>,
-    /// The keys that were denied most on the node within the last minute, the one that was denied most first; at most 64.
+    /// Up to 64 keys with the most denials on this node in the last minute, in descending order.
     pub denied_keys: Vec<KeyDenials>,
 }
 
-/// Rolling windows, each up to now.
+/// Statistics for rolling windows that end at the current time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the windows of statistics")]
 pub struct StatsWindows {
-    /// The last minute, to the second.
+    /// The last minute, at a resolution of one second.
     #[serde(rename = "1m")]
     pub one_minute: WindowStats,
-    /// The last quarter of an hour, to ten seconds.
+    /// The last 15 minutes, at a resolution of ten seconds.
     #[serde(rename = "15m")]
     pub fifteen_minutes: WindowStats,
-    /// The last day, to five minutes.
+    /// The last 24 hours, at a resolution of five minutes.
     #[serde(rename = "24h")]
     pub one_day: WindowStats,
 }
@@ -54,92 +54,92 @@ pub struct StatsWindows {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of a window")]
 pub struct WindowStats {
-    /// Part of the window that the node knows of, in seconds: less than all of it when the node has just started.
+    /// Seconds of data in the window. This is less than the full window if the node started recently.
     pub seconds: u64,
-    /// Requests that were decided, or failed.
+    /// Total number of requests: allowed, denied and failed.
     pub requests: u64,
-    /// Requests that may pass.
+    /// Number of allowed requests.
     pub allowed: u64,
-    /// Requests that may not.
+    /// Number of denied requests.
     pub denied: u64,
-    /// Requests that the node could not decide.
+    /// Number of requests that the node could not decide.
     pub failed: u64,
-    /// Of the decided ones, those that were decided without their shard.
+    /// Number of allowed or denied requests that were decided without a quorum.
     pub degraded: u64,
-    /// Requests for each second of `seconds`.
+    /// Average request rate: `requests` divided by `seconds`.
     pub requests_per_second: f64,
-    /// Failed requests by all requests, 0 to 1; 0 without requests.
+    /// Fraction of requests that failed, 0 to 1. It is 0 if there were no requests.
     pub error_rate: f64,
-    /// Latencies of decisions.
+    /// Decision latency percentiles, in milliseconds.
     pub latency_ms: LatencyStats,
-    /// Batches by how much of them was done; `null` for an endpoint, because they are counted of the node.
+    /// Batch counts by outcome. They are tracked per node, so this is `null` for an endpoint.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub batches: Option<BatchStats>,
 }
 
-/// Latencies of decisions, in milliseconds; each `null` when there were none. From classes, and so exact only at their bounds; what took
-/// longer than a second counts as a second.
+/// Decision latency percentiles, each `null` if there were no decisions. They are estimated from a histogram, so they
+/// are exact only at its boundaries. Latencies above one second count as one second.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "quantiles of latencies")]
 pub struct LatencyStats {
-    /// Half of all took at most so long.
+    /// Median latency, in milliseconds.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub p50: Option<f64>,
-    /// 95 of 100 took at most so long.
+    /// 95th percentile latency, in milliseconds.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub p95: Option<f64>,
-    /// 99 of 100 took at most so long.
+    /// 99th percentile latency, in milliseconds.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub p99: Option<f64>,
 }
 
-/// Batches by how much of them was done.
+/// Batch counts by outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of batches")]
 pub struct BatchStats {
-    /// All of it.
+    /// Number of batches in which all items were granted.
     pub successful: u64,
-    /// Some of it.
+    /// Number of batches in which only some items were granted.
     pub partial: u64,
-    /// Nothing of it.
+    /// Number of batches in which no item was granted.
     pub failed: u64,
 }
 
-/// Batches for an endpoint, and the calls with them.
+/// Batch and upstream call statistics for one endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of batches for an endpoint")]
 pub struct LaneStats {
-    /// Advised number of items of one call.
+    /// Recommended number of items per upstream call.
     pub batch_size: u64,
-    /// Why so many.
+    /// The reason for the recommended batch size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub batch_size_reason: Option<SizeReason>,
-    /// Advised number of calls at once, of all callers together.
+    /// Recommended number of concurrent upstream calls, across all callers.
     pub concurrency: u64,
-    /// Batches by how much of them was granted.
+    /// Numbers of batches that were granted fully, partly or not at all.
     pub batches: BatchStats,
-    /// Calls that were reported.
+    /// Number of reported upstream calls.
     pub calls: u64,
-    /// Those of them that failed.
+    /// Number of reported upstream calls that failed.
     pub failed_calls: u64,
-    /// Batches of which calls were not reported within ten minutes.
+    /// Number of batches with calls that were not reported within ten minutes.
     pub unreported: u64,
 }
 
-/// Length of the fullest queue.
+/// The state of the fullest request queue.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the state of a queue")]
 pub struct QueueStats {
-    /// Requests that wait.
+    /// Number of queued requests.
     pub length: u64,
-    /// Requests that may wait.
+    /// Maximum number of queued requests.
     pub limit: u64,
-    /// Fill level, 0 to 1.
+    /// Fraction of the queue's capacity in use, 0 to 1.
     pub utilization: f64,
 }
 
@@ -150,7 +150,7 @@ pub struct QueueStats {
 pub struct BreakerStats {
     /// State of the circuit breaker.
     pub state: BreakerState,
-    /// Number of times that it has opened since the node started.
+    /// Number of times that the breaker has opened since the node started.
     pub trips: u64,
 }
 
@@ -159,47 +159,47 @@ pub struct BreakerStats {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BreakerState {
-    /// Calls go through.
+    /// Calls are allowed.
     Closed,
-    /// A few calls are let through to see whether they succeed.
+    /// A few probe calls are allowed, to test whether the upstream has recovered.
     HalfOpen,
-    /// No call goes through.
+    /// Calls are rejected.
     Open,
 }
 
-/// Mode of a node.
+/// The operating mode, which reduces traffic while upstream calls are failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeMode {
-    /// As configured.
+    /// Limits apply as configured.
     Normal,
-    /// With less than is configured.
+    /// Adaptive limits and batch sizes are lowered, and the lowest priority is rejected.
     Reduced,
-    /// With as little as there must be.
+    /// Adaptive limits and batch sizes are lowered further, and priorities 3 to 5 are rejected.
     Emergency,
 }
 
-/// Number of denials of a limit.
+/// The denial count of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the denials of a limit")]
 pub struct LimitDenials {
     /// Name of the limit.
     pub name: String,
-    /// Number of its denials, at least.
+    /// A lower bound on the number of denials.
     pub denials: u64,
 }
 
-/// Number of denials of a key.
+/// The denial count of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the denials of a key")]
 pub struct KeyDenials {
-    /// Name of the limit that denied it.
+    /// Name of the limit that denied the requests.
     pub limit: String,
-    /// The values of the labels that the limit counts by, `-` where a request lacks one; cut after 256 bytes.
+    /// The values of the limit's `by` labels, with `-` for a missing label. Truncated to 256 bytes.
     pub key: String,
-    /// Number of its denials, at least: an estimate when very many keys are denied.
+    /// A lower bound on the number of denials. It is an estimate when many different keys are denied.
     pub denials: u64,
 }

@@ -1,4 +1,4 @@
-//! Tokens by which clients are known.
+//! Wire types for API tokens, which authenticate clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,29 +7,29 @@ use serde::{Deserialize, Serialize};
 use crate::sizes::{validate_labels, validate_prefix};
 use crate::{DEFAULT_PREFIX, FieldError, integer};
 
-/// Longest name of a token, in bytes.
+/// Maximum length of a token's name, in bytes.
 const MAX_NAME_BYTES: usize = 128;
 
-/// The most prefixes that a token is bound to.
+/// Maximum number of prefixes that a token can be bound to.
 const MAX_PREFIXES: usize = 64;
 
-/// Stands for all prefixes.
+/// The wildcard that allows every prefix.
 const ANY_PREFIX: &str = "*";
 
-/// A part of the API that a token opens.
+/// A set of API operations that a token authorizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum TokenScope {
-    /// Asking for units, settling them, and reporting calls.
+    /// Acquire and settle units, and report upstream calls.
     Acquire,
-    /// Reading limits, buckets, statistics, metrics and alerts.
+    /// Read limits, buckets, statistics, metrics and alerts.
     Read,
-    /// Everything, changes among it.
+    /// Perform all operations, including configuration changes.
     Admin,
-    /// Queues of jobs.
+    /// Use batch job queues.
     Jobs,
-    /// Calls to AI providers.
+    /// Call LLM providers.
     Llm,
 }
 
@@ -38,20 +38,21 @@ pub enum TokenScope {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TokenRequest {
-    /// Names its purpose or its owner, for people: 1 to 128 bytes.
+    /// A human-readable name for the token's purpose or owner, 1 to 128 bytes.
     #[cfg_attr(feature = "openapi", schema(example = "ci", min_length = 1, max_length = 128))]
     pub name: String,
-    /// Parts of the API that it opens, one at least.
+    /// The scopes to grant. At least one is required.
     #[cfg_attr(feature = "openapi", schema(min_items = 1))]
     pub scopes: BTreeSet<TokenScope>,
-    /// Prefixes of the requests that it may make; `*` for any. Default: `app` for a token with labels, otherwise any.
+    /// Up to 64 prefixes that the token may use, or `*` for any. Defaults to `app` for a token with labels, and to any
+    /// prefix otherwise.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(feature = "openapi", schema(max_items = 64))]
     pub prefixes: BTreeSet<String>,
-    /// Labels that its requests have, whatever they say themselves.
+    /// Labels to apply to every request made with the token. They override the request's own values.
     #[serde(default, deserialize_with = "crate::labels::owned", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Lifetime in milliseconds, 1 at least; without it, the token is good until it is revoked.
+    /// Lifetime in milliseconds, at least 1. If omitted, the token is valid until revoked.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1))]
     pub ttl_ms: Option<u64>,
@@ -68,32 +69,32 @@ impl TokenRequest {
         self.prefixes.iter().filter(|prefix| *prefix != ANY_PREFIX).cloned().collect()
     }
 
-    /// Checks sizes and characters, and that a token for changes is not bound.
+    /// Validates sizes and characters, and checks that an `admin` token is not bound to prefixes or labels.
     ///
     /// # Errors
-    /// The first field that is not allowed.
+    /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), FieldError> {
         if !(1..=MAX_NAME_BYTES).contains(&self.name.len()) || self.name.chars().any(char::is_control) {
             return Err(FieldError::new(
                 "name",
-                format!("must have 1 to {MAX_NAME_BYTES} bytes, none of them a control character"),
+                format!("must be 1 to {MAX_NAME_BYTES} bytes without control characters"),
             ));
         }
         if self.scopes.is_empty() {
-            return Err(FieldError::new("scopes", "must name what the token opens, such as `acquire`"));
+            return Err(FieldError::new("scopes", "must contain at least one scope, such as `acquire`"));
         }
         if self.prefixes.len() > MAX_PREFIXES {
-            return Err(FieldError::new("prefixes", format!("must be at most {MAX_PREFIXES}")));
+            return Err(FieldError::new("prefixes", format!("must have at most {MAX_PREFIXES} entries")));
         }
         if self.prefixes.len() > 1 && self.prefixes.contains(ANY_PREFIX) {
-            return Err(FieldError::new("prefixes", "must not list other prefixes beside `*`"));
+            return Err(FieldError::new("prefixes", "cannot combine `*` with other prefixes"));
         }
         let prefixes = self.bound_prefixes();
         prefixes.iter().try_for_each(|prefix| validate_prefix(prefix))?;
         validate_labels(&self.labels)?;
         let is_bound = !prefixes.is_empty() || !self.labels.is_empty();
         if is_bound && self.scopes.contains(&TokenScope::Admin) {
-            return Err(FieldError::new("scopes", "holds `admin`, and changes concern all prefixes and labels"));
+            return Err(FieldError::new("scopes", "an `admin` token cannot be bound to prefixes or labels"));
         }
         match self.ttl_ms {
             Some(0) => Err(FieldError::new("ttl_ms", "must be at least 1")),
@@ -102,37 +103,37 @@ impl TokenRequest {
     }
 }
 
-/// A token, without its secret.
+/// An API token. The secret is included only when the token is issued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenAnswer {
-    /// The part of the token that is no secret; `DELETE /v1/tokens/{id}` takes it.
+    /// The token's public ID, as used in `DELETE /v1/tokens/{id}`.
     pub id: String,
-    /// Its name.
+    /// Name of the token.
     pub name: String,
-    /// Parts of the API that it opens.
+    /// The scopes granted to the token.
     pub scopes: BTreeSet<TokenScope>,
-    /// Prefixes of the requests that it may make; none for all.
+    /// The prefixes that the token may use. Empty if it may use any.
     pub prefixes: BTreeSet<String>,
-    /// Labels that its requests have.
+    /// Labels applied to every request made with the token.
     pub labels: BTreeMap<String, String>,
-    /// Unix milliseconds.
+    /// Creation time, in Unix milliseconds.
     pub created_ms: i64,
-    /// End of the token, in Unix milliseconds; `null` for never.
+    /// Expiry time in Unix milliseconds, or `null` if the token never expires.
     pub expires_ms: Option<i64>,
-    /// Latest use, in Unix milliseconds, to the hour; `null` for never.
+    /// Time of last use in Unix milliseconds, accurate to one hour, or `null` if the token was never used.
     pub last_used_ms: Option<i64>,
-    /// The token itself, once: where it has just been made.
+    /// The secret token. It is returned only once, when the token is issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub token: Option<String>,
 }
 
-/// Answer to `GET /v1/tokens`.
+/// The response to `GET /v1/tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenList {
-    /// All tokens, in the order of their ids; expired ones, too.
+    /// All tokens, including expired ones, ordered by ID.
     pub tokens: Vec<TokenAnswer>,
 }
 

@@ -1,7 +1,7 @@
-//! Maps whose keys may not repeat.
+//! Deserializes maps, rejecting duplicate keys.
 //!
-//! A derived map keeps the last of two equal keys, so `{"user":"1","user":"2"}` would silently mean
-//! whichever came last, and two parsers in a row could see two different requests.
+//! By default, the last duplicate silently wins. Another parser, such as a proxy's, could then interpret
+//! `{"user":"1","user":"2"}` differently.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

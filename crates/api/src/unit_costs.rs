@@ -1,4 +1,4 @@
-//! Costs in units that limits count.
+//! The costs of a request, by unit.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,34 +10,34 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::integer::Whole;
 use crate::{FieldError, sizes};
 
-/// The unit of a cost that names none.
+/// The default unit.
 const REQUESTS: &str = "requests";
 
-/// Most units that a request may have costs in.
+/// Maximum number of units in a request's costs, excluding `requests`.
 pub(crate) const MAX_UNITS: usize = 16;
 
-/// Costs by unit, such as `{"tokens": 1200, "requests": 1}`. On the wire, an object.
+/// Costs by unit, such as `{"tokens": 1200, "requests": 1}`. Serialized as an object.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct UnitCosts<'a> {
     /// The cost in requests, if it is given.
     pub requests: Option<u64>,
-    /// All others, in the order of the units' names, none of them twice.
+    /// Costs in other units, sorted by unit name and without duplicates.
     others: Vec<(Cow<'a, str>, u64)>,
 }
 
 impl<'a> UnitCosts<'a> {
-    /// Costs in units other than requests, in the order of their names.
+    /// Returns the costs in units other than requests, sorted by unit name.
     pub fn others(&self) -> &[(Cow<'a, str>, u64)] {
         &self.others
     }
 
-    /// The same costs, which borrow nothing.
+    /// Converts the costs into ones that own their unit names.
     pub(crate) fn into_owned(self) -> UnitCosts<'static> {
         let others = self.others.into_iter().map(|(unit, cost)| (Cow::Owned(unit.into_owned()), cost));
         UnitCosts { requests: self.requests, others: others.collect() }
     }
 
-    /// The costs of so many requests of these.
+    /// Returns the costs multiplied by `requests`, saturating on overflow.
     #[must_use]
     pub fn times(&self, requests: u64) -> UnitCosts<'static> {
         let times = |cost: u64| cost.saturating_mul(requests);
@@ -45,12 +45,12 @@ impl<'a> UnitCosts<'a> {
         UnitCosts { requests: self.requests.map(times), others: others.collect() }
     }
 
-    /// True if no unit is named.
+    /// Returns whether no cost is set.
     pub fn is_empty(&self) -> bool {
         self.requests.is_none() && self.others.is_empty()
     }
 
-    /// Checks the number of the units and their names; `field` is where they stand.
+    /// Validates the number of units and their names. Errors refer to `field`.
     pub(crate) fn validate(&self, field: &str) -> Result<(), FieldError> {
         if self.others.len() > MAX_UNITS {
             return Err(FieldError::new(field, format!("must have at most {MAX_UNITS} units")));
@@ -58,12 +58,12 @@ impl<'a> UnitCosts<'a> {
         self.others.iter().try_for_each(|(unit, _)| sizes::validate_unit(field, unit))
     }
 
-    /// Checks that the figure for requests, where it is given here and alone in the field `alone`, is one.
+    /// Checks that `requests` equals `figure`, the value of the shorthand field `alone`, if both are set.
     pub(crate) fn validate_beside(&self, alone: &str, figure: Option<u64>) -> Result<(), FieldError> {
         if self.requests.is_none() || figure.is_none() || self.requests == figure {
             return Ok(());
         }
-        Err(FieldError::new(alone, "differs from the figure for `requests`, which means the same: keep one of them"))
+        Err(FieldError::new(alone, "conflicts with the amount for the unit `requests`: set only one of them"))
     }
 }
 
@@ -74,7 +74,7 @@ impl From<BTreeMap<String, u64>> for UnitCosts<'_> {
     }
 }
 
-/// Of a unit that is named twice, the first cost counts.
+/// If a unit occurs more than once, its first cost is used.
 impl<'a> FromIterator<(Cow<'a, str>, u64)> for UnitCosts<'a> {
     fn from_iter<I: IntoIterator<Item = (Cow<'a, str>, u64)>>(costs: I) -> Self {
         let mut others = Vec::from_iter(costs);
@@ -103,7 +103,7 @@ pub(crate) fn owned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<UnitCo
     UnitCosts::deserialize(deserializer).map(UnitCosts::into_owned)
 }
 
-/// A name in the body.
+/// A unit name that borrows from the body if possible.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
@@ -114,7 +114,7 @@ impl<'de> Visitor<'de> for UnitCostsVisitor {
     type Value = UnitCosts<'de>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object of units and figures, such as {\"tokens\": 1200}")
+        formatter.write_str("an object of units and amounts, such as {\"tokens\": 1200}")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<UnitCosts<'de>, A::Error> {

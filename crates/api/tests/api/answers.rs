@@ -1,4 +1,4 @@
-//! Answers of a node to the letter, and read by a client.
+//! Tests the exact JSON of responses, and that clients can parse it.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -94,7 +94,7 @@ fn a_denied_answer_is_a_problem_that_names_who_denied() {
     check(
         &QuotaExceeded::from(denied),
         json!({"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Quota exceeded",
-            "status":429,"detail":"The request was denied by pro; ask again in 700 ms.","violated-policies":["pro"],
+            "status":429,"detail":"The request was denied by pro; retry in 700 ms.","violated-policies":["pro"],
             "allowed":false,"remaining":99,"retry_after_ms":700,"reset_after_ms":600,"degraded":false,
             "limits":limits}),
     );
@@ -124,7 +124,7 @@ fn each_of_many_results_has_the_status_it_would_have_alone() {
                 "limits":[{"name":"pro","allowed":false,"limit":100,"remaining":99,"retry_after_ms":700,
                     "reset_after_ms":600,"shard":7}],
                 "type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Quota exceeded",
-                "detail":"The request was denied by pro; ask again in 700 ms.","violated-policies":["pro"]},
+                "detail":"The request was denied by pro; retry in 700 ms.","violated-policies":["pro"]},
             {"type":"about:blank","title":"Unprocessable Content","status":422,
                 "detail":"the cost is above the burst"}]}),
     );

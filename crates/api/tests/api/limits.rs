@@ -1,4 +1,4 @@
-//! Limits as people write them, in YAML and in JSON.
+//! Tests parsing and validation of limit definitions in YAML and JSON.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -77,12 +77,12 @@ fn a_mistake_is_found_on_its_line() {
         ("per: soon", "expected a duration such as `1s`, `500ms` or `1d`"),
         ("per: 1.5", "expected a duration such as `1s`"),
         ("per: -1", "expected a duration such as `1s`"),
-        ("per: 99999999999999999999s", "the number of the duration is too large"),
+        ("per: 99999999999999999999s", "the duration is too large"),
         ("per:", "expected a duration such as `1s`"),
-        ("match: {user: 42}", "expected a text such as"),
-        ("match: {user: true}", "expected a text such as"),
-        ("match: {user: []}", "at least one text"),
-        ("match: {user: {}}", "expected a text such as"),
+        ("match: {user: 42}", "expected a string such as"),
+        ("match: {user: true}", "expected a string such as"),
+        ("match: {user: []}", "at least one pattern"),
+        ("match: {user: {}}", "expected a string such as"),
         ("match: [user]", ""),
         ("match: {a: b, a: c}", "duplicate"),
         ("by: user", ""),

@@ -1,4 +1,4 @@
-//! Requests that a node reads, and above all those that it refuses, with the field that it names.
+//! Tests request parsing and validation, including the field that each error identifies.
 
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -139,11 +139,11 @@ fn costs_are_figures_by_unit() {
         (1, r#"{"tokens":null}"#, "costs.tokens", "a whole number"),
         (1, r#"{"tokens":1,"tokens":1}"#, "costs", "duplicate unit `tokens`"),
         (1, r#"{"requests":1,"requests":1}"#, "costs", "duplicate unit `requests`"),
-        (1, r#"{"to kens":1}"#, "costs", "units of 1 to 64"),
+        (1, r#"{"to kens":1}"#, "costs", "unit names must be 1 to 64"),
         (1, r#"["tokens"]"#, "costs", "expected an object"),
         (1, "null", "costs", "expected an object"),
         (1, &format!("{{{}}}", units.join(",")), "costs", "at most 16"),
-        (3, r#"{"requests":2}"#, "cost", "keep one of them"),
+        (3, r#"{"requests":2}"#, "cost", "set only one of them"),
     ] {
         let json = format!(r#"{{"endpoint":"u","cost":{cost},"costs":{costs}}}"#);
         refuses::<AcquireRequest<'_>>(&json, Some(field), detail);
@@ -195,12 +195,12 @@ fn a_silence_says_of_what_until_when_and_who_wants_it() {
     for (rest, field, detail) in [
         (r#""until_ms":1"#, "author", "missing field `author`"),
         (r#""author":"e""#, "until_ms", "is missing"),
-        (r#""author":"e","until_ms":1,"duration_ms":1"#, "duration_ms", "give one of them"),
+        (r#""author":"e","until_ms":1,"duration_ms":1"#, "duration_ms", "cannot be combined"),
         (r#""author":"e","duration_ms":0"#, "duration_ms", "at least 1"),
         (r#""author":"e","duration_ms":1.5"#, "duration_ms", "whole number"),
         (r#""author":"e","duration_ms":null"#, "duration_ms", "whole number"),
         (r#""author":"e","until_ms":-1"#, "until_ms", "whole number"),
-        (r#""author":" ","until_ms":1"#, "author", "must say who wants it"),
+        (r#""author":" ","until_ms":1"#, "author", "must not be empty"),
         (r#""author":"e","until_ms":1,"comment":null"#, "comment", "expected a string"),
         (&format!(r#""author":"e","until_ms":1,"comment":"{long}""#), "comment", "at most 1024 bytes"),
         (r#""author":"e\u001b[2J","until_ms":1"#, "author", "control characters"),
@@ -210,11 +210,11 @@ fn a_silence_says_of_what_until_when_and_who_wants_it() {
         refuses::<SilenceRequest>(&format!(r#"{{"matchers":{{"rule":"a"}},{rest}}}"#), Some(field), detail);
     }
     for (matchers, field, detail) in [
-        ("{}", "matchers", "1 to 16 labels, and has 0"),
+        ("{}", "matchers", "1 to 16 labels, but has 0"),
         (r#"{"":"a"}"#, "matchers.", "1 to 64 bytes"),
         (r#"{"rule":"a\u0007"}"#, "matchers.rule", "control characters"),
         (r#"{"\u0007":"a"}"#, "matchers", "control characters"),
-        (r#"{"rule":[]}"#, "matchers.rule", "at least one text"),
+        (r#"{"rule":[]}"#, "matchers.rule", "at least one pattern"),
         (r#"{"rule":1}"#, "matchers.rule", "expected a text"),
         (r#"{"rule":"a","rule":"b"}"#, "matchers.rule", "duplicate label `rule`"),
         (&format!(r#"{{"rule":"{long}"}}"#), "matchers.rule", "at most 256 bytes"),

@@ -1,4 +1,4 @@
-//! The OpenAPI schemas say what the parsers do.
+//! Tests that the OpenAPI schemas agree with the parsers.
 
 use serde_json::{Value, json};
 use tollgate_api::{
