@@ -1,8 +1,7 @@
-//! From a limit as people write it to a limit that decides, and back.
+//! Validates limit documents and converts them to and from the limiter's types.
 //!
-//! A document says only what was written; which keys go together, and what an absent one means, is decided here and
-//! nowhere else. So a limit means the same in the configuration file and in `PUT /v1/limits/{name}`, and what a `GET`
-//! shows can be `PUT` back.
+//! This crate alone applies defaults and checks field combinations. A limit therefore means the same in the
+//! configuration file and in `PUT /v1/limits/{name}`, and the output of a `GET` is valid input for a `PUT`.
 #![warn(missing_docs)]
 
 mod to_document;
@@ -15,45 +14,45 @@ use tollgate_limiter::{
 
 pub use to_document::document_from_limit;
 
-/// Default of the largest number of different inline limits.
+/// Default maximum number of distinct inline limits.
 pub const DEFAULT_INLINE_LIMITS: u32 = 10_000;
 
 const SECOND_NS: i64 = 1_000_000_000;
 const MINUTE_NS: i64 = 60 * SECOND_NS;
 const DAY_NS: i64 = 86_400 * SECOND_NS;
 
-/// Lifetime of a permit that nobody releases: the usual timeout of a request.
+/// Default lifetime of an unreleased permit. It matches a typical request timeout.
 const DEFAULT_PERMIT_TTL_NS: i64 = MINUTE_NS;
-/// A reservation that ends sooner could not be settled over a network with retries.
+/// Minimum lifetime of a reservation. A shorter one would leave no time to retry a settlement.
 const MIN_RESERVATION_TTL_NS: i64 = SECOND_NS;
-/// Range of the time in which a client may use a slice.
+/// Minimum and maximum lifetime of a slice.
 const MIN_SLICE_NS: i64 = 10_000_000;
 const MAX_SLICE_NS: i64 = 5 * SECOND_NS;
-/// Longest lifetime: what is still out after a week has been forgotten by its owner.
+/// Maximum lifetime of a reservation or permit. One that is still open after a week has been abandoned.
 const MAX_TTL_NS: i64 = 7 * DAY_NS;
 
-/// Coordinated Universal Time as a document writes it.
+/// The `calendar` value for Coordinated Universal Time.
 const UTC: &str = "utc";
-/// So much of an unknown time zone's name is shown.
+/// Maximum number of characters of an unknown time zone to quote in an error.
 const MAX_SHOWN_ZONE: usize = 64;
 
-/// The label that says of which tier a request is.
+/// The label that selects a request's tier.
 const TIER_LABEL: &str = "tier";
-/// The label that a tier counts by.
+/// The label that a tier's buckets are keyed by.
 const USER_LABEL: &str = "user";
 
-/// The limit that `document` asks for.
+/// Validates `document` and converts it to a limit.
 ///
 /// # Errors
-/// The first key that is missing, out of range, or does not go with the others; the error says what to write instead.
+/// Returns the first field that is missing, out of range, or in conflict with another. The error suggests a fix.
 pub fn limit_from_document(document: &LimitDocument) -> Result<Limit, FieldError> {
     named_limit(LimitName::new(document.name.as_str()).map_err(field_error)?, document)
 }
 
-/// The inline limit that `document` asks for.
+/// Validates `document` and converts it to an inline limit.
 ///
 /// # Errors
-/// As [`limit_from_document`].
+/// See [`limit_from_document`].
 pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, FieldError> {
     let name = match document.name.as_str() {
         "" => LimitName::inline(),
@@ -75,7 +74,7 @@ fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<
 }
 
 fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, FieldError> {
-    // Ranges are checked before any figure is converted, so the conversions below cannot overflow.
+    // Ranges are checked before any value is converted, so the conversions below cannot overflow.
     document.validate()?;
     let algorithm = algorithm_of(document)?;
     Ok(Limit {
@@ -99,10 +98,10 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
     })
 }
 
-/// The limit of a tier: a token bucket for each `user` among the requests whose label `tier` is `name`.
+/// Converts a tier to a limit with a token bucket per `user`, which matches requests whose `tier` label is `name`.
 ///
 /// # Errors
-/// A name that no limit can have (field `name`), and figures that are out of range.
+/// Fails if `name` is not a valid limit name, or if the rate or burst is out of range.
 pub fn limit_from_tier(name: &str, tier: &TierDocument) -> Result<Limit, FieldError> {
     limit_from_document(&LimitDocument {
         name: name.to_owned(),
@@ -114,7 +113,7 @@ pub fn limit_from_tier(name: &str, tier: &TierDocument) -> Result<Limit, FieldEr
     })
 }
 
-/// True for a limit that older limiters decide by, too. It must be one that they can have.
+/// Returns whether the limit is `shared_strict`, after checking that legacy rate limiters can enforce it too.
 fn is_shared(document: &LimitDocument, algorithm: Algorithm) -> Result<bool, FieldError> {
     const FIELD: &str = "shared_strict";
     if !document.shared_strict {
@@ -126,9 +125,9 @@ fn is_shared(document: &LimitDocument, algorithm: Algorithm) -> Result<bool, Fie
     let is_window = matches!(algorithm, Algorithm::SlidingWindow(quota) if quota.window_ns() == MINUTE_NS);
     let problem = match (is_window, names_one && document.by.is_empty() && document.unit.is_none()) {
         (true, true) if !document.shadow && !document.adaptive => return Ok(true),
-        (true, true) => "goes with neither `shadow` nor `adaptive`",
-        (false, _) => "needs `algorithm: sliding_window` and `requests_per_minute`, as older limiters count",
-        (_, false) => "needs `match` with one endpoint in full and nothing else, and neither `by` nor `unit`",
+        (true, true) => "cannot be combined with `shadow` or `adaptive`",
+        (false, _) => "needs `algorithm: sliding_window` and `requests_per_minute` to match legacy limiters",
+        (_, false) => "needs `match` with only one exact endpoint, and cannot be combined with `by` or `unit`",
     };
     Err(FieldError::new(FIELD, problem))
 }
@@ -153,7 +152,7 @@ fn algorithm_of(document: &LimitDocument) -> Result<Algorithm, FieldError> {
     }
 }
 
-/// A rate, and the key that gave its units.
+/// A rate and the name of the field that set it.
 struct Rate {
     units: u64,
     per: Period,
@@ -161,7 +160,7 @@ struct Rate {
 }
 
 impl Rate {
-    /// The limiter speaks of `rate` where `requests_per_minute` may have been written.
+    /// Converts a limiter error. The limiter always reports `rate`, even if the document used `requests_per_minute`.
     fn error(&self, error: LimitError) -> FieldError {
         let field = if error.field == "rate" { self.key } else { error.field };
         FieldError::new(field, error.problem)
@@ -174,15 +173,15 @@ fn rate_of(document: &LimitDocument) -> Result<Rate, FieldError> {
             return Ok(Rate { units, per: Period::new(1, PeriodUnit::Minute), key: "requests_per_minute" });
         }
         (None, Some(units), Some(per)) => return Ok(Rate { units, per, key: "rate" }),
-        // A ban is one in whatever time.
+        // A ban needs no period.
         (None, Some(0), None) => return Ok(Rate { units: 0, per: Period::new(1, PeriodUnit::Minute), key: "rate" }),
-        (Some(_), Some(_), _) => ("rate", "is given beside `requests_per_minute`: keep one of them"),
+        (Some(_), Some(_), _) => ("rate", "cannot be combined with `requests_per_minute`"),
         (Some(_), None, Some(_)) => {
-            ("per", "is given beside `requests_per_minute`: leave it out, or write `rate` instead of the other")
+            ("per", "cannot be combined with `requests_per_minute`: remove `per`, or use it with `rate`")
         }
-        (None, Some(_), None) => ("per", "is missing: say what time `rate` is for, such as `per: 1s`"),
-        (None, None, Some(_)) => ("rate", "is missing: say how many units `per` is for, such as `rate: 5`"),
-        (None, None, None) => ("rate", "is missing: give `requests_per_minute`, or `rate` and `per`"),
+        (None, Some(_), None) => ("per", "is missing: set the period of `rate`, such as `per: 1s`"),
+        (None, None, Some(_)) => ("rate", "is missing: set the number of units per period, such as `rate: 5`"),
+        (None, None, None) => ("rate", "is missing: set `requests_per_minute`, or `rate` and `per`"),
     };
 
     Err(FieldError::new(field, problem))
@@ -193,7 +192,7 @@ fn pace_of(document: &LimitDocument) -> Result<Pace, FieldError> {
     let per_ns = length_ns("per", rate.per)?;
     let burst = document.burst_limit.unwrap_or(rate.units);
     if is_ban(document) {
-        // What the bucket does while nothing passes matters to nobody; its burst is what the document says.
+        // A ban admits nothing, so its refill rate is irrelevant. Preserve the document's burst.
         let burst = document.burst_limit.unwrap_or(1);
         return Pace::new(burst.max(1), per_ns, burst).map_err(|error| rate.error(error));
     }
@@ -226,7 +225,7 @@ fn zone_of(calendar: &tollgate_api::Calendar) -> Result<Option<Zone>, FieldError
         let shown: String = name.chars().take(MAX_SHOWN_ZONE).collect();
         FieldError::new(
             "calendar",
-            format!("names no time zone ({shown:?}): write `utc`, or an IANA name such as `Europe/Berlin`"),
+            format!("unknown time zone {shown:?}: use `utc` or an IANA name such as `Europe/Berlin`"),
         )
     };
     Zone::new(name).map(Some).ok_or_else(unknown)
@@ -234,7 +233,7 @@ fn zone_of(calendar: &tollgate_api::Calendar) -> Result<Option<Zone>, FieldError
 
 fn window_rate_of(document: &LimitDocument) -> Result<Rate, FieldError> {
     if document.burst_limit.is_some() {
-        return Err(FieldError::new("burst_limit", "has no meaning for a window, which holds its rate: leave it out"));
+        return Err(FieldError::new("burst_limit", "is not supported for windows, whose capacity is their rate"));
     }
     rate_of(document)
 }
@@ -252,7 +251,7 @@ fn concurrency_of(document: &LimitDocument) -> Result<Algorithm, FieldError> {
     if document.requests_per_minute.is_some() {
         return Err(FieldError::new(
             "requests_per_minute",
-            "has no meaning for `concurrency`: `burst_limit` says how many may be out at once",
+            "is not supported for `concurrency`: set the number of permits with `burst_limit`",
         ));
     }
     Ok(Algorithm::Concurrency { permits: permits_of(document)?, ttl_ns: permit_ttl_ns(document)? })
@@ -262,10 +261,10 @@ fn permits_of(document: &LimitDocument) -> Result<u64, FieldError> {
     match (document.burst_limit, document.rate) {
         (Some(permits), Some(rate)) if permits != rate && rate > 0 => Err(FieldError::new(
             "rate",
-            "differs from `burst_limit`, and each is the number of permits: keep one of them",
+            "differs from `burst_limit`, but both set the number of permits: remove one of them",
         )),
 
-        // A rate of 0 beside a number of permits is a ban.
+        // A rate of 0 is a ban, even if the number of permits is set.
         (Some(0), _) => Err(FieldError::new("burst_limit", "must be at least 1")),
         (None, Some(0)) => Ok(1),
         (Some(permits), _) if permits > MAX_UNITS => {
@@ -275,7 +274,7 @@ fn permits_of(document: &LimitDocument) -> Result<u64, FieldError> {
             Err(FieldError::new("rate", format!("must be at most {MAX_UNITS}")))
         }
         (Some(permits), _) | (None, Some(permits)) => Ok(permits),
-        (None, None) => Err(FieldError::new("burst_limit", "is missing: say how many may be out at once")),
+        (None, None) => Err(FieldError::new("burst_limit", "is missing: set the number of permits")),
     }
 }
 
@@ -287,21 +286,21 @@ fn permit_ttl_ns(document: &LimitDocument) -> Result<i64, FieldError> {
         (Some(_), Some(_)) => {
             return Err(FieldError::new(
                 "per",
-                "is given beside `ttl`, and each is how long a permit lives: keep `ttl`",
+                "cannot be combined with `ttl`, which also sets the permit lifetime: remove `per`",
             ));
         }
     };
 
-    // A permit whose holder died must come back some time.
+    // Permits must expire, because their holder may crash.
     let ttl_ns = length_ns(field, ttl)?;
     if (1..=MAX_TTL_NS).contains(&ttl_ns) {
         Ok(ttl_ns)
     } else {
-        Err(FieldError::new(field, "must be from 1ms to 7d, for it is how long a permit lives"))
+        Err(FieldError::new(field, "must be from 1ms to 7d (the permit lifetime)"))
     }
 }
 
-/// Lifetime of a reservation, in nanoseconds: as long as the permit lives, or else `ttl`.
+/// Returns the lifetime of a reservation in nanoseconds: the permit lifetime for `concurrency`, otherwise `ttl`.
 fn reservation_ttl_ns(document: &LimitDocument, algorithm: Algorithm) -> Result<i64, FieldError> {
     if let Algorithm::Concurrency { ttl_ns, .. } = algorithm {
         return Ok(ttl_ns);
@@ -311,11 +310,11 @@ fn reservation_ttl_ns(document: &LimitDocument, algorithm: Algorithm) -> Result<
     if (MIN_RESERVATION_TTL_NS..=MAX_TTL_NS).contains(&ttl_ns) {
         Ok(ttl_ns)
     } else {
-        Err(FieldError::new("ttl", "must be from 1s to 7d, for it is how long a reservation can be settled"))
+        Err(FieldError::new("ttl", "must be from 1s to 7d (the reservation lifetime)"))
     }
 }
 
-/// The slices of a limit, which must be one that a client can decide by.
+/// Returns the slice settings, after checking that clients can enforce the limit locally.
 fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<ClientSlices>, FieldError> {
     let Some(SlicesDocument { max_share, ttl }) = document.slices else { return Ok(None) };
     let ttl_ns = length_ns("slices.ttl", ttl)?;
@@ -324,8 +323,8 @@ fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<Cl
     }
     let problem = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => Some("needs a token bucket or a window"),
-        _ if document.shared_strict => Some("does not go with `shared_strict`, where Redis decides every request"),
-        _ if document.adaptive => Some("does not go with `adaptive`, whose rate changes while slices are in use"),
+        _ if document.shared_strict => Some("cannot be combined with `shared_strict`, which decides in Redis"),
+        _ if document.adaptive => Some("cannot be combined with `adaptive`, which changes the rate during a slice"),
         _ if document.consistency == tollgate_api::Consistency::Eventual => Some("needs `consistency: exact`"),
         _ => None,
     };
@@ -339,9 +338,9 @@ fn length_ns(field: &str, period: Period) -> Result<i64, FieldError> {
     period.nanos().ok_or_else(|| {
         let problem = match period.unit() {
             PeriodUnit::Month if field == "per" => {
-                "has months, which differ in length: write `1mo` with `algorithm: fixed_window` and `calendar: utc`"
+                "months vary in length: use `1mo` with `algorithm: fixed_window` and `calendar: utc`"
             }
-            PeriodUnit::Month => "has months, which differ in length: write days, such as `30d`",
+            PeriodUnit::Month => "months vary in length: use days, such as `30d`",
             _ => "must be at most 100 years",
         };
         FieldError::new(field, problem)

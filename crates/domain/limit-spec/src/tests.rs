@@ -1,3 +1,5 @@
+//! Tests limit validation, defaults, and conversion to and from documents.
+
 use proptest::prelude::*;
 use serde_json::json;
 use tollgate_limiter::BucketStatus;
@@ -66,18 +68,18 @@ fn refuses(mistakes: &[(&str, &str)]) {
 #[test]
 fn a_wrong_rate_names_its_key_and_says_what_to_write() {
     refuses(&[
-        ("", "rate: is missing: give `requests_per_minute`, or `rate` and `per`"),
-        ("burst_limit: 5", "rate: is missing: give `requests_per_minute`, or `rate` and `per`"),
-        ("requests_per_minute: 1, rate: 1", "rate: is given beside `requests_per_minute`: keep one of them"),
-        ("requests_per_minute: 1, rate: 1, per: 1s", "rate: is given beside `requests_per_minute`: keep one of them"),
+        ("", "rate: is missing: set `requests_per_minute`, or `rate` and `per`"),
+        ("burst_limit: 5", "rate: is missing: set `requests_per_minute`, or `rate` and `per`"),
+        ("requests_per_minute: 1, rate: 1", "rate: cannot be combined with `requests_per_minute`"),
+        ("requests_per_minute: 1, rate: 1, per: 1s", "rate: cannot be combined with `requests_per_minute`"),
         (
             "requests_per_minute: 1, per: 1m",
-            "per: is given beside `requests_per_minute`: leave it out, or write `rate` instead of the other",
+            "per: cannot be combined with `requests_per_minute`: remove `per`, or use it with `rate`",
         ),
-        ("rate: 5", "per: is missing: say what time `rate` is for, such as `per: 1s`"),
-        ("per: 1s", "rate: is missing: say how many units `per` is for, such as `rate: 5`"),
+        ("rate: 5", "per: is missing: set the period of `rate`, such as `per: 1s`"),
+        ("per: 1s", "rate: is missing: set the number of units per period, such as `rate: 5`"),
         ("rate: 0, per: 1s, burst_limit: 0", "burst_limit: must be at least 1"),
-        ("rate: 0, requests_per_minute: 0", "rate: is given beside `requests_per_minute`: keep one of them"),
+        ("rate: 0, requests_per_minute: 0", "rate: cannot be combined with `requests_per_minute`"),
         ("requests_per_minute: 1, burst_limit: 0", "burst_limit: must be at least 1"),
         ("requests_per_minute: 18446744073709551615", "requests_per_minute: must be at most 1000000000 a second"),
         ("rate: 1, per: 0s", "per: must be between 1ns and 100 years"),
@@ -94,13 +96,13 @@ fn months_and_calendars_go_with_fixed_windows_only() {
     refuses(&[
         (
             "rate: 1, per: 1mo",
-            "per: has months, which differ in length: write `1mo` with `algorithm: fixed_window` and `calendar: utc`",
+            "per: months vary in length: use `1mo` with `algorithm: fixed_window` and `calendar: utc`",
         ),
         (
             "algorithm: fixed_window, rate: 1, per: 1mo",
-            "per: has months, which differ in length: write `1mo` with `algorithm: fixed_window` and `calendar: utc`",
+            "per: months vary in length: use `1mo` with `algorithm: fixed_window` and `calendar: utc`",
         ),
-        ("rate: 1, per: 1s, ttl: 1mo", "ttl: has months, which differ in length: write days, such as `30d`"),
+        ("rate: 1, per: 1s, ttl: 1mo", "ttl: months vary in length: use days, such as `30d`"),
         ("rate: 1, per: 1d, calendar: utc", "calendar: needs `algorithm: fixed_window`"),
         ("algorithm: concurrency, rate: 1, calendar: utc", "calendar: needs `algorithm: fixed_window`"),
         (
@@ -117,11 +119,11 @@ fn months_and_calendars_go_with_fixed_windows_only() {
         ),
         (
             "algorithm: fixed_window, calendar: Europe/Atlantis, rate: 1, per: 1d",
-            "calendar: names no time zone (\"Europe/Atlantis\"): write `utc`, or an IANA name such as `Europe/Berlin`",
+            "calendar: unknown time zone \"Europe/Atlantis\": use `utc` or an IANA name such as `Europe/Berlin`",
         ),
         (
             "algorithm: fixed_window, calendar: '', rate: 1, per: 1d",
-            "calendar: names no time zone (\"\"): write `utc`, or an IANA name such as `Europe/Berlin`",
+            "calendar: unknown time zone \"\": use `utc` or an IANA name such as `Europe/Berlin`",
         ),
     ]);
 }
@@ -129,10 +131,10 @@ fn months_and_calendars_go_with_fixed_windows_only() {
 #[test]
 fn a_shared_limit_is_one_that_older_limiters_can_have() {
     const WINDOW: &str =
-        "shared_strict: needs `algorithm: sliding_window` and `requests_per_minute`, as older limiters count";
+        "shared_strict: needs `algorithm: sliding_window` and `requests_per_minute` to match legacy limiters";
     const ENDPOINT: &str =
-        "shared_strict: needs `match` with one endpoint in full and nothing else, and neither `by` nor `unit`";
-    const ALONE: &str = "shared_strict: goes with neither `shadow` nor `adaptive`";
+        "shared_strict: needs `match` with only one exact endpoint, and cannot be combined with `by` or `unit`";
+    const ALONE: &str = "shared_strict: cannot be combined with `shadow` or `adaptive`";
     refuses(&[
         ("shared_strict: true, match: {endpoint: a}, requests_per_minute: 5", WINDOW),
         ("shared_strict: true, match: {endpoint: a}, algorithm: sliding_window, rate: 5, per: 1h", WINDOW),
@@ -152,7 +154,7 @@ fn a_shared_limit_is_one_that_older_limiters_can_have() {
 fn a_window_has_no_burst() {
     refuses(&[(
         "algorithm: sliding_window, rate: 1, per: 1s, burst_limit: 1",
-        "burst_limit: has no meaning for a window, which holds its rate: leave it out",
+        "burst_limit: is not supported for windows, whose capacity is their rate",
     )]);
 }
 
@@ -161,9 +163,9 @@ fn a_concurrency_limit_has_permits_and_no_rate() {
     refuses(&[
         (
             "algorithm: concurrency, requests_per_minute: 5",
-            "requests_per_minute: has no meaning for `concurrency`: `burst_limit` says how many may be out at once",
+            "requests_per_minute: is not supported for `concurrency`: set the number of permits with `burst_limit`",
         ),
-        ("algorithm: concurrency", "burst_limit: is missing: say how many may be out at once"),
+        ("algorithm: concurrency", "burst_limit: is missing: set the number of permits"),
         ("algorithm: concurrency, burst_limit: 0", "burst_limit: must be at least 1"),
         ("algorithm: concurrency, burst_limit: 9007199254740993", "burst_limit: must be at most 9007199254740992"),
         ("algorithm: concurrency, rate: 18446744073709551615", "rate: must be at most 9007199254740992"),
@@ -171,24 +173,24 @@ fn a_concurrency_limit_has_permits_and_no_rate() {
         ("algorithm: fixed_window, rate: 18446744073709551615, per: 1s", "rate: must be at most 9007199254740992"),
         (
             "algorithm: concurrency, rate: 1, burst_limit: 2",
-            "rate: differs from `burst_limit`, and each is the number of permits: keep one of them",
+            "rate: differs from `burst_limit`, but both set the number of permits: remove one of them",
         ),
         (
             "algorithm: concurrency, rate: 1, per: 1s, ttl: 1s",
-            "per: is given beside `ttl`, and each is how long a permit lives: keep `ttl`",
+            "per: cannot be combined with `ttl`, which also sets the permit lifetime: remove `per`",
         ),
-        ("algorithm: concurrency, rate: 1, ttl: 0s", "ttl: must be from 1ms to 7d, for it is how long a permit lives"),
-        ("algorithm: concurrency, rate: 1, per: 8d", "per: must be from 1ms to 7d, for it is how long a permit lives"),
+        ("algorithm: concurrency, rate: 1, ttl: 0s", "ttl: must be from 1ms to 7d (the permit lifetime)"),
+        ("algorithm: concurrency, rate: 1, per: 8d", "per: must be from 1ms to 7d (the permit lifetime)"),
     ]);
 }
 
 #[test]
 fn a_reservation_can_be_settled_for_a_second_to_a_week() {
     refuses(&[
-        ("rate: 1, per: 1s, ttl: 999ms", "ttl: must be from 1s to 7d, for it is how long a reservation can be settled"),
+        ("rate: 1, per: 1s, ttl: 999ms", "ttl: must be from 1s to 7d (the reservation lifetime)"),
         (
             "rate: 1, per: 1s, ttl: 604801s",
-            "ttl: must be from 1s to 7d, for it is how long a reservation can be settled",
+            "ttl: must be from 1s to 7d (the reservation lifetime)",
         ),
     ]);
 }
@@ -197,11 +199,11 @@ fn a_reservation_can_be_settled_for_a_second_to_a_week() {
 fn labels_and_prefixes_are_those_of_a_request() {
     refuses(&[
         ("rate: 1, per: 1s, by: [user, user]", "by: names the label `user` twice"),
-        ("rate: 1, per: 1s, by: ['us er']", "by: must have label names of 1 to 64 of A-Z a-z 0-9 _ . -"),
-        ("rate: 1, per: 1s, match: {'': a}", "match: must have label names of 1 to 64 of A-Z a-z 0-9 _ . -"),
+        ("rate: 1, per: 1s, by: ['us er']", "by: label names must be 1 to 64 characters of A-Z a-z 0-9 _ . -"),
+        ("rate: 1, per: 1s, match: {'': a}", "match: label names must be 1 to 64 characters of A-Z a-z 0-9 _ . -"),
         (
             "rate: 1, per: 1s, prefix: a.b",
-            "prefix: must be 1 to 32 of A-Z a-z 0-9 _ - and start with a letter or digit",
+            "prefix: must be 1 to 32 characters of A-Z a-z 0-9 _ - and start with a letter or digit",
         ),
     ]);
 }
@@ -394,7 +396,7 @@ fn slices_are_refused_where_a_client_could_not_keep_the_limit() {
         ("slices: {}, consistency: eventual", "slices: needs `consistency: exact`"),
         (
             "slices: {}, adaptive: true",
-            "slices: does not go with `adaptive`, whose rate changes while slices are in use",
+            "slices: cannot be combined with `adaptive`, which changes the rate during a slice",
         ),
     ] {
         let document = serde_saphyr::from_str(&format!("{{name: a, rate: 50, per: 1s, {fields}}}")).expect(fields);

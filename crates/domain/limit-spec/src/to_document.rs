@@ -1,4 +1,4 @@
-//! A limit as a document, which reads as the same limit.
+//! Converts a limit back into its document.
 
 use serde::Deserialize;
 use serde::de::value::{Error as ValueError, SeqDeserializer};
@@ -9,8 +9,8 @@ use tollgate_limiter::{
 
 use super::{DAY_NS, MINUTE_NS, SECOND_NS, UTC};
 
-/// The document that asks for `limit`, every default spelled out.
-/// [`limit_from_document`](crate::limit_from_document) gives the same limit again.
+/// Converts `limit` to a document with explicit defaults. [`limit_from_document`](crate::limit_from_document) is the
+/// inverse.
 pub fn document_from_limit(limit: &Limit) -> LimitDocument {
     let document = LimitDocument {
         name: limit.name.to_string(),
@@ -63,7 +63,7 @@ fn with_algorithm(document: LimitDocument, algorithm: Algorithm) -> LimitDocumen
             calendar: Some(tollgate_api::Calendar(calendar.zone.map_or(UTC, Zone::name).to_owned())),
             ..document
         },
-        // Its `ttl` is that of the reservation, which is there already.
+        // The permit lifetime equals the reservation's `ttl`, which is already set.
         Algorithm::Concurrency { permits, .. } => {
             LimitDocument { algorithm: Written::Concurrency, burst_limit: Some(permits), ..document }
         }
@@ -83,8 +83,8 @@ fn with_rate(document: LimitDocument, units: u64, per_ns: i64) -> LimitDocument 
     }
 }
 
-/// The shortest way to write a length: in the largest unit of which it is a whole number. A document cannot say less
-/// than a millisecond, so neither does any limit that came from one.
+/// Expresses a duration in the largest unit that divides it evenly. Documents have millisecond resolution, so no
+/// precision is lost.
 fn period_of(length_ns: i64) -> Period {
     let units = [
         (PeriodUnit::Week, 7 * DAY_NS),
@@ -125,5 +125,5 @@ fn on_unavailable_document(on_unavailable: OnUnavailable) -> tollgate_api::OnUna
 fn patterns_of(selector: &Selector) -> LabelPatterns {
     let texts = selector.any_of.iter().map(Pattern::as_str);
     LabelPatterns::deserialize(SeqDeserializer::<_, ValueError>::new(texts))
-        .expect("every selector was made from a document's patterns, of which there is at least one")
+        .expect("every selector has at least one pattern")
 }
