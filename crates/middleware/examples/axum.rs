@@ -1,8 +1,8 @@
-//! A service of axum whose callers have limits.
+//! An axum service with per-caller rate limits.
 //!
 //! With a node running: `cargo run -p tollgate-middleware --example axum`, and then
 //! `curl -i -H 'x-api-key: 42' http://127.0.0.1:3000/users/7`.
-#![expect(clippy::print_stdout, reason = "it is a program for a terminal")]
+#![expect(clippy::print_stdout, reason = "the example prints its URL")]
 
 use std::error::Error;
 
@@ -14,14 +14,14 @@ use tollgate_client::ClusterClient;
 use tollgate_middleware::RateLimitLayer;
 
 #[tokio::main]
-#[expect(clippy::disallowed_types, reason = "a service has a socket")]
+#[expect(clippy::disallowed_types, reason = "the example listens on a real socket")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:3000").await?;
     println!("http://{}", listener.local_addr()?);
     Ok(serve(listener, service(ClusterClient::from_env()?)).await?)
 }
 
-/// The service. Its limits are those of the cluster that match the endpoint `users/_id` or the tier `basic`.
+/// Builds the service. The cluster's limits for the endpoint `users/_id` and the tier `basic` apply to it.
 pub(crate) fn service(client: ClusterClient) -> Router {
     let limits = RateLimitLayer::new(client, identify).excluded(["/health"]);
     Router::new()
@@ -30,7 +30,7 @@ pub(crate) fn service(client: ClusterClient) -> Router {
         .layer(limits)
 }
 
-/// Callers are told apart by their keys. Those without one share a bucket.
+/// Identifies callers by API key. Callers without a key share a bucket.
 fn identify(request: &Parts) -> Option<[(&'static str, String); 2]> {
     let key = request.headers.get("x-api-key").and_then(|key| key.to_str().ok()).unwrap_or("anonymous");
     Some([("user", key.to_owned()), ("tier", "basic".to_owned())])

@@ -1,17 +1,17 @@
-//! Circuit breaker of nodes that do not answer.
+//! A circuit breaker that stops calls to an unresponsive cluster.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Unanswered requests in a row after which the nodes count as away.
+/// Number of consecutive failures that opens the breaker.
 const THRESHOLD: u32 = 5;
-/// Time between probes while they are away.
+/// Time between probes while the breaker is open.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Circuit breaker for requests that would only wait for their deadline.
+/// Keeps requests from waiting for a timeout while the cluster is unavailable.
 ///
-/// It opens after [`THRESHOLD`] requests in a row without an answer, and then admits one probe per [`PROBE_INTERVAL`].
+/// The breaker opens after [`THRESHOLD`] consecutive failures, and then admits one probe per [`PROBE_INTERVAL`].
 #[derive(Debug, Default)]
 pub(crate) struct Breaker {
     unanswered: u32,
@@ -24,7 +24,7 @@ impl Breaker {
         self.unanswered >= THRESHOLD
     }
 
-    /// True if the nodes may be asked. While the breaker is open, that is the next probe.
+    /// Returns whether a request may be sent. While the breaker is open, an admitted request is the probe.
     pub(crate) fn admits(&mut self, now: Instant) -> bool {
         let is_due = !self.is_open() || self.next_probe.is_none_or(|probe| now >= probe);
         if is_due {
@@ -33,7 +33,7 @@ impl Breaker {
         is_due
     }
 
-    /// Records whether a request was answered.
+    /// Records whether the cluster responded to a request.
     pub(crate) fn observe(&mut self, is_answered: bool, now: Instant) {
         self.unanswered = if is_answered { 0 } else { self.unanswered.saturating_add(1) };
         self.next_probe = Some(now + PROBE_INTERVAL);

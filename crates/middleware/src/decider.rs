@@ -36,7 +36,7 @@ struct Health {
     log: FallbackLog,
 }
 
-/// How long one request waits, and what decides it afterwards.
+/// The timeouts and fallback for one request.
 #[derive(Clone, Copy)]
 pub(crate) struct Terms {
     pub(crate) fallback: Fallback,

@@ -1,15 +1,15 @@
-//! Endpoints of requests, as limits match them.
+//! Derives endpoint names from HTTP routes and gRPC methods.
 
 use http::request::Parts;
 
 /// Endpoint of requests without a route. They share one, so that a scanner cannot create one per path.
 const UNMATCHED: &str = "unmatched";
-/// Longest endpoint that a node takes.
+/// Maximum endpoint length that a node accepts, in bytes.
 const MAX_BYTES: usize = 128;
 
-/// The endpoint of a request by its route in axum: `users/_id` for `/users/{id}`. This is the default.
+/// Derives the endpoint from the request's axum route: `/users/{id}` becomes `users/_id`. This is the default.
 ///
-/// It is `unmatched` for requests without a route, and for all requests if the layer is not added to a `Router` or the feature `axum` is off.
+/// Returns `unmatched` if no route matches, the layer is not on a `Router`, or the `axum` feature is disabled.
 pub fn route_template(request: &Parts) -> String {
     matched_path(request).map_or_else(|| UNMATCHED.to_owned(), endpoint_of)
 }
@@ -24,16 +24,16 @@ fn matched_path(_request: &Parts) -> Option<&str> {
     None
 }
 
-/// The endpoint of a gRPC call: `shop.v1.Orders/Create` for `/shop.v1.Orders/Create`.
+/// Derives the endpoint from a gRPC method: `/shop.v1.Orders/Create` becomes `shop.v1.Orders/Create`.
 ///
-/// Use it for services of tonic, with [`RateLimitLayer::endpoint`](crate::RateLimitLayer::endpoint). Of a service with other paths,
-/// callers could invent endpoints.
+/// Pass this to [`RateLimitLayer::endpoint`](crate::RateLimitLayer::endpoint) for tonic services. It uses the raw path,
+/// so callers of other services could create arbitrary endpoints.
 pub fn grpc_method(request: &Parts) -> String {
     endpoint_of(request.uri.path())
 }
 
-/// Endpoint for the template of a route: without the leading `/`, a parameter such as `{id}` written `_id`, and other characters that no
-/// endpoint has replaced by `_`. The root is `/`.
+/// Converts a route template to an endpoint. Strips the leading `/`, rewrites `{id}` as `_id`, and replaces invalid
+/// characters with `_`. The root stays `/`.
 pub(crate) fn endpoint_of(template: &str) -> String {
     let named = template.trim_start_matches('/').replace("{*", "_").replace('{', "_").replace('}', "");
     let is_valid = |character: char| character.is_ascii_alphanumeric() || "._/-".contains(character);

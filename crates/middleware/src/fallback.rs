@@ -1,10 +1,10 @@
-//! Fallbacks while no node answers.
+//! Fallback policies for when the cluster is unavailable.
 
-/// Fallback for requests that no node of Tollgate decides in time.
+/// How to handle a request when the cluster does not decide it in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fallback {
-    /// This process continues from the last known limits and usage, so `n` processes admit up to `n` times what was left.
-    /// A process that has never reached the cluster applies only its inline limits.
+    /// Enforces the last known limits and usage in this process, so `n` processes admit up to `n` times the remaining
+    /// units. A process that has never reached the cluster applies only its inline limits.
     #[default]
     Local,
     /// All requests are allowed.

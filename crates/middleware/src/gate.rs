@@ -1,4 +1,4 @@
-//! Decides which requests of a service may pass.
+//! Admits or denies an HTTP request: identifies the caller, builds the acquire request and applies the decision.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::response::Denial;
 /// Default deadline of a decision.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Says who makes a request.
+/// A function that returns the labels of a request's caller.
 type Identify = dyn Fn(&Parts) -> BoxFuture<'static, Result<Option<Labels>, BoxError>> + Send + Sync;
 
-/// Options of a layer, and what its services share.
+/// A layer's options, and the state shared by its services.
 #[derive(Clone)]
 pub(crate) struct Gate {
     decider: Arc<Decider>,
@@ -45,7 +45,7 @@ pub(crate) struct Gate {
     logged: Arc<Logged>,
 }
 
-/// Errors that were logged: only the first of each kind is, for every further request may have the same.
+/// Tracks which kinds of error have been logged. Each is logged only once, because it may recur on every request.
 #[derive(Default)]
 struct Logged {
     identify: AtomicBool,
@@ -76,7 +76,7 @@ impl Gate {
         self.excluded = paths.map(Pattern::new).collect();
     }
 
-    /// Decides whether a request may pass; if so, with headers for its response.
+    /// Decides whether to admit a request. If admitted, returns the headers to add to its response.
     pub(crate) async fn admit(&self, request: &Parts) -> Verdict {
         if self.excluded.iter().any(|path| path.matches(request.uri.path())) {
             return Ok(HeaderMap::new());
@@ -106,7 +106,7 @@ impl Gate {
         decided.unwrap_or_else(|error| undecided(&self.logged.refusal, true, error))
     }
 
-    /// The request for a decision.
+    /// Builds the acquire request for an HTTP request.
     fn question(&self, request: &Parts, labels: Labels) -> AcquireRequest<'static> {
         let mut labels = labels;
         labels.entry("method".to_owned()).or_insert_with(|| request.method.to_string());
@@ -120,7 +120,7 @@ impl Gate {
     }
 }
 
-/// Logs the first error of its kind, and returns the verdict for a request that nothing decided.
+/// Logs the first error of its kind, and returns the verdict for a request without a decision.
 fn undecided(is_logged: &AtomicBool, is_denied: bool, reason: impl Display) -> Verdict {
     if !is_logged.swap(true, Ordering::Relaxed) {
         let outcome = if is_denied { "denied" } else { "allowed" };
@@ -130,7 +130,7 @@ fn undecided(is_logged: &AtomicBool, is_denied: bool, reason: impl Display) -> V
 }
 
 impl Denial {
-    /// The headers that a request has nevertheless if nothing is denied.
+    /// Returns the response headers for shadow mode, which admits the request despite the denial.
     fn into_headers(self) -> HeaderMap {
         match self {
             Self::QuotaExceeded(_, mut headers) => {

@@ -1,24 +1,24 @@
-//! Identification of callers.
+//! Converts the result of an `identify` function into request labels.
 
 use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
 use tollgate_api::validate_labels;
 
-/// An error of the service that uses the middleware.
+/// An error returned by the application's `identify` function.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Labels by their names.
+/// Label values by name.
 pub(crate) type Labels = BTreeMap<String, String>;
 
-/// Labels of whoever makes a request, such as `[("user", "42"), ("tier", "pro")]`, or `None` for a request that is not limited.
+/// The caller's labels, such as `[("user", "42"), ("tier", "pro")]`, or `None` to exempt the request from all limits.
 ///
-/// This is what an `identify` function returns: an `Option` of anything that iterates over names and values, or a `Result` of it.
+/// An `identify` function returns an `Option` of any iterable of name-value pairs, optionally wrapped in a `Result`.
 pub trait Identity {
-    /// The labels.
+    /// Returns the caller's labels.
     ///
     /// # Errors
-    /// It is unknown who makes the request. The [`Fallback`](crate::Fallback) then says whether it is allowed.
+    /// Fails if the caller cannot be identified. The [`Fallback`](crate::Fallback) then decides the request.
     fn labels(self) -> Result<Option<BTreeMap<String, String>>, Box<dyn std::error::Error + Send + Sync>>;
 }
 
@@ -44,8 +44,8 @@ where
     }
 }
 
-/// The value itself, or its SHA-256 hash in hexadecimal if no label can have it. Otherwise a caller could evade its limit with a name that is
-/// too long.
+/// Returns the value, or its hexadecimal SHA-256 hash if it is not a valid label value. Otherwise, a caller could evade
+/// its limit with an overlong name.
 fn valid_value(value: String) -> String {
     if validate_labels([("value", &value)]).is_ok() {
         return value;

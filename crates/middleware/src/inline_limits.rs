@@ -1,16 +1,16 @@
-//! Inline limits: those that the code of a service adds to those of the cluster, and its requests carry.
+//! Inline limits, which a service defines in code and sends with each acquire request.
 
 use std::collections::BTreeMap;
 
 use tollgate_api::{AcquireRequest, FieldError, LimitDocument};
 use tollgate_limit_spec::inline_limit_from_document;
 
-/// Limits by the requests that they are for: a method and an endpoint, one of them, or `*`.
+/// Inline limits keyed by request selector: a method and endpoint, an endpoint, a method, or `*`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InlineLimits(BTreeMap<String, LimitDocument>);
 
 impl InlineLimits {
-    /// Sets the limit for these requests.
+    /// Sets the limit for the selector `requests`.
     pub(crate) fn set(&mut self, requests: &str, limit: LimitDocument) {
         self.0.insert(requests.to_owned(), limit);
     }
@@ -25,10 +25,10 @@ impl InlineLimits {
     }
 }
 
-/// Checks a limit as a node does.
+/// Validates an inline limit with the same rules as a node.
 ///
 /// # Errors
-/// The first field that is missing, out of range, or does not go with the others.
+/// Returns the first field that is missing, out of range, or in conflict with another.
 pub(crate) fn check_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
     AcquireRequest { limit: Some(Box::new(limit.clone())), ..AcquireRequest::new("any") }.validate()?;
     inline_limit_from_document(limit).map(drop).map_err(|error| error.within("limit"))

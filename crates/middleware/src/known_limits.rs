@@ -1,4 +1,4 @@
-//! The limits of the cluster as last known, kept up to date while nodes answer.
+//! Caches the cluster's limits for the local fallback, and refreshes them in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,26 +15,26 @@ use tollgate_limiter::ClockReading;
 use crate::local_limits::{Charge, Coverage, LocalLimits, RoundTrip};
 use crate::nodes::Nodes;
 
-/// Age at which the limits are asked for again.
+/// Interval between refreshes of the limits.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// Pause before they are asked for again if no node answered.
+/// Delay before a failed refresh is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most buckets that are held.
+/// Maximum number of buckets tracked locally.
 const MAX_BUCKETS: u64 = 100_000;
 
-/// Limits by which this process decides while no node answers.
+/// The limits that this process enforces while the cluster is unavailable.
 pub(crate) struct KnownLimits {
     limits: Mutex<LocalLimits>,
     is_loaded: AtomicBool,
     /// Time of the next refresh; `None` before the first one.
     next_refresh: Mutex<Option<Instant>>,
-    /// Origin of the monotonic clock that the limits are counted by.
+    /// Origin of the local limiter's monotonic clock.
     started: Instant,
 }
 
 impl KnownLimits {
-    /// No limits are known yet.
+    /// Creates an empty cache.
     pub(crate) fn new() -> Self {
         let started = Instant::now();
         Self {
@@ -57,7 +57,7 @@ impl KnownLimits {
         limits.observe(request, &answer.limits, trip);
     }
 
-    /// Decides a request in place of the nodes.
+    /// Decides a request locally.
     pub(crate) fn decide(
         &self,
         request: &AcquireRequest<'_>,
@@ -67,7 +67,7 @@ impl KnownLimits {
         self.limits.lock().decide(request, coverage, charge, clocks(self.started))
     }
 
-    /// Asks for the limits in the background, if it is time. No request waits for it.
+    /// Starts a background refresh if one is due. Requests do not wait for it.
     pub(crate) fn refresh_if_due(self: &Arc<Self>, nodes: &Arc<dyn Nodes>) {
         let now = Instant::now();
         let mut next_refresh = self.next_refresh.lock();
@@ -86,7 +86,7 @@ impl KnownLimits {
             }
             // The token lacks a permission, so an early retry would not help.
             Err(Error::Refused(error)) if error.status < 500 => {
-                tracing::warn!(%error, "cannot read the limits, which are to apply while Tollgate is unavailable");
+                tracing::warn!(%error, "failed to fetch Tollgate limits for the local fallback");
             }
             Err(_) => *self.next_refresh.lock() = Some(Instant::now() + RETRY_INTERVAL),
         }
@@ -94,7 +94,7 @@ impl KnownLimits {
 }
 
 fn clocks(started: Instant) -> ClockReading {
-    // Both fit for centuries.
+    // Both values fit in an `i64` for centuries.
     let mono_ns = nanos(started.elapsed());
     let wall_ns = i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
     ClockReading { mono_ns, wall_ns, boot: 0 }

@@ -1,4 +1,4 @@
-//! The layer and its options.
+//! The rate limiting tower layer and its options.
 
 use std::fmt;
 use std::future::ready;
@@ -17,29 +17,29 @@ use crate::identity::Identity;
 use crate::inline_limits::check_inline_limit;
 use crate::service::RateLimit;
 
-/// Longest deadline that is kept to, a day: the clock cannot hold any.
+/// Maximum deadline (one day). Longer ones are clamped so that they cannot overflow the clock.
 const LONGEST_DEADLINE: Duration = Duration::from_secs(86_400);
 
-/// Rate limits the HTTP requests of services.
+/// A tower layer that rate limits HTTP requests.
 ///
-/// Tollgate decides each request by its endpoint, the label `method`, and the labels that `identify` gives. Responses have the headers
-/// `RateLimit` and `RateLimit-Policy`, denied ones also `Retry-After`. Bodies are streamed unchanged. Handshakes of websockets are limited like
-/// other requests, and what follows is not.
+/// Tollgate decides each request by its endpoint, its `method` label, and the labels that `identify` returns. Responses
+/// get the `RateLimit` and `RateLimit-Policy` headers, and denials also get `Retry-After`. Bodies are streamed
+/// unchanged. WebSocket handshakes are limited, but the messages that follow are not.
 ///
-/// Clones, and all services that they are applied to, share what they know of the cluster. Requests need a runtime of tokio.
+/// Clones of the layer and the services that they wrap share their cached cluster state. Requires a tokio runtime.
 #[derive(Clone)]
 pub struct RateLimitLayer {
     gate: Arc<Gate>,
 }
 
 impl RateLimitLayer {
-    /// A layer with the default options, by which `identify` says who makes a request. See [`Identity`] for what it may return.
+    /// Creates a layer with default options. `identify` returns the caller's labels: see [`Identity`].
     pub fn new<T: Target, I: Identity>(client: Api<T>, identify: impl Fn(&Parts) -> I + Send + Sync + 'static) -> Self {
         Self::of(Gate::new(client, move |request| Box::pin(ready(identify(request).labels()))))
     }
 
-    /// A layer like [`RateLimitLayer::new`], for an `identify` that has to wait, such as for a store of sessions. It takes what it needs from
-    /// the request before it returns the future:
+    /// Like [`RateLimitLayer::new`], but with an asynchronous `identify`, such as a session lookup.
+    /// The future cannot borrow the request, so copy the data that it needs first:
     ///
     /// ```no_run
     /// # use http::request::Parts;
@@ -67,34 +67,37 @@ impl RateLimitLayer {
         Self { gate: Arc::new(gate) }
     }
 
-    /// Sets how endpoints are named. Default: [`route_template`](crate::route_template). For tonic, use [`grpc_method`](crate::grpc_method).
+    /// Sets the function that derives a request's endpoint. Default: [`route_template`](crate::route_template). For
+    /// tonic, use [`grpc_method`](crate::grpc_method).
     ///
-    /// The function may return the template of a route, such as `/users/{id}`: what no endpoint can have is replaced as it is by default.
+    /// The function may return a route template, which is normalized: `/users/{id}` becomes `users/_id`.
     #[must_use]
     pub fn endpoint(self, endpoint: impl Fn(&Parts) -> String + Send + Sync + 'static) -> Self {
         self.with(|gate| gate.endpoint = Arc::new(move |request| endpoint_of(&endpoint(request))))
     }
 
-    /// Sets paths that are not limited, such as `/health` and `/static/*`. A `*` stands for any characters.
+    /// Exempts paths such as `/health` and `/static/*` from all limits. `*` matches any characters.
     #[must_use]
     pub fn excluded<P: Into<Box<str>>>(self, paths: impl IntoIterator<Item = P>) -> Self {
         self.with(|gate| gate.exclude(paths.into_iter().map(Into::into)))
     }
 
-    /// Adds a limit for some requests, beside those of the cluster: so many a minute for each caller and endpoint, and 0 for none.
+    /// Adds an inline limit of `rate` requests per minute for each caller and endpoint. It applies in addition to the
+    /// cluster's limits. A rate of 0 denies all matching requests.
     ///
-    /// `requests` is a method and an endpoint (`GET users/_id`), an endpoint, a method, or `*`. The most specific one applies. As
-    /// requests carry the limit, the token needs no other scope than `acquire`.
+    /// `requests` is a method and an endpoint (`GET users/_id`), an endpoint, a method, or `*`. The most specific match
+    /// applies. The limit is sent with each request, so the token needs only the `acquire` scope.
     #[must_use]
     pub fn requests_per_minute(self, requests: &str, rate: u32) -> Self {
         let limit = LimitDocument { requests_per_minute: Some(rate.into()), ..LimitDocument::default() };
         self.with(|gate| gate.inline_limits.set(requests, limit))
     }
 
-    /// Adds a limit as [`RateLimitLayer::requests_per_minute`] does, with any fields of a limit but `name`, `prefix` and `match`.
+    /// Like [`RateLimitLayer::requests_per_minute`], but takes a full limit definition. All fields are supported except
+    /// `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`.
     ///
     /// # Errors
-    /// The first field that is missing, out of range, or does not go with the others.
+    /// Returns the first field that is missing, out of range, or in conflict with another.
     pub fn limit(self, requests: &str, limit: LimitDocument) -> Result<Self, FieldError> {
         check_inline_limit(&limit)?;
         Ok(self.with(|gate| gate.inline_limits.set(requests, limit)))
@@ -103,7 +106,7 @@ impl RateLimitLayer {
     /// Sets the namespace of the requests. Default: `app`.
     ///
     /// # Errors
-    /// It is none: see [`validate_prefix`].
+    /// Fails if the prefix is invalid. See [`validate_prefix`].
     pub fn prefix(self, prefix: impl Into<String>) -> Result<Self, FieldError> {
         let prefix = prefix.into();
         validate_prefix(&prefix)?;
@@ -116,18 +119,19 @@ impl RateLimitLayer {
         self.with(|gate| gate.is_shadow = true)
     }
 
-    /// Sets what decides while no node answers. Default: [`Fallback::Local`].
+    /// Sets the policy for when the cluster is unavailable. Default: [`Fallback::Local`].
     ///
-    /// If `identify` fails, the request is allowed unless this is [`Fallback::Deny`]. If a node rejects the call, for example because the
-    /// token has expired, [`Fallback::Local`] applies the known limits. Without known limits, the request gets a 503.
+    /// If `identify` fails, the request is allowed unless this is [`Fallback::Deny`]. If a node rejects the call, for
+    /// example because the token has expired, [`Fallback::Local`] applies the known limits. Without known limits, the
+    /// request gets a 503.
     #[must_use]
     pub fn fallback(self, fallback: Fallback) -> Self {
         self.with(|gate| gate.fallback = fallback)
     }
 
-    /// Sets the longest time that a request waits for its decision, that of `identify` included.
+    /// Sets the maximum time that a request waits for its decision, including the time spent in `identify`.
     ///
-    /// Default: 1 s, or 5 s while the cluster elects a leader. An election does not extend a deadline that is set here.
+    /// Default: 1 s, or 5 s while the cluster elects a leader. An election does not extend an explicit deadline.
     #[must_use]
     pub fn deadline(self, deadline: Duration) -> Self {
         self.with(|gate| {

@@ -1,7 +1,7 @@
-//! Rate limits the requests of HTTP services that are built on [tower](https://docs.rs/tower): axum, tonic and hyper.
+//! Rate limiting middleware for [tower](https://docs.rs/tower) services, such as axum, tonic and hyper.
 //!
-//! A [`RateLimitLayer`] asks a Tollgate cluster about every request before the service sees it, and answers the denied ones itself: with
-//! status 429 and a problem document (RFC 9457), or with the gRPC status `RESOURCE_EXHAUSTED`.
+//! A [`RateLimitLayer`] checks each request with a Tollgate cluster before calling the service. A denied request gets
+//! status 429 and a problem document (RFC 9457), or the gRPC status `RESOURCE_EXHAUSTED`.
 //!
 //! ```no_run
 //! use axum::{Router, routing::get};
@@ -9,7 +9,7 @@
 //! use tollgate_client::ClusterClient;
 //! use tollgate_middleware::RateLimitLayer;
 //!
-//! /// The labels of whoever makes a request, by which the limits of the cluster tell callers apart.
+//! /// Returns the labels that identify the caller and select its buckets.
 //! fn identify(request: &Parts) -> Option<[(&'static str, String); 1]> {
 //!     let key = request.headers.get("x-api-key").and_then(|key| key.to_str().ok());
 //!     Some([("user", key.unwrap_or("anonymous").to_owned())])

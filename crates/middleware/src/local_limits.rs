@@ -16,22 +16,22 @@ use matching::{Bucket, inline_limit, label, request_key};
 use ruling::{Ruling, answer, headers};
 use usage::Usage;
 
-/// Settings of a node by default, on which the figures of a decision depend a little.
+/// A node's default timing settings, which slightly affect the values in a decision.
 const HORIZON_LEAD_NS: i64 = 2_000_000_000;
 const COMMIT_NS: i64 = 1_000_000;
-/// `Retry-After` of limits that deny all requests while the nodes are away.
+/// `Retry-After` for limits that deny all requests while the cluster is unavailable.
 const UNAVAILABLE_RETRY_NS: i64 = 1_000_000_000;
-/// Interval at which full buckets are dropped while this process decides.
+/// Interval between evictions of full buckets during a fallback.
 const TICK_NS: i64 = 1_000_000_000;
 /// Maximum number of cached responses that name limits without a known definition.
 const MAX_UNLISTED: usize = 10_000;
-/// Age beyond which a response is older than any list of limits that arrives now.
+/// Age after which a response is assumed to predate a newly fetched list of limits.
 const UNLISTED_TTL_NS: i64 = 10_000_000_000;
 
-/// The last known limits and usage, which this process continues to count by itself. Every request costs one unit.
+/// Enforces the last known limits locally, starting from the last known usage. Every request costs one unit.
 ///
-/// A request must fit both the shard, which counts local decisions by the exact algorithm, and the usage that the cluster reported.
-/// Permits of `concurrency` are not charged, because nothing would release them.
+/// A request must pass two checks: the local shard, which counts local decisions with the exact algorithm, and the
+/// usage that the cluster reported. Concurrency permits are not charged, because nothing would release them.
 pub(crate) struct LocalLimits {
     limits: Limits,
     shard: SoloShard,
@@ -49,10 +49,10 @@ pub(crate) enum Coverage {
     Inline,
 }
 
-/// What an allowed request is charged.
+/// The amount charged for an allowed request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Charge {
-    /// Its cost.
+    /// The request's cost.
     Cost,
     /// Nothing: the decision is a dry run.
     Nothing,
@@ -73,7 +73,8 @@ struct Unlisted {
 }
 
 impl LocalLimits {
-    /// No limits. The shard and the usage cache each hold at most `max_buckets` buckets of about 100 bytes.
+    /// Creates an empty limiter. The shard and the usage cache each hold up to `max_buckets` buckets of about 100
+    /// bytes.
     pub(crate) fn new(max_buckets: u64, clocks: ClockReading) -> Self {
         let limits = Limits::default();
         let budget = Budget::new(max_buckets);
@@ -87,7 +88,7 @@ impl LocalLimits {
         }
     }
 
-    /// Takes over the limits of the cluster. What was spent of those that stay, stays spent.
+    /// Replaces the limits with the cluster's list. Limits that remain keep their usage.
     pub(crate) fn learn(&mut self, documents: &[LimitDocument], clocks: ClockReading) {
         let limits: Vec<Limit> = documents.iter().filter_map(|document| limit_from_document(document).ok()).collect();
 
@@ -105,7 +106,8 @@ impl LocalLimits {
         }
         self.shard.tick(&self.limits, clocks);
 
-        // Apply the responses that arrived before their definitions. A limit that is still missing was deleted, or is newer than the list.
+        // Apply the responses that arrived before their definitions. A limit that is still missing was deleted, or is
+        // newer than the list.
         let mut unlisted: Vec<Unlisted> = self.unlisted.drain().collect();
         unlisted.sort_by_key(|seen| seen.trip.received_ns);
         for Unlisted { request, mut states, trip } in unlisted {
@@ -122,7 +124,7 @@ impl LocalLimits {
             let bucket = Bucket::reported(state, request, &self.limits);
             match &bucket.matched {
                 None => unlisted.push(state.clone()),
-                // A known ban needs no usage, which would outlast it.
+                // Do not record usage for a known ban, because it would outlast the ban.
                 Some(matched) if matched.limit.is_ban => continue,
                 Some(_) => {}
             }
@@ -195,7 +197,8 @@ impl LocalLimits {
             return;
         }
 
-        // Once the reported usage has refilled, the shard alone is exact. If the shard is full, the usage counts in its place.
+        // Once the reported usage has refilled, the shard alone is exact. If the shard is full, count in the usage
+        // cache instead.
         let counted = self.count(bucket, 1, clocks);
         let mut usage = self.usage_of(bucket, now_ns);
         if usage.used > 0 || counted.is_none() {
@@ -228,12 +231,12 @@ fn stricter(reported: BucketStatus, counted: Option<BucketStatus>) -> BucketStat
     counted.filter(|counted| rank(counted) >= rank(&reported)).unwrap_or(reported)
 }
 
-/// True for a limit that can deny a request locally. As on a node, a ban holds whatever its `on_unavailable` is.
+/// Returns whether a limit can deny a request locally. As on a node, a ban applies regardless of `on_unavailable`.
 fn is_enforced(limit: &Limit) -> bool {
     !limit.shadow && (limit.is_ban || limit.on_unavailable != OnUnavailable::Allow)
 }
 
-/// Status of every bucket of a limit that denies all requests: a ban, or one that does so while its nodes are away.
+/// Returns the denial status for a ban or a limit with `on_unavailable: deny`, and `None` for other limits.
 fn status_without_nodes(limit: &Limit) -> Option<BucketStatus> {
     let (retry_after_ns, reset_after_ns) = (UNAVAILABLE_RETRY_NS, UNAVAILABLE_RETRY_NS);
     let denied = BucketStatus { limit: limit.algorithm.capacity(), remaining: 0, retry_after_ns, reset_after_ns };

@@ -1,4 +1,4 @@
-//! The nodes that decide, whichever client speaks to them.
+//! A type-erased interface to the Tollgate client.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use http::HeaderMap;
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitList};
 use tollgate_client::{Api, Error, Target};
 
-/// A client of Tollgate, so that the types of a layer do not name which.
+/// A Tollgate client as a trait object, so that the layer is not generic over the client type.
 pub(crate) trait Nodes: Send + Sync {
-    /// Has a request decided within `deadline`; with headers for whoever made it.
+    /// Requests a decision within `deadline`. Also returns the rate limit headers for the caller.
     fn acquire<'a>(
         &self,
         request: &'a AcquireRequest<'a>,
@@ -19,7 +19,7 @@ pub(crate) trait Nodes: Send + Sync {
     /// Number of nodes that the client can send requests to.
     fn count(&self) -> usize;
 
-    /// The limits in force.
+    /// Fetches the active limits.
     fn limits(&self) -> BoxFuture<'static, Result<LimitList, Error>>;
 }
 
@@ -33,7 +33,7 @@ impl<T: Target> Nodes for Api<T> {
         request: &'a AcquireRequest<'a>,
         deadline: Duration,
     ) -> BoxFuture<'a, Result<(AcquireAnswer, HeaderMap), Error>> {
-        // The client itself keeps the deadline, so that it learns which node did not answer.
+        // Let the client enforce the deadline, so that it learns which node timed out.
         let client = self.clone().with_deadline(deadline);
         Box::pin(async move { client.acquire_with_headers(request).await })
     }

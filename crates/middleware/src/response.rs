@@ -8,23 +8,23 @@ use serde::Serialize;
 use tollgate_api::headers::retry_after;
 use tollgate_api::{AcquireAnswer, Problem, QuotaExceeded};
 
-/// Body of a response: that of the service, or a problem document.
+/// A response body: either the inner service's body or a problem document.
 pub type ResponseBody<B> = Either<B, Full<Bytes>>;
 
-/// Pause after which clients are to ask again while Tollgate is away, in milliseconds: the same as that of a node that cannot serve.
+/// Retry delay while Tollgate is unavailable, in milliseconds. It matches the delay in a node's own 503.
 const UNAVAILABLE_RETRY_MS: u64 = 1_000;
 
-/// Codes of gRPC.
+/// gRPC status codes.
 const RESOURCE_EXHAUSTED: u16 = 8;
 const UNAVAILABLE: u16 = 14;
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// Reason of a denial.
+/// The reason for a denial.
 #[derive(Debug)]
 pub(crate) enum Denial {
-    /// A limit has no room for it.
+    /// A limit has no capacity for the request.
     QuotaExceeded(Box<AcquireAnswer>, HeaderMap),
     /// There is no decision, and the request must not pass without one.
     Undecided,
@@ -33,7 +33,7 @@ pub(crate) enum Denial {
 /// Parts of a response that do not depend on the protocol.
 struct Refusal {
     status: StatusCode,
-    /// Code of the status in gRPC.
+    /// The gRPC status code.
     grpc_status: u16,
     detail: String,
     /// The problem document, for HTTP.
@@ -42,10 +42,10 @@ struct Refusal {
 }
 
 impl Denial {
-    /// The response to a request with these headers.
+    /// Builds an HTTP or gRPC response, depending on the request's content type.
     pub(crate) fn into_response(self, request: &HeaderMap) -> Response<Full<Bytes>> {
         let refusal = self.refusal();
-        // gRPC-Web and message formats, such as `application/grpc+proto`, have the same beginning.
+        // The prefix also matches gRPC-Web and subtypes such as `application/grpc+proto`.
         let is_grpc = |media_type: &&HeaderValue| media_type.as_bytes().starts_with(b"application/grpc");
         match request.get(CONTENT_TYPE).filter(is_grpc) {
             Some(media_type) => refusal.into_grpc(media_type.clone()),
@@ -91,7 +91,7 @@ impl Refusal {
         response
     }
 
-    /// A response that consists of headers only, as gRPC has it for calls that fail at once.
+    /// Builds a trailers-only response, which gRPC uses for calls that fail immediately.
     fn into_grpc(self, media_type: HeaderValue) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::default());
         *response.headers_mut() = self.headers;
@@ -106,7 +106,7 @@ impl Refusal {
     }
 }
 
-/// Problems have texts, numbers and lists, which cannot fail to serialize.
+/// Serializes a problem. It contains only strings, numbers and lists, so this cannot fail.
 fn json(problem: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(problem).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The service that stands before another one.
+//! The tower service that checks rate limits before calling an inner service.
 
 use std::mem;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tower_service::Service;
 use crate::gate::Gate;
 use crate::response::ResponseBody;
 
-/// Rate limits the requests of an inner service. Made by a [`RateLimitLayer`](crate::RateLimitLayer).
+/// Rate limits the requests of an inner service. Created by a [`RateLimitLayer`](crate::RateLimitLayer).
 #[derive(Clone)]
 pub struct RateLimit<S> {
     inner: S,
@@ -40,7 +40,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        // The service that was ready is the one to call. Its clone may not be ready, and takes its place.
+        // Call the instance that was polled ready. Its clone may not be ready, so keep that for the next request.
         let clone = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, clone);
         let gate = Arc::clone(&self.gate);

@@ -1,4 +1,4 @@
-//! The buckets of a request.
+//! Finds the buckets that a request is charged to in the local fallback.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tollgate_limiter::{BucketId, Grouping, Key, LimitId, LimitName, Limits, Matc
 
 use super::usage::Refill;
 
-/// Start of the names of inline limits in responses.
+/// Name prefix of inline limits in responses.
 const INLINE: &str = "request/";
 /// Period of `requests_per_minute`.
 const MINUTE_NS: i64 = 60_000_000_000;

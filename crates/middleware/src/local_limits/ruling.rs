@@ -14,10 +14,10 @@ pub(super) struct Ruling {
     pub(super) status: BucketStatus,
 }
 
-/// The answer that a node would give, marked as `degraded`.
+/// Builds the response that a node would send, marked as `degraded`.
 pub(super) fn answer(rulings: &[Ruling], is_allowed: bool) -> AcquireAnswer {
     let limits: Vec<LimitAnswer> = rulings.iter().map(limit_answer).collect();
-    // Of the limits that deny the one that denies longest, else the one with the least left.
+    // Report the denying limit with the longest wait, or else the limit with the fewest remaining units.
     let rank = |limit: &&LimitAnswer| {
         let wait_ms = if limit.allowed { 0 } else { limit.retry_after_ms.unwrap_or(u64::MAX) };
         (!limit.allowed, wait_ms, std::cmp::Reverse(limit.remaining))

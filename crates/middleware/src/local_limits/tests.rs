@@ -1,3 +1,5 @@
+//! Tests the local fallback limiter, including how it resumes from reported usage.
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The layer before a service of hyper.
+//! Tests the layer with a hyper service.
 
 use std::convert::Infallible;
 

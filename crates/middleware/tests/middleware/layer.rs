@@ -1,4 +1,4 @@
-//! The layer with answers of a node.
+//! Tests the layer's requests and responses against a scripted node.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -87,7 +87,7 @@ async fn a_denied_request_gets_the_response_that_the_node_gave() {
         ("type".to_owned(), json!("https://iana.org/assignments/http-problem-types#quota-exceeded")),
         ("title".to_owned(), json!("Quota exceeded")),
         ("status".to_owned(), json!(429)),
-        ("detail".to_owned(), json!("The request was denied by pro; ask again in 1200 ms.")),
+        ("detail".to_owned(), json!("The request was denied by pro; retry in 1200 ms.")),
         ("violated-policies".to_owned(), json!(["pro"])),
     ]);
     assert_eq!(problem, expected);
@@ -103,7 +103,7 @@ async fn a_denied_call_of_grpc_gets_its_status_in_headers() {
         for (name, expected) in [
             ("content-type", media_type),
             ("grpc-status", "8"),
-            ("grpc-message", "The request was denied by pro; ask again in 1200 ms."),
+            ("grpc-message", "The request was denied by pro; retry in 1200 ms."),
             ("retry-after", "2"),
         ] {
             assert_eq!(response.header(name), expected, "{media_type}: {name}");

@@ -1,4 +1,4 @@
-//! Nodes that exist only on paper, and services to put a layer before.
+//! Test helpers: clients, scripted node responses and sample services.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The layer before a service of tonic, called by a client of tonic.
+//! Tests the layer with a tonic server and client.
 
 use tollgate_middleware::{Fallback, RateLimitLayer, grpc_method};
 use tollgate_test_support::scripted::{Scripted, answer};

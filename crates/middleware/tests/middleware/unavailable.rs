@@ -1,4 +1,4 @@
-//! The layer without decisions of a node.
+//! Tests deadlines and fallbacks when the cluster is unavailable.
 
 use std::io;
 use std::sync::{Arc, Mutex};
