@@ -1,4 +1,4 @@
-//! Network addresses as people write them.
+//! Parses `host:port` addresses.
 
 use std::fmt;
 use std::io;
@@ -9,33 +9,33 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use tollgate_api::port_of_address;
 
-/// A host and a port, `127.0.0.1:8080`, `[::1]:8080` or `tollgate-0.tollgate:9101`, as it was written.
+/// A host and port, such as `127.0.0.1:8080`, `[::1]:8080` or `tollgate-0.tollgate:9101`.
 ///
-/// A name is not resolved here: what it stands for may change while the node runs.
+/// Host names are stored unresolved, because DNS records can change while the node runs.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Address {
     text: String,
     port: u16,
 }
 
-/// A text is not an address.
+/// The string is not a valid address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("must be an address such as `127.0.0.1:8080`, `[::1]:8080` or `host:8080`")]
 pub struct AddressError;
 
 impl Address {
-    /// The whole address, as sockets take it.
+    /// Returns the address as `host:port`.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Socket address that the name has now: the first answer.
+    /// Resolves the host and returns its first socket address.
     ///
     /// # Errors
-    /// A name that cannot be resolved.
+    /// Fails if the host name cannot be resolved.
     pub async fn resolve(&self) -> io::Result<SocketAddr> {
         let mut addresses = tokio::net::lookup_host(self.as_str()).await?;
-        addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
+        addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "host name resolved to no addresses"))
     }
 
     /// The host, without brackets.
@@ -43,7 +43,7 @@ impl Address {
         self.text.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']))
     }
 
-    /// The port; 0 stands for any free one.
+    /// The port. 0 selects any free port.
     pub fn port(&self) -> u16 {
         self.port
     }

@@ -1,4 +1,4 @@
-//! Settings of alerts as rules, routes and templates.
+//! Converts the `alerts` section to rules, routes and templates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use tollgate_alerts::{AlertOptions, DigestSchedule, Matcher, Policy, Route, Rule
 
 use super::{AlertRoute, AlertRule, Alerts};
 
-/// For how long a rule of its own goes on firing by default: as long as a built-in one.
+/// Default `keep_firing_for` of a custom rule, the same as for built-in rules.
 const KEEP_FIRING_FOR_MS: i64 = 60_000;
 
 impl Alerts {
-    /// The rules, built-in ones first, and who is told of what.
+    /// Returns the rules (built-in first), the routing policy and the digest schedule.
     #[must_use]
     pub fn options(&self) -> AlertOptions {
         AlertOptions { rules: self.all_rules(), policy: self.policy(), digest: self.digest() }
     }
 
-    /// The lines that say what happened, by the names of the rules that have one of their own.
+    /// Returns the custom summary templates, by rule name.
     #[must_use]
     pub fn templates(&self) -> BTreeMap<String, String> {
         let template = |(name, rule): (&String, &AlertRule)| Some((name.clone(), rule.template.clone()?));
@@ -56,7 +56,7 @@ impl Alerts {
     fn digest(&self) -> Option<DigestSchedule> {
         let email = self.receivers.email.as_ref()?;
 
-        // A time zone that does not exist is refused at the start.
+        // Validation has already rejected unknown time zones.
         let time_zone = TimeZone::get(&email.time_zone).unwrap_or(TimeZone::UTC);
         Some(DigestSchedule { to: "email".to_owned(), at: email.digest_at?, time_zone })
     }
@@ -69,7 +69,7 @@ impl Alerts {
     }
 }
 
-/// Changes of a rule what the settings say. A built-in rule that clears where it fires still does when it fires elsewhere.
+/// Applies overrides to a rule. If its `clear` equals its `fire`, overriding `fire` moves both.
 fn change(rule: &mut Rule, settings: &AlertRule) {
     if let Some(fire) = settings.fire {
         let clears_where_it_fires = rule.clear >= rule.fire;
@@ -85,11 +85,11 @@ fn change(rule: &mut Rule, settings: &AlertRule) {
     }
 }
 
-/// A rule beside the built-in ones; `None` if it does not say what it looks at or when it fires, which is refused at the start.
+/// Builds a custom rule. Returns `None` if `metric` or `fire` is missing, which validation rejects.
 fn own_rule(name: &str, settings: &AlertRule) -> Option<Rule> {
     let fire = settings.fire?;
 
-    // A rule of one's own clears where it fires, unless it says otherwise.
+    // `clear` defaults to `fire`.
     let mut rule = Rule {
         name: name.to_owned(),
         signal: Signal::named(settings.metric.as_deref()?)?,

@@ -1,4 +1,4 @@
-//! When to raise an alarm, and whom to tell.
+//! The `alerts` section and its validation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,68 +13,78 @@ use super::duration;
 use tollgate_notify::check_summary;
 use tollgate_notify::settings::Receivers;
 
-/// `alerts`: when to raise an alarm, and whom to tell.
+/// Alert thresholds, rules, receivers and routes.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of alerts")]
+#[serde(deny_unknown_fields, default, expecting = "a map of alert settings")]
 pub struct Alerts {
-    /// Failed requests, in percent.
+    /// Percentage of failed requests above which the `error_rate` rule fires, 0 to 100. Default: `5`.
     pub error_rate_threshold: f64,
-    /// Use of the queue, in percent.
+    /// Queue utilization above which the `queue_full` rule fires, 0 to 100 percent. Default: `80`.
     pub queue_full_threshold: f64,
-    /// Circuits that open, per minute; at least 1.
+    /// Circuit breaker trips per minute above which the `circuit_trips` rule fires, 1 to 1,000,000,000. Default: `3`.
     pub circuit_trips_threshold: u64,
-    /// The 99th percentile of the response time, in milliseconds; from 1 to 999.
+    /// 99th percentile of decision latency above which the `response_time` rule fires, 1 to 999 milliseconds. Default:
+    /// `500`.
     pub response_time_threshold: u64,
-    /// Failed batches, in percent.
+    /// Percentage of failed batches above which the `batch_failures` rule fires, 0 to 100. Default: `10`.
     pub batch_failure_threshold: f64,
-    /// The latency of Redis, in milliseconds; at least 1.
+    /// Redis latency above which the `redis_latency` rule fires, 1 to 1,000,000,000 milliseconds. Default: `100`.
     pub redis_latency_threshold: u64,
-    /// Denials of one limit, per minute; at least 1.
+    /// Denials per minute above which `breaches` fires for a limit and `excessive_use` fires for a key, 1 to
+    /// 1,000,000,000. Default: `100`.
     pub breaches_threshold: u64,
-    /// URL of a copy of the runbook, to whose sections messages link; `None`: they name its path in the repository.
+    /// HTTP or HTTPS URL of your copy of the runbook, which notifications link to. If omitted, they show the runbook's
+    /// path in the repository.
     pub runbook_url: Option<String>,
-    /// Configured receivers.
+    /// Destinations for alert notifications.
     pub receivers: Receivers,
-    /// Changes of built-in rules, and further rules, by name.
+    /// Custom rules and overrides of built-in rules, by rule name.
     pub rules: BTreeMap<String, AlertRule>,
-    /// Routes, of which the first that fits counts; none where each rule says it.
+    /// Routes that select receivers by alert label. The first match overrides the rule's receivers.
     pub routes: Vec<AlertRoute>,
 }
 
-/// Changes of a built-in rule, or a rule of its own. What is absent stays as it is.
+/// A custom rule, or overrides of a built-in rule.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of a rule")]
+#[serde(deny_unknown_fields, default, expecting = "a map of alert rule settings")]
 pub struct AlertRule {
-    /// True if it is looked at; `None` means yes.
+    /// Set to `false` to disable the rule. If omitted, the rule is enabled.
     pub enabled: Option<bool>,
-    /// Signal that a rule of its own looks at; `None` for a built-in rule, which has its own.
+    /// Metric to evaluate, such as `usage_spike`. Required for a custom rule, and not allowed for a built-in rule.
     pub metric: Option<String>,
-    /// Fires above this value.
+    /// Value above which the rule fires, in the metric's unit: 0 to 10^12, and below the metric's maximum. Required for
+    /// a custom rule. If omitted, a built-in rule keeps its threshold.
     pub fire: Option<f64>,
-    /// Clears at or below this value, which is at most `fire`.
+    /// Value at or below which the alert clears, 0 to `fire`. If omitted, it equals `fire`, unless the built-in rule
+    /// defines a lower value.
     pub clear: Option<f64>,
-    /// For how long the value must be above before it fires; at most 1 day.
+    /// How long the value must exceed `fire` before the rule fires, `0s` to `1d`. If omitted, a built-in rule keeps its
+    /// delay and a custom rule fires immediately.
     #[serde(rename = "for", deserialize_with = "duration::deserialize_some")]
     pub fires_after: Option<Duration>,
-    /// For how long it goes on firing after the value has cleared; at most 1 day.
+    /// How long the alert keeps firing after the value clears, `0s` to `1d`. If omitted, a built-in rule keeps its
+    /// duration and a custom rule uses one minute.
     #[serde(deserialize_with = "duration::deserialize_some")]
     pub keep_firing_for: Option<Duration>,
-    /// Severity of its alerts.
+    /// Severity of the rule's alerts. If omitted, a built-in rule keeps its severity and a custom rule uses `warning`.
     pub severity: Option<Severity>,
-    /// Receivers by name.
+    /// Receivers to notify: one or more keys of `alerts.receivers`. If omitted, a built-in rule keeps its receivers,
+    /// and Tollgate selects a configured receiver for a custom rule.
     pub receivers: Option<Vec<String>>,
-    /// A template of the line that says what happened, in the notation of Jinja; `None` for the built-in line.
+    /// Jinja template for the notification's one-line summary, up to 4,096 bytes. If omitted, the built-in summary is
+    /// used.
     pub template: Option<String>,
 }
 
-/// Receivers of the alerts that match.
+/// A route that sends matching alerts to specific receivers.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map of `match` and `to`")]
 pub struct AlertRoute {
-    /// The labels that an alert must have, each with a value that fits; empty: every alert.
+    /// Labels that an alert must match, each with a pattern or a list of patterns, such as `{severity: critical}`. If
+    /// omitted, the route matches every alert.
     #[serde(default, rename = "match")]
     pub matches: BTreeMap<String, LabelPatterns>,
-    /// Receivers by name; at least one.
+    /// Receivers to notify: one or more keys of `alerts.receivers`. Required.
     pub to: Vec<String>,
 }
 
@@ -128,7 +138,7 @@ impl Alerts {
             in_range(field, &count, &(1..=1_000_000_000))?;
         }
 
-        // Response times are counted in classes: a threshold above the last class would never be reached.
+        // Latency comes from a histogram, so a threshold above its last bucket would never fire.
         check_measurable("response_time_threshold", Signal::ResponseTime, self.thresholds().response_time)
     }
 
@@ -142,7 +152,7 @@ impl Alerts {
             in_range(field, &value.unwrap_or_default(), &(Duration::ZERO..=DAY))?;
         }
 
-        // What may be said of a rule depends on whether it is a built-in one.
+        // Built-in and custom rules accept different keys.
         let mut built_in = Rule::built_in(&self.thresholds());
         built_in.retain(|built_in| built_in.name == name);
         check_clear(rule, &built_in)?;
@@ -159,14 +169,14 @@ impl Alerts {
         let configured = self.receivers.names();
         match names.iter().position(|name| !configured.contains(&name.as_str())) {
             Some(index) => {
-                Err(FieldError::new(format!("{field}[{index}]"), "is not one of the keys of `alerts.receivers`"))
+                Err(FieldError::new(format!("{field}[{index}]"), "is not configured in `alerts.receivers`"))
             }
             None => Ok(()),
         }
     }
 }
 
-/// Expects a rule to clear at or below every value at which it fires, be that its own or a built-in one.
+/// Checks that `clear` does not exceed the configured or built-in `fire` threshold.
 fn check_clear(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
     let Some(clear) = rule.clear else { return Ok(()) };
     match rule.fire {
@@ -178,55 +188,55 @@ fn check_clear(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
     }
 }
 
-/// Expects a rule of its own to say what it looks at and when it fires, and a built-in one to look at what it always does.
+/// Checks that a custom rule sets `metric` and `fire`, and that a built-in rule does not set `metric`.
 fn check_metric(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
     let signals = match &rule.metric {
         Some(_) if !built_in.is_empty() => {
-            return Err(FieldError::new("metric", "is given to a built-in rule: give the rule another name"));
+            return Err(FieldError::new("metric", "cannot be set on a built-in rule: use another name to define a custom rule"));
         }
         Some(metric) => vec![signal_named(metric)?],
         None if built_in.is_empty() => {
             return Err(FieldError::new(
                 "metric",
-                "is missing: no built-in rule has this name, so say what to look at",
+                "is required for a custom rule (no built-in rule has this name)",
             ));
         }
         None => built_in.iter().map(|built_in| built_in.signal).collect(),
     };
 
-    // One threshold cannot be of several metrics.
+    // One threshold cannot apply to several metrics.
     if signals.len() > 1 && (rule.fire.is_some() || rule.clear.is_some()) {
         let field = if rule.fire.is_some() { "fire" } else { "clear" };
-        return Err(FieldError::new(field, "is given to a rule of several metrics: give each a rule of its own"));
+        return Err(FieldError::new(field, "cannot be set on a rule with several metrics: define one rule per metric"));
     }
 
     match rule.fire {
         Some(fire) => signals.into_iter().try_for_each(|signal| check_measurable("fire", signal, fire)),
         None if built_in.is_empty() => {
-            Err(FieldError::new("fire", "is missing: no built-in rule has this name, so say when it fires"))
+            Err(FieldError::new("fire", "is required for a custom rule (no built-in rule has this name)"))
         }
         None => Ok(()),
     }
 }
 
-/// The signal of a name, or an error that says which was probably meant, or which there are.
+/// Looks up a signal by name. The error suggests a similar name, or lists all names.
 fn signal_named(metric: &str) -> Result<Signal, FieldError> {
     let names = Signal::ALL.map(Signal::name);
     Signal::named(metric).ok_or_else(|| {
         let problem = match nearest(metric, &names) {
-            Some(name) => format!("is not a metric: did you mean `{name}`?"),
-            None => format!("is not a metric, of which there are {}", names.join(", ")),
+            Some(name) => format!("unknown metric: did you mean `{name}`?"),
+            None => format!("unknown metric: expected one of {}", names.join(", ")),
         };
         FieldError::new("metric", problem)
     })
 }
 
-/// Expects that a signal can show more than `fire`.
+/// Checks that the signal can exceed `fire`.
 fn check_measurable(field: &str, signal: Signal, fire: f64) -> Result<(), FieldError> {
     match signal.greatest() {
         Some(greatest) if fire >= greatest => {
             let problem =
-                format!("must be below {greatest}, the most that `{}` ever shows: it would never fire", signal.name());
+                format!("must be below {greatest}, the maximum of `{}`, or the rule can never fire", signal.name());
             Err(FieldError::new(field, problem))
         }
         Some(_) | None => Ok(()),

@@ -1,4 +1,4 @@
-//! Permissions of clients without a token.
+//! The `auth` setting: permissions of clients without an API token.
 
 use std::fmt;
 
@@ -7,19 +7,20 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use tollgate_auth::{Scope, Scopes};
 
-/// `auth`: which parts of the API are open to clients without a token.
+/// The scopes that are open to clients without an API token.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Auth {
-    /// Not set: all on loopback, to acquire and to read elsewhere, until there is a token for changes.
+    /// Until an admin token exists, all scopes are open on loopback, and `acquire` and `read` on other addresses.
     #[default]
     ByAddress,
-    /// These, whatever tokens there are. `auth: none` opens all.
+    /// These scopes are always open. `auth: none` opens all scopes.
     Anonymous(Scopes),
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "`none`, or a map such as `{anonymous: [acquire, read]}`")]
 struct Anonymous {
+    /// Scopes that clients can use without an API token. Required.
     anonymous: Vec<Scope>,
 }
 

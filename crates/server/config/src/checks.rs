@@ -1,11 +1,11 @@
-//! Checks that several sections need. An error names the key in `field` and never its value.
+//! Validation helpers shared by several sections. Errors name the key and never include its value.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
 use tollgate_api::{FieldError, Secret, validate_url};
 
-/// Expects `value` to be in `range`.
+/// Checks that `value` is in `range`.
 pub(super) fn in_range<T: PartialOrd + Debug>(
     field: &str,
     value: &T,
@@ -18,7 +18,7 @@ pub(super) fn in_range<T: PartialOrd + Debug>(
     }
 }
 
-/// Expects `secret` to be a URL with one of `schemes`.
+/// Checks that `secret` is a URL with one of `schemes`.
 pub(super) fn secret_url(field: &str, secret: &Secret, schemes: &[&str]) -> Result<(), FieldError> {
     validate_url(field, secret.expose(), schemes)
 }

@@ -1,4 +1,4 @@
-//! When to stop calling something that fails.
+//! The `circuit_breaker` section and its validation.
 
 use std::time::Duration;
 
@@ -8,25 +8,25 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `circuit_breaker`: when to stop calling something that fails.
+/// Circuit breakers, which suspend calls to a failing upstream.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of circuit breakers")]
+#[serde(deny_unknown_fields, default, expecting = "a map of circuit breaker settings")]
 pub struct CircuitBreaker {
-    /// Failures in a row that open it, 1 to 1000000.
+    /// Number of consecutive failures that opens the circuit, 1 to 1,000,000. Default: `5`.
     pub threshold: u64,
-    /// Time that it stays open before it tries again: 1 ms to 1 day; a number without a unit is seconds.
+    /// How long the circuit stays open before it allows probe calls, `1ms` to `1d`. Default: `60s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub timeout: Duration,
-    /// Share of failed calls within a minute that opens it, in percent: more than 0, at most 100.
+    /// Percentage of failed calls within a minute that opens the circuit, above 0 and up to 100. Default: `50`.
     pub error_rate: f64,
-    /// Least number of calls for that share to count, 1 to 1000000.
+    /// Minimum number of calls for `error_rate` to apply, 1 to 1,000,000. Default: `20`.
     pub min_calls: u64,
-    /// Most calls that are let through while it is half open, 1 to 1000.
+    /// Maximum number of probe calls while the circuit is half-open, 1 to 1,000. Default: `10`.
     pub probes: u32,
-    /// Latency from which on a call counts as failed, whatever its outcome; left out, none does.
+    /// Latency, such as `30s`, at which even a successful call counts as failed. If omitted, latency is ignored.
     #[serde(deserialize_with = "duration::deserialize_some")]
     pub slow_call: Option<Duration>,
-    /// Calls that are let through while it is open, in percent: 0 to 100.
+    /// Percentage of calls allowed while the circuit is open, 0 to 100. Default: `0`.
     pub open_share: f64,
 }
 
@@ -50,7 +50,7 @@ impl CircuitBreaker {
         in_range("min_calls", &self.min_calls, &(1..=1_000_000))?;
         in_range("probes", &self.probes, &(1..=1_000))?;
         if !(self.error_rate > 0.0 && self.error_rate <= 100.0) {
-            return Err(FieldError::new("error_rate", "must be more than 0 and at most 100, for it is in percent"));
+            return Err(FieldError::new("error_rate", "must be a percentage above 0 and at most 100"));
         }
         in_range("open_share", &self.open_share, &(0.0..=100.0))?;
         in_range("timeout", &self.timeout, &(Duration::from_millis(1)..=Duration::from_secs(86_400)))

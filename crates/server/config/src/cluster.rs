@@ -1,4 +1,4 @@
-//! Identity of a node and its peers.
+//! The `cluster` section and its validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -11,59 +11,72 @@ use tollgate_limiter::MAX_SHARDS;
 use super::checks::in_range;
 use super::{Address, duration};
 
-/// Where nodes talk to each other if nothing else is said.
+/// Default listen address for peer connections.
 const DEFAULT_PEER: &str = "127.0.0.1:9101";
 
-/// `cluster`: who this node is and with whom it works.
+/// Node identity, cluster membership and replication.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of the cluster")]
+#[serde(deny_unknown_fields, default, expecting = "a map of cluster settings")]
 pub struct Cluster {
-    /// This node's number, at least 1; its own for as long as its data lives.
+    /// ID of this node, at least 1. It must be unique in the cluster, and is fixed for the life of the data directory.
+    /// Default: `1`.
     pub node: u64,
-    /// Name of this node's pod in a StatefulSet, such as `tollgate-2`, instead of `node`: the number is the ordinal plus one.
+    /// Name of this node's StatefulSet pod, such as `tollgate-2`. The node ID is the pod's ordinal plus one. Cannot be
+    /// combined with `node`. If omitted, `node` sets the ID.
     pub pod_name: Option<String>,
-    /// Where this node listens for the others; see [`Cluster::listens_at`] for what `None` means.
+    /// Address to listen on for peer connections. If omitted, the node uses its entry in `nodes`, or else
+    /// `127.0.0.1:9101`.
     pub peer: Option<Address>,
-    /// Address that the others connect to; see [`Cluster::advertised`] for what `None` means.
+    /// Address that peers use to connect to this node. If omitted, the node uses its entry in `nodes`, or else its
+    /// `peer` address.
     pub advertise: Option<Address>,
-    /// Every node that forms the cluster and where it is reached, the same on all of them; empty for a node alone.
+    /// Peer addresses of the founding nodes, by node ID. Use the same map on all of them. Omit it for a standalone
+    /// node, or when you set `join`.
     pub nodes: BTreeMap<u64, Address>,
-    /// True if the cluster of `nodes` exists already: a node with an empty data directory joins it, even if it is one of them.
+    /// Whether the cluster in `nodes` already exists. If so, a node with an empty data directory joins it, even if the
+    /// node is listed as a founder. Default: `false`.
     pub founded: bool,
-    /// A node of a running cluster that this one joins.
+    /// Peer address of any node of a running cluster to join. Cannot be combined with `nodes`. If both are omitted, a
+    /// new node starts standalone.
     pub join: Option<Address>,
-    /// File with the token that lets it join, as `tollgate cluster token` prints it; needed once, unless it has the cluster's key.
+    /// File with a join token from `tollgate cluster token`, used only for the first join. Requires `join`. Omit it if
+    /// you set `key_file` or `tls`.
     pub join_token_file: Option<PathBuf>,
-    /// File with the key by which the nodes know each other: 64 hexadecimal digits, or two keys while one replaces the other. `None`: the one
-    /// in the data directory, which a node has that joined by a token or made one.
+    /// File with the cluster key, which authenticates peers: 64 hexadecimal digits, or two such lines during rotation.
+    /// It must not be world-accessible. If omitted, the node uses the key that it stored in its data directory when it
+    /// created or used a join token, if any.
     pub key_file: Option<PathBuf>,
-    /// Certificates by which the nodes know each other, instead of a key.
+    /// Mutual TLS between nodes, as an alternative to the cluster key. Cannot be combined with `key_file` or
+    /// `join_token_file`.
     pub tls: Option<PeerTls>,
-    /// Into how many shards the buckets are cut, 1 to 256; fixed once there is data.
+    /// Number of shards that buckets are distributed over, 1 to 256. Fixed when the cluster is created. Default: `16`.
     pub shards: u32,
-    /// On how many nodes each shard is kept, 1 to 7; on all where there are fewer.
+    /// Number of replicas of each shard, 1 to 7. A cluster with fewer nodes has a replica on every node. Default: `3`.
     pub replication: u32,
-    /// Time ahead of now that a shard's leader may spend without asking, and that a failover costs at most: 100 ms to 1 min.
+    /// How far ahead a shard leader may spend refill without another commit, `100ms` to `60s`. A failover loses at most
+    /// this much refill. Default: `2s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub horizon_lead: Duration,
-    /// Longest wait of a decision for its shard: 1 ms to 10 s. One that is not made by then is refused with 503, or, once the shard's quorum
-    /// counts as absent, made as the limit's `on_unavailable` says.
+    /// Maximum time that a request waits for its shard's decision, `1ms` to `10s`. The request then gets 503, or
+    /// follows the limit's `on_unavailable` policy if the shard has lost its quorum. Default: `100ms`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub deadline: Duration,
-    /// For how long nothing may be heard of a shard's quorum until it counts as absent: 1 s to 1 min, more than an election takes.
+    /// Time without contact after which a shard's quorum counts as lost, `1s` to `60s`. It should be longer than an
+    /// election. Default: `2s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub quorum_timeout: Duration,
 }
 
-/// `cluster.tls`: files in PEM format. The certificate names the node's host, or its number, as `node-3`.
+/// PEM files for mutual TLS between nodes.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, expecting = "a map of the certificates of the nodes")]
+#[serde(deny_unknown_fields, expecting = "a map with `cert_file`, `key_file` and `ca_file`")]
 pub struct PeerTls {
-    /// Certificate of the node, for both sides of a connection.
+    /// PEM file with this node's certificate, used as both server and client certificate. It must name the node's host,
+    /// or its ID in the form `node-3`. Required.
     pub cert_file: PathBuf,
-    /// Its key.
+    /// PEM file with the certificate's private key. It must not be world-accessible. Required.
     pub key_file: PathBuf,
-    /// Certificates of the authorities whose nodes are trusted.
+    /// PEM file with the CA certificates that verify peers. Required.
     pub ca_file: PathBuf,
 }
 
@@ -90,18 +103,18 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// Where this node listens for the others: `peer`, or else its own entry in `nodes`, or else 127.0.0.1:9101.
+    /// Returns the peer listen address: `peer`, else this node's entry in `nodes`, else `127.0.0.1:9101`.
     pub fn listens_at(&self) -> Address {
         let own = self.peer.as_ref().or_else(|| self.nodes.get(&self.node));
         own.cloned().unwrap_or_else(|| DEFAULT_PEER.parse().expect("the default is an address"))
     }
 
-    /// Address that the others connect to: `advertise`, or else this node's entry in `nodes`, or else where it listens.
+    /// Returns the advertised address: `advertise`, else this node's entry in `nodes`, else the listen address.
     pub fn advertised(&self) -> Address {
         self.advertise.as_ref().or_else(|| self.nodes.get(&self.node)).cloned().unwrap_or_else(|| self.listens_at())
     }
 
-    /// Nodes through which this one joins a running cluster; empty if it founds one.
+    /// Returns the peers to join a running cluster through. Empty if this node is a founder.
     pub fn contacts(&self) -> Vec<&Address> {
         let joins_founders = self.founded || !self.nodes.contains_key(&self.node);
         let founders = self.nodes.iter().filter(|(node, _)| joins_founders && **node != self.node);
@@ -122,7 +135,7 @@ impl Cluster {
         if self.founded && self.contacts().is_empty() {
             return Err(FieldError::new(
                 "founded",
-                "needs another node to join through: name one in `nodes` or `join`",
+                "requires another node to join through: set one in `nodes` or `join`",
             ));
         }
         self.check_proofs()?;
@@ -130,13 +143,13 @@ impl Cluster {
     }
 
     fn check_proofs(&self) -> Result<(), FieldError> {
-        let beside = |field, other| Err(FieldError::new(field, format!("is given beside `{other}`: keep one of them")));
+        let beside = |field, other| Err(FieldError::new(field, format!("conflicts with `{other}`: set only one of them")));
         match (&self.tls, &self.key_file, &self.join_token_file) {
             (Some(_), Some(_), _) => beside("tls", "key_file"),
             (Some(_), _, Some(_)) => beside("tls", "join_token_file"),
             (_, Some(_), Some(_)) => beside("join_token_file", "key_file"),
             (_, _, Some(_)) if self.join.is_none() => {
-                Err(FieldError::new("join_token_file", "needs `join`: the node that is asked"))
+                Err(FieldError::new("join_token_file", "requires `join`, the address of a cluster member"))
             }
             _ => Ok(()),
         }
@@ -150,37 +163,37 @@ impl Cluster {
         if self.join.is_some() {
             return Err(FieldError::new(
                 "join",
-                "is given beside `nodes`: form a cluster with one or join it with the other",
+                "conflicts with `nodes`: use `nodes` to create a cluster, or `join` to join one",
             ));
         }
 
-        // Two numbers with one address would be one node that votes twice.
+        // Two IDs with one address would give one node two votes.
         let mut taken = BTreeSet::new();
         for (node, address) in &self.nodes {
             let field = format!("nodes.{node}");
             check_reachable(&field, address)?;
             if *node == 0 {
-                return Err(FieldError::new(field, "is no node: their numbers begin with 1"));
+                return Err(FieldError::new(field, "node IDs must be at least 1"));
             }
 
             if !taken.insert(address) {
-                return Err(FieldError::new(field, "has the address of another node"));
+                return Err(FieldError::new(field, "has the same address as another node"));
             }
         }
 
-        // Pods beyond the founders join. Elsewhere a number that is missing is more likely a typo.
+        // Pods beyond the founders join the cluster. Elsewhere, an unlisted ID is probably a typo.
         if self.nodes.contains_key(&self.node) || self.founded || self.pod_name.is_some() {
             Ok(())
         } else {
-            Err(FieldError::new("nodes", format!("must hold this node, which is {}", self.node)))
+            Err(FieldError::new("nodes", format!("must include this node, whose ID is {}", self.node)))
         }
     }
 
-    /// Takes the node's number from `pod_name`, if there is one; `has_number` is true if `node` was set, too.
+    /// Derives the node ID from `pod_name`, if set. `has_number` is true if `node` was set explicitly.
     pub(super) fn number_by_pod(&mut self, has_number: bool) -> Result<(), FieldError> {
         let Some(name) = &self.pod_name else { return Ok(()) };
         if has_number {
-            return Err(FieldError::new("pod_name", "is given beside `node`: keep one of them"));
+            return Err(FieldError::new("pod_name", "conflicts with `node`: set only one of them"));
         }
         let ordinal = name.rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
         let no_ordinal = || FieldError::new("pod_name", "must end in the pod's ordinal, such as `tollgate-0`");
@@ -188,7 +201,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The keys in which `new` differs; a running node can change none of them.
+    /// Returns the keys that differ in `new` and require a restart.
     pub(super) fn changed_keys(&self, new: &Self) -> impl Iterator<Item = &'static str> {
         let changed = [
             ("cluster.node", self.node != new.node),

@@ -1,4 +1,4 @@
-//! Bounds on the clients of the HTTP API.
+//! The `connections` section and its validation.
 
 use std::time::Duration;
 
@@ -8,21 +8,23 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `connections`: what clients may hold of a node.
+/// Connection limits, timeouts and request memory of the HTTP API.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the bounds of connections")]
+#[serde(deny_unknown_fields, default, expecting = "a map of connection settings")]
 pub struct Connections {
-    /// Most connections in all, 1 to 1000000; fewer if not as many files may be open.
+    /// Maximum number of client connections, 1 to 1,000,000. A low open-file limit reduces it. Default: `10000`.
     pub max: usize,
-    /// Most connections from one address, 1 to 1000000; `None`: nine tenths of all, for the address may be a proxy's.
+    /// Maximum number of connections from one IP address, 1 to 1,000,000. If omitted, it is 90% of `max`, because the
+    /// address may belong to a proxy.
     pub max_per_address: Option<usize>,
-    /// Longest time without a request, 1 s to 1 day.
+    /// Time without a request after which a connection is closed, `1s` to `1d`. Default: `120s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub idle_timeout: Duration,
-    /// Longest time in which a client takes nothing of its response, 1 s to 1 day.
+    /// Time after which a client that has stopped reading its response is disconnected, `1s` to `1d`. Default: `30s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub write_timeout: Duration,
-    /// Memory of the requests in flight, in MiB: 32, which the largest body needs, to 1000000.
+    /// Memory budget for in-flight requests, 32 to 1,000,000 MiB. The largest request body needs 32 MiB. Default:
+    /// `256`.
     pub max_in_flight_mb: usize,
 }
 
@@ -31,7 +33,8 @@ impl Default for Connections {
         Self {
             max: 10_000,
             max_per_address: None,
-            // Longer than clients keep theirs (90 s in reqwest and Go), so that none writes to a connection that is being closed.
+            // Longer than client idle timeouts (90 s in reqwest and Go), so that clients do not reuse a closing
+            // connection.
             idle_timeout: Duration::from_secs(120),
             write_timeout: Duration::from_secs(30),
             max_in_flight_mb: 256,

@@ -1,7 +1,7 @@
-//! Reads nodes into types.
+//! Deserializes the configuration tree into typed settings.
 //!
-//! A deserializer of our own, because of its errors: they speak of keys, lists and texts rather than of Rust's types,
-//! suggest the key that was meant, carry the path, and never quote a value, which might be a secret.
+//! A custom deserializer gives better errors. They use YAML terms, include the key's path and suggest corrections for
+//! typos. They never quote a value, which might be a secret.
 
 use std::fmt;
 
@@ -12,15 +12,15 @@ use tollgate_api::FieldError;
 use super::node::{Node, Value};
 use super::yaml;
 
-/// Reads the tree `node`.
+/// Deserializes the tree rooted at `node`.
 ///
 /// # Errors
-/// The path of the first value that is unknown, missing, or not of its type, and what it should be.
+/// Reports the first unknown key, missing key or value of the wrong type.
 pub(super) fn read<T: DeserializeOwned>(node: &Node) -> Result<T, FieldError> {
     T::deserialize(node).map_err(|Mistake(error)| error)
 }
 
-/// An error and the path of the value at fault, as seen from the node that is being read.
+/// A deserialization error, with a path relative to the current node.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(super) struct Mistake(FieldError);
@@ -42,7 +42,7 @@ impl de::Error for Mistake {
 
     fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn de::Expected) -> Self {
         match unexpected {
-            Unexpected::Unit => Self::new("", "has no value: give it one or leave the key out"),
+            Unexpected::Unit => Self::new("", "has no value: set one or remove the key"),
             _ => Self::new("", format!("must be {}", in_plain_words(&expected.to_string()))),
         }
     }
@@ -61,8 +61,8 @@ impl de::Error for Mistake {
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
         let problem = nearest(field, expected).map_or_else(
-            || format!("is not a key here, where there are {}", expected.join(", ")),
-            |meant| format!("is not a key: did you mean `{meant}`?"),
+            || format!("unknown key: expected one of {}", expected.join(", ")),
+            |meant| format!("unknown key: did you mean `{meant}`?"),
         );
         Self::new(field, problem)
     }
@@ -77,19 +77,19 @@ fn one_of(variants: &[&str]) -> String {
     format!("must be one of {}", quoted.join(", "))
 }
 
-/// Plain words for the types of a configuration, in place of serde's.
+/// Translates serde's type names into terms for operators.
 fn in_plain_words(expected: &str) -> &str {
     match expected {
-        "a string" | "path string" => "a text",
+        "a string" | "path string" => "a string",
         "a boolean" => "true or false",
         "a sequence" => "a list",
-        "u32" | "u64" => "a whole number that is not negative",
+        "u32" | "u64" => "a non-negative integer",
         "f64" => "a number",
         other => other,
     }
 }
 
-/// The known name that was probably meant: at most a third of its letters are wrong.
+/// Returns the closest known name, if the edit distance is at most a third of its length.
 pub(super) fn nearest<'a>(written: &str, known: &[&'a str]) -> Option<&'a str> {
     let distance = |key: &str| strsim::osa_distance(written, key);
     let closest = known.iter().copied().min_by_key(|key| distance(key))?;
@@ -97,7 +97,7 @@ pub(super) fn nearest<'a>(written: &str, known: &[&'a str]) -> Option<&'a str> {
 }
 
 impl Node {
-    /// Reads what the text of a variable or flag says in YAML.
+    /// Parses the value of an environment variable or flag as YAML.
     fn parsed(&self, text: &str) -> Result<Self, Mistake> {
         yaml::read_value(&self.place, text).map_err(|error| Mistake::new("", error.problem))
     }
@@ -108,7 +108,7 @@ impl Node {
             Value::List(_) => Unexpected::Seq,
             Value::Map(_) => Unexpected::Map,
             Value::Bool(_) | Value::Unsigned(_) | Value::Signed(_) | Value::Float(_) => Unexpected::Other("a scalar"),
-            Value::Text(_) | Value::Unparsed(_) => Unexpected::Other("a text"),
+            Value::Text(_) | Value::Unparsed(_) => Unexpected::Other("a string"),
         }
     }
 }
@@ -157,7 +157,7 @@ impl<'de> Deserializer<'de> for &Node {
         }
     }
 
-    /// A struct is written as a map; serde would also read it from a list, by position.
+    /// Accepts only a map. By default, serde also accepts a list of positional fields.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
@@ -190,7 +190,7 @@ impl<'de> Deserializer<'de> for &Node {
     }
 }
 
-/// The elements of a list that are still to be read.
+/// The remaining elements of a list.
 struct Elements<'a> {
     rest: &'a [Node],
     index: usize,
@@ -207,7 +207,7 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
     }
 }
 
-/// The entries of a map that are still to be read.
+/// The remaining entries of a map.
 struct Entries<'a> {
     rest: &'a [(String, Node)],
     /// The entry whose key has been read and whose value has not.
@@ -223,7 +223,7 @@ impl<'de> MapAccess<'de> for Entries<'_> {
         let (key, node) = entry;
         let key_node = Node::unparsed(node.place.clone(), key.as_str());
 
-        // An unknown key has been named already.
+        // An unknown-key error already names the key.
         let name = |error: Mistake| if error.0.field.is_empty() { error.within(key) } else { error };
         seed.deserialize(&key_node).map(Some).map_err(name)
     }

@@ -1,4 +1,4 @@
-//! The configuration as it is written, with every key that there is.
+//! The schema of the configuration file, with its defaults and validation.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,43 +19,84 @@ use crate::providers::{ConfiguredCatalog, read_catalog};
 
 const DEFAULT_DATA: &str = "./tollgate-data";
 const DEFAULT_HTTP: &str = "127.0.0.1:8080";
-/// As many as fit in about 640 MB.
+/// This many buckets take about 640 MB.
 const DEFAULT_MAX_BUCKETS: u64 = 10_000_000;
 
-/// All that can be written; [`super::Config`] says what each key means.
+/// The top-level keys of the configuration file.
+///
+/// The configuration reference is generated from the doc comments of these fields and of their types' fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, default, expecting = "a map of settings")]
 pub(super) struct Document {
+    /// Address to serve the HTTP API on, as `host:port`. Port 0 selects a free port. Default: `127.0.0.1:8080`.
     pub(super) http: Address,
+    /// Additional names to accept in the `Host` header, without ports. IP addresses, `localhost`, the host of `http`
+    /// and the advertised host are always accepted. To prevent DNS rebinding, a node that allows anonymous clients
+    /// rejects other names with 421.
     pub(super) hosts: Vec<String>,
+    /// Origins whose web pages may call the API, such as `https://console.example`.
     pub(super) cors: Vec<String>,
+    /// IP addresses or CIDR ranges of proxies whose `X-Forwarded-For` header is trusted, such as `10.0.0.0/8`.
     pub(super) trusted_proxies: Vec<AddressRange>,
+    /// Connection limits, timeouts and request memory of the HTTP API.
     pub(super) connections: Connections,
+    /// Export of the audit trail, which records administrative changes to the cluster.
     pub(super) audit: Audit,
+    /// Access for clients without an API token. `none` opens all scopes, and `{anonymous: [acquire, read]}` opens the
+    /// listed scopes. If omitted, a node on loopback opens all scopes and any other node opens `acquire` and `read`,
+    /// until the first admin token is created.
     pub(super) auth: Auth,
+    /// Certificates for the HTTP API, which then accepts only HTTPS. If omitted, the node serves plain HTTP.
     pub(super) tls: Option<HttpTls>,
+    /// Directory for persistent data. A relative path starts at the working directory. Default: `./tollgate-data`.
     pub(super) data: PathBuf,
+    /// Node identity, cluster membership and replication.
     pub(super) cluster: Cluster,
+    /// Maximum number of buckets on this node, 1 to 10^12. A full node rejects requests that need a new bucket, instead
+    /// of evicting an existing one. Default: `10000000`.
     pub(super) max_buckets: u64,
+    /// Memory budget for buckets, such as `512MiB`. At least `64KiB`. If omitted, it is a quarter of the machine's
+    /// memory or of the cgroup limit, whichever is lower.
     pub(super) max_memory: Option<ByteSize>,
-    /// Largest number of different inline limits, those that requests carry.
+    /// Maximum number of distinct inline limit shapes on this node, 0 to 4,294,967,295. A shape is a combination of
+    /// algorithm, rate, period and burst. Requests with further shapes get 409. Default: `10000`.
     pub(super) inline_limits: u32,
+    /// Tiers by name. A tier is a per-user limit selected by the request's `tier` label. If omitted, the tiers are
+    /// `basic` (100 requests per minute, burst 20), `pro` (500, burst 100) and `enterprise` (1,000, burst 200). Use
+    /// `{}` for no tiers.
     rate_limits: BTreeMap<String, TierDocument>,
+    /// Limits to enforce. Names must be unique across limits and tiers.
     limits: Vec<LimitDocument>,
+    /// Upstream LLM APIs, each with a unique ID. A node applies only the entries that changed since it last applied its
+    /// configuration, so changes made through the API survive a restart.
     providers: Vec<ProviderDocument>,
+    /// Named routes that distribute LLM calls among the entries of `providers`.
     routes: Vec<RouteDocument>,
+    /// The master key, which encrypts provider API keys. All nodes need the same master key.
     pub(super) secrets: Secrets,
+    /// Caching, deduplication, retries and call records of the LLM proxy.
     pub(super) llm: Llm,
+    /// Redis connection for sharing counters with legacy rate limiters. If omitted, the node does not use Redis.
     pub(super) redis: Option<Redis>,
+    /// Circuit breakers, which suspend calls to a failing upstream.
     pub(super) circuit_breaker: CircuitBreaker,
+    /// Upstream failure thresholds at which the cluster throttles traffic by entering `reduced` or `emergency` mode.
     pub(super) modes: Modes,
+    /// Batch jobs: queues of messages that workers send to LLM providers.
     pub(super) jobs: Jobs,
+    /// Completion webhooks of batch jobs, which are sent to client-supplied URLs.
     pub(super) webhooks: Webhooks,
+    /// Batch sizes and request queues for adaptive batching.
     pub(super) queue: Queue,
+    /// Scales down limits with `adaptive: true` as a node's load rises. If omitted, only the mode scales them.
     pub(super) load: Option<Load>,
+    /// Temporarily blocks batch requests from frequently denied users. If omitted, users are never blocked.
     pub(super) penalty: Option<Penalty>,
+    /// Alert thresholds, rules, receivers and routes.
     pub(super) alerts: Alerts,
+    /// Prometheus metrics and usage history.
     pub(super) metrics: Metrics,
+    /// Log level, format and destination. A string, as in `log: debug`, is shorthand for `log.filter`.
     pub(super) log: Log,
 }
 
@@ -96,7 +137,7 @@ impl Default for Document {
     }
 }
 
-/// Expects a scheme, a host and perhaps a port, as browsers send them.
+/// Checks that `origin` has the form of an `Origin` header: scheme, host and optional port.
 fn check_origin(origin: &str) -> Result<(), FieldError> {
     let is_origin = ["https://", "http://"].iter().any(|scheme| {
         let host = origin.strip_prefix(scheme);
@@ -110,10 +151,10 @@ fn check_origin(origin: &str) -> Result<(), FieldError> {
 }
 
 impl Document {
-    /// Checks everything but the limits.
+    /// Validates everything except limits, providers and routes.
     ///
     /// # Errors
-    /// The path of the first value that cannot be.
+    /// Reports the first invalid value.
     pub(super) fn check(&self) -> Result<(), FieldError> {
         if self.data.as_os_str().is_empty() {
             return Err(FieldError::new("data", "must be a directory"));
@@ -150,10 +191,10 @@ impl Document {
         self.log.check().map_err(|error| error.within("log"))
     }
 
-    /// The tiers and the limits, all as limits.
+    /// Converts `rate_limits` and `limits` to one list of limits.
     ///
     /// # Errors
-    /// The path of the first key that cannot be, or of the second limit of one name.
+    /// Reports the first invalid value or duplicate name.
     pub(super) fn limits(&self) -> Result<Vec<Limit>, FieldError> {
         let tiers = self.rate_limits.iter().map(|(name, tier)| {
             let path = format!("rate_limits.{name}");
@@ -173,16 +214,16 @@ impl Document {
             .collect()
     }
 
-    /// The providers of AI models, and the routes to them.
+    /// Converts `providers` and `routes` to a catalog.
     ///
     /// # Errors
-    /// The path of the first key that cannot be.
+    /// Reports the first invalid value.
     pub(super) fn catalog(&self) -> Result<ConfiguredCatalog, FieldError> {
         read_catalog(&self.providers, &self.routes)
     }
 }
 
-/// A tier has no key `name`: its key is its name.
+/// Adds a tier's path to an error. A tier has no `name` field, so name errors point to its map key.
 fn tier_error(path: &str, error: FieldError) -> FieldError {
     if error.field == "name" {
         FieldError::new(path, format!("the name {}", error.problem))
@@ -191,10 +232,10 @@ fn tier_error(path: &str, error: FieldError) -> FieldError {
     }
 }
 
-/// Passes `limit` on if it is the first of its name.
+/// Records the limit's name, and rejects a duplicate.
 fn only_of_its_name(paths: &mut BTreeMap<LimitName, String>, path: String, limit: Limit) -> Result<Limit, FieldError> {
     if let Some(earlier) = paths.get(&limit.name) {
-        let problem = format!("is the name of `{earlier}`, too: every tier and limit needs a name of its own");
+        let problem = format!("is already used by `{earlier}`: tier and limit names must be unique");
         return Err(FieldError::new(format!("{path}.name"), problem));
     }
     paths.insert(limit.name.clone(), path);

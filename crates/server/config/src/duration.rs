@@ -1,4 +1,4 @@
-//! Lengths of time, for `#[serde(deserialize_with)]`.
+//! Duration parsers for `#[serde(deserialize_with)]`.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     nanos.map(Duration::from_nanos).ok_or_else(|| de::Error::custom(problem(period)))
 }
 
-/// Reads the same where it may be absent.
+/// Like [`deserialize`], for an optional field.
 pub(super) fn deserialize_some<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     deserialize(deserializer).map(Some)
 }
 
 fn problem(period: Period) -> &'static str {
     match period.unit() {
-        PeriodUnit::Month => "must not be in months, which differ in length: write days, such as `30d`",
+        PeriodUnit::Month => "must not be in months, which vary in length: use days, such as `30d`",
         _ => "must be at most 292 years",
     }
 }

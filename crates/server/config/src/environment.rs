@@ -1,7 +1,7 @@
-//! Settings from the environment.
+//! Reads settings from environment variables.
 //!
-//! A variable that begins with `TOLLGATE_` is the path of a key in upper case, with `__` between the levels. Its value is
-//! taken as it is where a text is expected, and read as YAML everywhere else.
+//! A variable's name is `TOLLGATE_` plus the key's path in upper case, with `__` between levels. Its value is used
+//! verbatim for string keys, and parsed as YAML for all others.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -14,44 +14,44 @@ use super::node::Node;
 use super::{older_names, optimiser_names};
 
 const PREFIX: &str = "TOLLGATE_";
-/// The file to read if no flag names one.
+/// Names the configuration file if `--config` is not set.
 const FILE: &str = "TOLLGATE_CONFIG";
-/// The node that commands talk to, and how: no settings of a node.
+/// Connection settings of CLI commands, which a node ignores.
 const OF_COMMANDS: [&str; 3] = ["TOLLGATE_URL", "TOLLGATE_TOKEN", "TOLLGATE_CA_FILE"];
 
-/// Names of others, or of the older systems, for keys of ours. The key's own variable takes precedence.
+/// Conventional and legacy aliases of configuration keys. The key's own variable takes precedence.
 const ALIASES: [(&str, &[&str]); 3] =
     [("REDIS_URL", &["redis", "url"]), ("RUST_LOG", &["log", "filter"]), (LOG, &["log", "filter"])];
 
-/// The short name of the log's filter.
+/// Shorthand for `TOLLGATE_LOG__FILTER`.
 const LOG: &str = "TOLLGATE_LOG";
 
-/// Names of the older systems that set nothing here, and what does.
+/// Legacy variables that have no effect, each with an explanation.
 const WITHOUT_EFFECT: [(&str, &str); 3] = [
-    ("RATE_LIMIT_DELAY", "an answer's `retry_after_ms` says how long to wait"),
-    ("DATABASE_URL", "batches are kept in `data`"),
+    ("RATE_LIMIT_DELAY", "responses report the delay in `retry_after_ms`"),
+    ("DATABASE_URL", "batches are stored in the data directory"),
     ("RABBITMQ_URL", "queues need no broker"),
 ];
 
-/// First characters of names of a gateway before the providers, which the older batch service needed.
+/// Prefix of the variables for the legacy batch service's API gateway.
 const GATEWAY_PREFIX: &str = "APISIX_";
 
-/// The variables that matter, as they were when they were collected.
+/// A snapshot of the relevant environment variables.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Environment {
-    /// The file to read if no flag names one.
+    /// The configuration file to read if `--config` is not set.
     pub(super) file: Option<PathBuf>,
-    /// A line for each variable that was set in vain.
+    /// One warning for each variable that has no effect.
     pub(super) warnings: Vec<String>,
-    /// Values that are not empty, any of which may be a secret.
+    /// Non-empty values, any of which may be a secret.
     values: BTreeMap<String, Secret>,
 }
 
 impl Environment {
-    /// Keeps those of `variables` that matter.
+    /// Collects the relevant entries of `variables`.
     ///
     /// # Errors
-    /// A value that is not UTF-8.
+    /// Fails if a setting's value is not UTF-8.
     pub(super) fn collect(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Self, ConfigError> {
         let mut environment = Self::default();
         for (name, value) in variables {
@@ -81,10 +81,10 @@ impl Environment {
         Ok(())
     }
 
-    /// Sets what the variables say in `tree`.
+    /// Applies the variables to `tree`.
     ///
     /// # Errors
-    /// A name that is not the path of a key. Whether there is such a key shows when the tree is read.
+    /// Fails if a name is not a well-formed key path. Unknown keys are detected later, during deserialization.
     pub(super) fn apply(&self, tree: &mut Node) -> Result<(), ConfigError> {
         for (alias, path) in ALIASES {
             if let Some(value) = self.values.get(alias)
@@ -94,7 +94,7 @@ impl Environment {
             }
         }
 
-        // Older names yield to the variable of the same key.
+        // Applied after the aliases, so that these take precedence.
         let ours = self.values.iter().filter(|(name, _)| *name != LOG);
         let keys = ours.filter_map(|(name, value)| Some((name, name.strip_prefix(PREFIX)?, value)));
         for (name, key, value) in keys {
@@ -127,7 +127,7 @@ fn is_service_link(name: &str) -> bool {
 
 fn warning(name: &str) -> Option<String> {
     if name.starts_with(optimiser_names::PREFIX) && !optimiser_names::is_known(name) {
-        return Some(format!("{name} has no effect: no setting means the same"));
+        return Some(format!("{name} has no effect: there is no equivalent setting"));
     }
     if name.starts_with(GATEWAY_PREFIX) {
         return Some(format!("{name} has no effect: calls to providers need no gateway"));
@@ -136,12 +136,12 @@ fn warning(name: &str) -> Option<String> {
     Some(format!("{name} has no effect: {instead}"))
 }
 
-/// The variable of the key at `path`.
+/// Returns the variable name for the key at `path`.
 fn variable_of(path: &[&str]) -> String {
     format!("{PREFIX}{}", path.join("__").to_ascii_uppercase())
 }
 
-/// The path of the variable `name`, of which `key` is the part after the prefix.
+/// Converts a variable name to a key path. `key` is `name` without the prefix.
 fn path_of(name: &str, key: &str) -> Result<Vec<String>, ConfigError> {
     let path: Vec<_> = key.split("__").map(str::to_ascii_lowercase).collect();
     if key.contains(|letter: char| letter.is_ascii_lowercase()) || path.iter().any(String::is_empty) {

@@ -1,4 +1,4 @@
-//! Errors of the configuration, with their place.
+//! Configuration errors and their source locations.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use tollgate_api::FieldError;
 
-/// Longest part of a key that is shown; a key can be as long as the file.
+/// Maximum displayed length of a key. A key can be as long as the file.
 const MAX_KEY_CHARACTERS: usize = 200;
 
-/// A mistake in the configuration. Displayed, it is one line that holds no value of the configuration.
+/// A configuration error. It displays as one line and never includes a configured value.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{place}: {problem}")]
 pub struct ConfigError {
-    /// Where it is.
+    /// The source location.
     pub place: Place,
-    /// Description of the mistake and of the remedy, after the key's path if one key is at fault.
+    /// The problem and its remedy, prefixed with the key's path if the error concerns one key.
     pub problem: String,
 }
 
-/// Where a setting comes from.
+/// The source location of a setting.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Place {
-    /// It was not written anywhere.
+    /// A built-in default.
     Default,
     /// A file as a whole.
     File(Arc<PathBuf>),
@@ -35,14 +35,14 @@ pub enum Place {
         /// The column, in characters.
         column: u64,
     },
-    /// A variable of the environment.
+    /// An environment variable.
     Variable(Arc<str>),
-    /// A flag of the command line, with its dashes.
+    /// A command-line flag, including its dashes.
     Flag(&'static str),
 }
 
 impl Place {
-    /// The line and column of `file`, if they are known.
+    /// Creates a location in `file`, with the line and column if known.
     pub(super) fn of_file(file: &Arc<PathBuf>, position: Option<(u64, u64)>) -> Self {
         let file = Arc::clone(file);
         match position {
@@ -65,17 +65,17 @@ impl fmt::Display for Place {
 }
 
 impl ConfigError {
-    /// A mistake that is not about one key.
+    /// Creates an error that does not concern a specific key.
     pub(super) fn new(place: Place, problem: impl Into<String>) -> Self {
         Self { place, problem: problem.into() }
     }
 
-    /// The same mistake in a key of what is at `path`.
+    /// Prefixes the key's path with `path`.
     pub(super) fn within(self, path: &str) -> Self {
         Self { problem: format!("{path}.{}", self.problem), ..self }
     }
 
-    /// A mistake in a key, which was written at `place`.
+    /// Creates an error for a key that was set at `place`.
     pub(super) fn of_key(place: Place, error: FieldError) -> Self {
         let FieldError { field, problem } = error;
         let problem = if field.is_empty() { problem } else { format!("{}: {problem}", on_one_line(&field)) };
@@ -83,7 +83,7 @@ impl ConfigError {
     }
 }
 
-/// A key's path without what could break the line it is shown in.
+/// Truncates a key path and escapes its control characters, so that it prints on one line.
 fn on_one_line(key: &str) -> String {
     let mut shown: String = key.chars().take(MAX_KEY_CHARACTERS).flat_map(visible).collect();
     if key.chars().nth(MAX_KEY_CHARACTERS).is_some() {

@@ -8,34 +8,34 @@ use tollgate_api::FieldError;
 use super::error::{ConfigError, Place};
 use super::node::{Node, Value};
 
-/// The flags of `tollgate serve` that set something. They take precedence over the environment and the file.
+/// The configuration flags of `tollgate serve`. They override environment variables and the file.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Flags {
-    /// Serve HTTP here, such as 0.0.0.0:8080; port 0 takes a free one [default: 127.0.0.1:8080]
+    /// HTTP listen address, such as 0.0.0.0:8080; port 0 selects a free port [default: 127.0.0.1:8080]
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
-    /// Keep everything that must survive a restart in this directory [default: ./tollgate-data]
+    /// Directory for persistent data [default: ./tollgate-data]
     #[arg(long, value_name = "DIR")]
     pub data: Option<String>,
-    /// Be this node of the cluster: a number that no other member has [default: 1]
+    /// ID of this node, unique in the cluster [default: 1]
     #[arg(long, value_name = "ID")]
     pub node: Option<String>,
-    /// Listen for the other nodes here, such as 10.0.0.1:9101 [default: what --nodes says of this node]
+    /// Listen address for peer connections, such as 10.0.0.1:9101 [default: this node's entry in --nodes]
     #[arg(long, value_name = "ADDR")]
     pub peer: Option<String>,
-    /// Tell the other nodes to connect here, such as node-4.example:9101 [default: what --nodes says of this node, else --peer]
+    /// Address that peers connect to, such as node-4.example:9101 [default: this node's entry in --nodes, else --peer]
     #[arg(long, value_name = "ADDR")]
     pub advertise: Option<String>,
-    /// Form a cluster of these nodes, the same on all of them: 1=10.0.0.1:9101,2=10.0.0.2:9101,3=10.0.0.3:9101
+    /// Founding nodes of the cluster, the same on each of them: 1=10.0.0.1:9101,2=10.0.0.2:9101,3=10.0.0.3:9101
     #[arg(long, value_name = "ID=ADDR,…", value_delimiter = ',')]
     pub nodes: Vec<String>,
-    /// Join the running cluster of the node at this address, such as 10.0.0.1:9101
+    /// Join a running cluster through this peer address, such as 10.0.0.1:9101
     #[arg(long, value_name = "ADDR")]
     pub join: Option<String>,
-    /// Join by the token in this file, which `tollgate cluster token` prints on a node of the cluster
+    /// File with a join token from `tollgate cluster token`
     #[arg(long, value_name = "FILE")]
     pub join_token_file: Option<String>,
-    /// Read this configuration file, such as tollgate.yaml [default: none; also TOLLGATE_CONFIG]
+    /// Configuration file, such as tollgate.yaml [default: none; also TOLLGATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Apply the limits of the configuration file even if the cluster has applied a newer file
@@ -44,10 +44,10 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Sets what the flags say in `tree`.
+    /// Applies the flags to `tree`.
     ///
     /// # Errors
-    /// `--nodes` with something else than a number, `=` and an address.
+    /// Fails if an entry of `--nodes` is not `ID=ADDR`, or repeats an ID.
     pub(super) fn apply(&self, tree: &mut Node) -> Result<(), ConfigError> {
         for (flag, path, value) in [
             ("--http", &["http"][..], &self.http),
@@ -74,7 +74,7 @@ impl Flags {
             })?;
 
             if nodes.get(id).is_some() {
-                return Err(ConfigError::new(place, "names a node twice"));
+                return Err(ConfigError::new(place, "contains a duplicate node ID"));
             }
 
             // An error in the address names the flag.

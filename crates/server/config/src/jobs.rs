@@ -1,17 +1,19 @@
-//! Jobs: queues of messages that workers send to AI providers.
+//! The `jobs` section and its validation.
 
 use serde::Deserialize;
 use tollgate_api::FieldError;
 
 use super::checks::in_range;
 
-/// `jobs`: the batch service.
+/// Batch jobs: queues of messages that workers send to LLM providers.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of jobs")]
+#[serde(deny_unknown_fields, default, expecting = "a map of job settings")]
 pub struct Jobs {
-    /// Raft groups over which the queues are spread, 0 to 64; fixed once there is data. With 0 there is no batch service.
+    /// Number of Raft groups that job queues are distributed over, 0 to 64. Fixed when the cluster is created. 0
+    /// disables batch jobs. Default: `4`.
     pub groups: u32,
-    /// Most calls to providers that the workers of this node have in flight, 1 to 10000.
+    /// Maximum number of concurrent provider calls by this node's workers, across all queues, 1 to 1,000. Default:
+    /// `32`.
     pub max_in_flight: u32,
 }
 

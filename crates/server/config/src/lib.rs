@@ -1,16 +1,15 @@
-//! The configuration of a node: defaults < file < environment < flags.
+//! Loads and validates a node's configuration. Precedence: defaults < file < environment < flags.
 //!
-//! A wrong setting must never be silent, so everything that is written is checked here, before anything starts, and what
-//! is wrong is told in one line that names the place, the key and what to write instead. Four steps lead to a [`Config`]:
+//! Every setting is validated before the node starts. An error is one line with the source location, the key and the
+//! expected value. Loading a [`Config`] takes four steps:
 //!
-//! 1. The file becomes a tree of nodes (`node`), each of which knows where it was written (`yaml`).
-//! 2. Variables and flags replace nodes of that tree (`environment`, `flags`); keys that name a file of a secret are
-//!    replaced by the secret (`secret_file`).
-//! 3. The tree is read into types (`deserializer`, `document`), which refuses unknown keys and wrong types.
-//! 4. Each section checks its ranges, and what does not go together.
+//! 1. Parse the file (`yaml`) into a tree that records the source location of each value (`node`).
+//! 2. Apply overrides (`environment`, `flags`), and load secrets from their files (`secret_file`).
+//! 3. Deserialize the tree, rejecting unknown keys and wrong types (`deserializer`, `document`).
+//! 4. Check each section for out-of-range values and conflicting keys.
 //!
-//! Steps 3 and 4 report a key's path only; the tree then says where that key was written. No message quotes a value, since
-//! any value may be a secret in the wrong place.
+//! Steps 3 and 4 report only a key's path, which the tree maps to a location. Errors never quote a value, because any
+//! value may be a misplaced secret.
 
 mod address;
 mod alert_options;
@@ -84,80 +83,79 @@ pub use webhooks::Webhooks;
 
 use sources::Sources;
 
-/// Everything that a node can be told, checked.
+/// The validated configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Where HTTP is served; port 0 takes a free one.
+    /// HTTP listen address.
     pub http: Address,
-    /// Names of this node, beside its addresses and `localhost`: by no other does it answer, for a page could have a name that leads here.
+    /// Additional names accepted in the `Host` header.
     pub hosts: Vec<String>,
-    /// Sites whose pages may use this node, such as `https://console.example`.
+    /// Allowed CORS origins.
     pub cors: Vec<String>,
-    /// Proxies that are believed where a request comes from.
+    /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<AddressRange>,
-    /// Bounds on the clients of the HTTP API.
+    /// HTTP connection limits and timeouts.
     pub connections: Connections,
-    /// Where changes are written down.
+    /// Audit trail export.
     pub audit: Audit,
     /// Permissions of clients without a token.
     pub auth: Auth,
-    /// Certificates of the HTTP API; `None`: it speaks no TLS.
+    /// Certificates of the HTTP API, if it uses TLS.
     pub tls: Option<HttpTls>,
-    /// The directory of everything that must survive a restart; relative to the working directory.
+    /// Data directory.
     pub data: PathBuf,
-    /// Identity of this node and its peers.
+    /// Node identity, membership and replication.
     pub cluster: Cluster,
-    /// Most buckets that this node keeps; a request that would need one more is refused rather than another forgotten.
+    /// Maximum number of buckets on this node.
     pub max_buckets: u64,
-    /// Most bytes that they take, written like `512MiB`; `None`: a quarter of the memory of the machine, or of the cgroup.
+    /// Memory budget for buckets in bytes, if set explicitly.
     pub max_memory: Option<u64>,
-    /// Largest number of different inline limits, those that requests carry.
+    /// Maximum number of distinct inline limit shapes.
     pub inline_limits: u32,
-    /// The tiers of `rate_limits` in the order of their names, then `limits` in the order of the file; no name twice.
+    /// The tiers of `rate_limits` sorted by name, then `limits` in file order. Names are unique.
     pub limits: Vec<Limit>,
     /// Modification time of the file in Unix milliseconds; `None` without a file, and with `--force`.
     pub modified_ms: Option<i64>,
-    /// `providers` of AI models and `routes` to them. What has changed here since this node applied it last is applied.
+    /// LLM providers and routes.
     pub catalog: ConfiguredCatalog,
-    /// The key for secrets that the cluster keeps.
+    /// Master key settings.
     pub secrets: Secrets,
-    /// Calls to AI providers.
+    /// LLM proxy settings.
     pub llm: Llm,
-    /// The batch service.
+    /// Batch job settings.
     pub jobs: Jobs,
-    /// News for clients, at addresses that they name.
+    /// Completion webhook settings.
     pub webhooks: Webhooks,
-    /// The Redis to keep in step with; `None` for no Redis anywhere.
+    /// Redis integration, if enabled.
     pub redis: Option<Redis>,
-    /// When to stop calling something that fails.
+    /// Circuit breaker settings.
     pub circuit_breaker: CircuitBreaker,
-    /// When the cluster does less because its upstreams fail.
+    /// Thresholds of the `reduced` and `emergency` modes.
     pub modes: Modes,
-    /// Sizes of batches, and the bound of those that wait.
+    /// Adaptive batching settings.
     pub queue: Queue,
-    /// When users who are denied often are refused for a while; `None` for never.
+    /// Temporary blocking of frequently denied users, if enabled.
     pub penalty: Option<Penalty>,
-    /// When to cut adaptive limits because of load; `None` for never.
+    /// Load-based scaling of adaptive limits, if enabled.
     pub load: Option<Load>,
-    /// When to raise an alarm, and whom to tell.
+    /// Alert rules and receivers.
     pub alerts: Alerts,
-    /// Which metrics to serve.
+    /// Metrics and usage history settings.
     pub metrics: Metrics,
-    /// The log: its level, form and files.
+    /// Logging settings.
     pub log: Log,
-    /// Settings without an effect, a line each; to be logged once the log is there, and after each reload.
+    /// Warnings about settings that have no effect. The caller logs them at startup and after each reload.
     pub warnings: Vec<String>,
     sources: Sources,
 }
 
 impl Config {
-    /// Reads the configuration: the file named by `--config` or else by the variable `TOLLGATE_CONFIG`, if any, then the
-    /// variables of `environment`, then `flags`.
+    /// Loads the file named by `--config` or `TOLLGATE_CONFIG`, if any, then applies `environment` and `flags`.
     ///
-    /// Variables that are none of ours are not looked at; those with an empty value count as not set.
+    /// Unrelated and empty variables are ignored.
     ///
     /// # Errors
-    /// The first mistake that is found, as one line without any value of the configuration.
+    /// Returns the first configuration error.
     pub fn load(
         flags: &Flags,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -165,16 +163,15 @@ impl Config {
         Sources::new(flags, environment)?.read()
     }
 
-    /// Reads the same sources again: the files as they are now, the variables and flags as they were at the start.
+    /// Rereads the files, and applies the variables and flags captured at startup.
     ///
     /// # Errors
-    /// As [`Config::load`].
+    /// Fails like [`Config::load`], and also if the file is blank.
     pub fn reload(&self) -> Result<Self, ConfigError> {
         self.sources.clone().reread()
     }
 
-    /// The keys in which `new` differs and that a running node cannot take over; empty when it can become `new` as it
-    /// runs. Limits, providers and alerts can change at any time.
+    /// Returns the keys that differ in `new` and require a restart. Limits, providers and alerts never require one.
     pub fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
         let changed = [
             ("http", self.http != new.http),

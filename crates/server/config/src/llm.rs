@@ -1,4 +1,4 @@
-//! Calls to AI providers.
+//! The `llm` section and its validation.
 
 use std::time::Duration;
 
@@ -8,24 +8,24 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `llm`: calls to AI providers. Without caching, deduplication and retries, they are only limited.
+/// Caching, deduplication, retries and call records of the LLM proxy.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(default, deny_unknown_fields, expecting = "a map of the settings of calls to AI providers")]
+#[serde(default, deny_unknown_fields, expecting = "a map of LLM proxy settings")]
 pub struct Llm {
-    /// True if answers are kept for calls that ask the same.
+    /// Whether to cache responses and reuse them for identical calls. Default: `true`.
     pub cache: bool,
-    /// Size of all answers that a node keeps, in MiB: 1 to 100000.
+    /// Maximum size of each node's response cache, 1 to 100,000 MiB. Default: `100`.
     pub cache_mb: u64,
-    /// The most answers that a node keeps, 1 to 10000000.
+    /// Maximum number of cached responses on each node, 1 to 10,000,000. Default: `1000`.
     pub cache_entries: u64,
-    /// True if identical calls at the same time are one.
+    /// Whether identical concurrent calls share one provider call. Default: `true`.
     pub deduplication: bool,
-    /// Time after an answer in which identical calls get it, too; up to a minute.
+    /// How long identical calls still share a response after it completes, `0s` to `60s`. Default: `1s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub deduplication_window: Duration,
-    /// True if calls that fail are made again.
+    /// Whether to retry failed provider calls. Default: `true`.
     pub retries: bool,
-    /// Time for which records of calls are kept, an hour to a year.
+    /// How long to retain call records, `1h` to `366d`. Default: `1d`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub retention: Duration,
 }

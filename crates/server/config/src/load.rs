@@ -1,32 +1,32 @@
-//! When adaptive limits are cut.
+//! The `load` section and its validation.
 
 use serde::Deserialize;
 use tollgate_api::FieldError;
 
 use super::checks::in_range;
 
-/// `load`: the signal of each node by which limits with `adaptive: true` are cut, beside the mode.
+/// Load-based scaling of limits with `adaptive: true`.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, expecting = "a map of the settings of the load")]
+#[serde(deny_unknown_fields, expecting = "a map with `signal`, `from` and `to`")]
 pub struct Load {
-    /// The signal.
+    /// Measure of load, which each node samples every second. Required.
     pub signal: LoadSignal,
-    /// Reading up to which limits hold in full.
+    /// Load up to which adaptive limits apply in full, in the signal's unit. At least 0. Required.
     pub from: f64,
-    /// Reading from which on only the least part of them holds; more than `from`.
+    /// Load at which adaptive limits reach their minimum, in the signal's unit. Must exceed `from`. Required.
     pub to: f64,
-    /// Least part of adaptive limits that stays, in percent: 1 to 100.
+    /// Percentage of each adaptive limit that remains at load `to` and above, 1 to 100. Default: `20`.
     #[serde(default = "default_least")]
     pub least: u64,
 }
 
-/// A reading of a node, a second.
+/// A measure of a node's load, sampled every second.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub enum LoadSignal {
-    /// Share of the machine's processor time that is used, in percent.
+    /// CPU utilization of the machine, in percent.
     Processor,
-    /// 99th percentile of the time that decisions take, in milliseconds.
+    /// 99th percentile of decision latency, in milliseconds.
     ResponseTime,
 }
 
@@ -38,7 +38,7 @@ impl Load {
     pub(super) fn check(&self) -> Result<(), FieldError> {
         in_range("least", &self.least, &(1..=100))?;
         if !(self.from >= 0.0 && self.to > self.from && self.to.is_finite()) {
-            return Err(FieldError::new("to", "must be more than `from`, which must be at least 0"));
+            return Err(FieldError::new("to", "must be greater than `from`, which must be at least 0"));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The log: its level, form and files.
+//! The `log` section and its validation.
 
 use std::path::PathBuf;
 
@@ -9,28 +9,29 @@ use tracing_subscriber::EnvFilter;
 use super::checks::in_range;
 use super::node::{Node, Value};
 
-/// `log`: what is logged, how, and where. A text in its place is the filter.
+/// Log level, format and destination.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a filter such as `info`, or a map of the settings of the log")]
+#[serde(deny_unknown_fields, default, expecting = "a filter such as `info`, or a map of log settings")]
 pub struct Log {
-    /// A level such as `info`, or a filter in the notation of `RUST_LOG`.
+    /// Log level, or a filter in `RUST_LOG` syntax such as `warn,tollgate_daemon=debug`. Default: `info`.
     pub filter: String,
-    /// Form of each line.
+    /// Format of log lines. Default: `text`.
     pub format: LogFormat,
-    /// The file to write to, with the day added to its name; `None` for standard error.
+    /// Path of the log file. The node starts a new file daily, and appends the date to its name. If omitted, the node
+    /// logs to standard error.
     pub file: Option<PathBuf>,
-    /// Days for which such files are kept, 1 to 366.
+    /// Number of daily log files to retain, 1 to 366. Default: `7`.
     pub keep: u32,
 }
 
-/// Form of a log line.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// An object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -52,13 +53,13 @@ impl Log {
     }
 }
 
-/// Has a filter that stands for the whole section be one of its keys, so that variables can set the others beside it.
+/// Expands the shorthand `log: FILTER` to `log: {filter: FILTER}`, so that variables can set the other keys.
 pub(super) fn expand(tree: &mut Node) -> Result<(), FieldError> {
     const SECTION: [&str; 1] = ["log"];
     match tree.at(&SECTION).map(|node| &node.value) {
         None | Some(Value::Map(_) | Value::Null) => Ok(()),
         Some(_) => {
-            let filter = tree.take(&SECTION).expect("it was just there");
+            let filter = tree.take(&SECTION).expect("the log section exists");
             tree.set(&["log", "filter"], filter)
         }
     }

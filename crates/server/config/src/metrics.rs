@@ -1,4 +1,4 @@
-//! Which metrics to serve, and how long measurements are kept.
+//! The `metrics` section and its validation.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `metrics`: which metrics to serve, and how long measurements are kept.
+/// Prometheus metrics and usage history.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of metrics")]
+#[serde(deny_unknown_fields, default, expecting = "a map of metrics settings")]
 pub struct Metrics {
-    /// True if the names of the older systems are served beside our own.
+    /// Whether to also export metrics under the names that the legacy services use. Default: `true`.
     pub legacy_names: bool,
-    /// Time for which the intervals of `tollgate analytics` are kept: 1 to 3650 days.
+    /// How long to retain the usage history that `tollgate analytics` reports, `1d` to `3650d`. Default: `30d`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub retention: Duration,
 }

@@ -1,4 +1,4 @@
-//! When the cluster does less because its upstreams fail.
+//! The `modes` section and its validation.
 
 use std::time::Duration;
 
@@ -9,29 +9,30 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `modes`: when the cluster does less because its upstreams fail.
+/// Upstream failure thresholds of the `reduced` and `emergency` modes.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of modes")]
+#[serde(deny_unknown_fields, default, expecting = "a map of mode settings")]
 pub struct Modes {
-    /// From these failures on the mode is `reduced` at least.
+    /// Thresholds for entering `reduced` mode. Default: `{error_rate: 15, errors: 5, for: 5m}`.
     pub reduced: ModeBounds,
-    /// From these on it is `emergency`.
+    /// Thresholds for entering `emergency` mode. `error_rate` and `errors` must be at least those of `reduced`.
+    /// Default: `{error_rate: 30, errors: 10, for: 10m}`.
     pub emergency: ModeBounds,
-    /// Least number of calls for a share of failed ones to count, 1 to 1000000.
+    /// Minimum number of calls for a mode's `error_rate` to apply, 1 to 1,000,000. Default: `20`.
     pub min_calls: u64,
-    /// Least share of failed calls for their number to count, in percent: 0 to 100.
+    /// Minimum percentage of failed calls for a mode's `errors` to apply, 0 to 100. Default: `1`.
     pub count_rule_min_rate: f64,
 }
 
-/// Failures of 15 minutes that begin a mode, and the least time that it lasts.
+/// The failure thresholds and minimum duration of a mode.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `error_rate`, `errors` and `for`")]
 pub struct ModeBounds {
-    /// Share of failed calls in percent: more than 0, at most 100.
+    /// Percentage of failed calls within 15 minutes that activates the mode, above 0 and up to 100. Required.
     pub error_rate: f64,
-    /// Number of failed calls, 1 to 1000000.
+    /// Number of failed calls within 15 minutes that activates the mode, 1 to 1,000,000. Required.
     pub errors: u64,
-    /// Least time of the mode: 1 s to 1 day.
+    /// Minimum time that the mode stays active, `1s` to `1d`. Required.
     #[serde(rename = "for", deserialize_with = "duration::deserialize")]
     pub lasts: Duration,
 }
@@ -51,7 +52,7 @@ impl Default for Modes {
 }
 
 impl Modes {
-    /// The rules, with shares instead of percentages.
+    /// Returns the rules, with percentages converted to fractions.
     pub fn rules(&self) -> ModeRules {
         let escalation =
             |bounds: &ModeBounds| Escalation { error_rate: bounds.error_rate / 100.0, errors: bounds.errors };
@@ -68,7 +69,7 @@ impl Modes {
         self.reduced.check().map_err(|error| error.within("reduced"))?;
         self.emergency.check().map_err(|error| error.within("emergency"))?;
         if self.emergency.error_rate < self.reduced.error_rate || self.emergency.errors < self.reduced.errors {
-            return Err(FieldError::new("emergency", "must not begin before `reduced` does"));
+            return Err(FieldError::new("emergency", "must not have lower thresholds than `reduced`"));
         }
         in_range("min_calls", &self.min_calls, &(1..=1_000_000))?;
         in_range("count_rule_min_rate", &self.count_rule_min_rate, &(0.0..=100.0))
@@ -78,7 +79,7 @@ impl Modes {
 impl ModeBounds {
     fn check(&self) -> Result<(), FieldError> {
         if !(self.error_rate > 0.0 && self.error_rate <= 100.0) {
-            return Err(FieldError::new("error_rate", "must be more than 0 and at most 100, for it is in percent"));
+            return Err(FieldError::new("error_rate", "must be a percentage above 0 and at most 100"));
         }
         in_range("errors", &self.errors, &(1..=1_000_000))?;
         in_range("for", &self.lasts, &(Duration::from_secs(1)..=Duration::from_secs(86_400)))

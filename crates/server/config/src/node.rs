@@ -1,4 +1,4 @@
-//! The configuration as a tree in which every value knows where it was written.
+//! An untyped configuration tree that records the source location of each value.
 
 use std::mem::discriminant;
 
@@ -9,38 +9,38 @@ use super::yaml;
 
 pub(super) const FILE_SUFFIX: &str = "_file";
 
-/// A value of the configuration.
+/// A configuration value and its source location.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
-    /// Where its key was written; where it was itself if it has none.
+    /// The location of the key, or of the value if it has no key.
     pub(super) place: Place,
     pub(super) value: Value,
 }
 
-/// A value as it was written.
+/// An untyped configuration value.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
-    /// Nothing: `key:` or `key: null`.
+    /// An empty value: `key:` or `key: null`.
     Null,
     Bool(bool),
     Unsigned(u64),
     Signed(i64),
     Float(f64),
     Text(String),
-    /// The text of a variable or flag, of which only the key that reads it knows whether it means text or YAML.
+    /// The raw value of a variable or flag. The target type determines whether it is parsed as YAML.
     Unparsed(String),
     List(Vec<Node>),
-    /// In the order of the source, each key once.
+    /// Entries in source order, with unique keys.
     Map(Vec<(String, Node)>),
 }
 
 impl Node {
-    /// A map without keys.
+    /// Creates an empty map.
     pub(super) fn empty(place: Place) -> Self {
         Self { place, value: Value::Map(Vec::new()) }
     }
 
-    /// The text of a variable or flag.
+    /// Wraps the raw value of a variable or flag.
     pub(super) fn unparsed(place: Place, text: impl Into<String>) -> Self {
         Self { place, value: Value::Unparsed(text.into()) }
     }
@@ -56,13 +56,12 @@ impl Node {
         path.iter().try_fold(self, |node, key| node.get(key))
     }
 
-    /// Puts `node` at `path` in place of whatever is there; the maps on the way are made where they are missing.
+    /// Sets the value at `path`, creating missing parent maps.
     ///
-    /// A key and the same key with `_file` say the same thing in two ways, so one takes the place of the other from a
-    /// layer below.
+    /// A key and its `_file` variant are one setting, so either overrides the other from a lower layer.
     ///
     /// # Errors
-    /// Something on the way that is not a map, which this would silently throw away.
+    /// Fails if a parent is not a map, because replacing it would silently discard a value.
     pub(super) fn set(&mut self, path: &[&str], node: Self) -> Result<(), FieldError> {
         let Some((key, rest)) = path.split_first() else {
             *self = node;
@@ -71,7 +70,7 @@ impl Node {
 
         self.parse();
         let Value::Map(entries) = &mut self.value else {
-            return Err(FieldError::new("", format!("must be a map of keys, since {} sets one of them", node.place)));
+            return Err(FieldError::new("", format!("must be a map, because {} sets one of its keys", node.place)));
         };
 
         // An option can be written in two ways, as `url` and `url_file`: the later source replaces both.
@@ -87,7 +86,7 @@ impl Node {
         entries[index].1.set(rest, node).map_err(|error| error.within(key))
     }
 
-    /// Takes the value of the last key of `path` out of the tree.
+    /// Removes and returns the value at `path`.
     pub(super) fn take(&mut self, path: &[&str]) -> Option<Self> {
         let (key, rest) = path.split_first()?;
         self.parse();
@@ -108,7 +107,7 @@ impl Node {
         if let Value::List(elements) = &mut node.value { elements } else { &mut [] }
     }
 
-    /// Makes a map of a variable's text that is one, now that a key of it is asked for.
+    /// Parses a raw value in place if it is a YAML map, so that its keys can be accessed.
     fn parse(&mut self) {
         if let Value::Unparsed(text) = &self.value
             && let Ok(parsed) = yaml::read_value(&self.place, text)
@@ -118,18 +117,18 @@ impl Node {
         }
     }
 
-    /// True if this is of a layer below that of `node`.
+    /// True if this value comes from a lower layer than `node`.
     fn yields_to(&self, node: &Self) -> bool {
         discriminant(&self.place) != discriminant(&node.place)
     }
 
-    /// Where the value at `path` (`limits[2].rate`) was written; if it is missing, where the nearest above it was.
+    /// Returns the location of the value at `path`, such as `limits[2].rate`, or of its nearest existing ancestor.
     pub(super) fn place_of(&self, path: &str) -> &Place {
         let below = match &self.value {
             Value::Map(entries) => {
                 let fitting = entries.iter().filter_map(|(key, node)| Some((node, below_key(path, key)?)));
 
-                // A key may hold a dot: `a.b` fits better than `a`.
+                // Keys can contain dots, so prefer the longest match: `a.b` over `a`.
                 fitting.min_by_key(|(_, rest)| rest.len())
             }
             Value::List(elements) => below_index(path).and_then(|(index, rest)| Some((elements.get(index)?, rest))),
@@ -139,7 +138,7 @@ impl Node {
     }
 }
 
-/// True if the keys say the same thing in two ways: one as it is, the other by a file.
+/// True if one key is the `_file` variant of the other.
 fn are_alternatives(left: &str, right: &str) -> bool {
     left.strip_suffix(FILE_SUFFIX) == Some(right) || right.strip_suffix(FILE_SUFFIX) == Some(left)
 }
@@ -150,7 +149,7 @@ fn below_key<'a>(path: &'a str, key: &str) -> Option<&'a str> {
     rest.strip_prefix('.').or((rest.is_empty() || rest.starts_with('[')).then_some(rest))
 }
 
-/// The index with which `path` begins, and what follows it.
+/// Splits `path` into its leading list index and the rest.
 fn below_index(path: &str) -> Option<(usize, &str)> {
     let (index, rest) = path.strip_prefix('[')?.split_once(']')?;
     Some((index.parse().ok()?, rest.strip_prefix('.').unwrap_or(rest)))

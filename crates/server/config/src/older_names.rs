@@ -1,4 +1,4 @@
-//! Variables of the older limiters that stand for several keys, or for one that not every configuration has.
+//! Translates the legacy rate limiters' environment variables that are not simple aliases of one key.
 
 use tollgate_api::FieldError;
 
@@ -6,36 +6,36 @@ use super::environment::Environment;
 use super::error::{ConfigError, Place};
 use super::node::Node;
 
-/// Units that a user's bucket holds, and units that come back each second.
+/// The capacity of each user's bucket, and its refill rate in units per second.
 const CAPACITY: &str = "TOKEN_BUCKET_CAPACITY";
 const REFILL_RATE: &str = "TOKEN_BUCKET_REFILL_RATE";
 
-/// Time to live of the keys in Redis that hold such units, in seconds.
+/// TTL of the Redis keys that store remaining units, in seconds.
 const EXPIRY: &str = "DEFAULT_EXPIRY";
-/// The variable of the same key, which takes precedence.
+/// Tollgate's equivalent variable, which takes precedence.
 const OWN_EXPIRY: &str = "TOLLGATE_REDIS__MIRROR__EXPIRY";
 
-/// All of them.
+/// The legacy variables that this module handles.
 pub(super) const NAMES: [&str; 3] = [CAPACITY, REFILL_RATE, EXPIRY];
 
-/// The older limiters' own values, for a variable whose fellow is not set.
+/// The legacy defaults, used when only one of the two variables is set.
 const DEFAULT_CAPACITY: &str = "100";
 const DEFAULT_REFILL_RATE: &str = "1";
 
-/// The most digits behind the point of a rate.
+/// Maximum number of decimal places in a rate.
 const MAX_DECIMALS: usize = 6;
 
-/// Sets the one limit that the older names describe, in place of the default tiers: a bucket for each user. Returns a line for each variable that is set in
-/// vain, because there are other limits.
+/// Replaces the default tiers with the per-user limit that the legacy variables define. If the file defines limits,
+/// returns a warning for each variable instead.
 ///
 /// # Errors
-/// A value that is no number of units, or no rate.
+/// Fails if the capacity or refill rate is invalid.
 pub(super) fn set_limit(environment: &Environment, tree: &mut Node) -> Result<Vec<String>, ConfigError> {
     let names = [CAPACITY, REFILL_RATE].into_iter().filter(|name| environment.value(name).is_some());
     let Some(name) = names.clone().next() else { return Ok(Vec::new()) };
     if tree.get("rate_limits").is_some() || tree.get("limits").is_some() {
         return Ok(names
-            .map(|name| format!("{name} has no effect: the configuration has limits of its own"))
+            .map(|name| format!("{name} has no effect: the configuration file defines limits"))
             .collect());
     }
 
@@ -46,7 +46,7 @@ pub(super) fn set_limit(environment: &Environment, tree: &mut Node) -> Result<Ve
     }
     let refill_rate = environment.value(REFILL_RATE).unwrap_or(DEFAULT_REFILL_RATE).trim();
     let (rate, per_s) =
-        rate(refill_rate).ok_or_else(|| wrong(REFILL_RATE, "must be a number of units a second, and more than 0"))?;
+        rate(refill_rate).ok_or_else(|| wrong(REFILL_RATE, "must be a positive number of units per second"))?;
 
     let limits = format!("[{{name: default, by: [user], rate: {rate}, per: {per_s}s, burst_limit: {capacity}}}]");
     let place = Place::Variable(name.into());
@@ -55,10 +55,10 @@ pub(super) fn set_limit(environment: &Environment, tree: &mut Node) -> Result<Ve
     is_set.map(|()| Vec::new()).map_err(|error: FieldError| ConfigError::of_key(place.clone(), error))
 }
 
-/// Sets the time to live of keys in Redis, if there is one.
+/// Applies `DEFAULT_EXPIRY` to `redis.mirror.expiry`, if Redis is configured.
 ///
 /// # Errors
-/// A `redis` that is no map.
+/// Fails if `redis` is not a map.
 pub(super) fn set_expiry(environment: &Environment, tree: &mut Node) -> Result<(), ConfigError> {
     match environment.value(EXPIRY) {
         Some(expiry) if tree.get("redis").is_some() && environment.value(OWN_EXPIRY).is_none() => {
@@ -70,7 +70,7 @@ pub(super) fn set_expiry(environment: &Environment, tree: &mut Node) -> Result<(
     }
 }
 
-/// A rate without a fraction: units, and the seconds in which they come back.
+/// Converts a decimal rate per second to whole units and a period in seconds.
 fn rate(text: &str) -> Option<(u64, u64)> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = [whole, fraction].concat();

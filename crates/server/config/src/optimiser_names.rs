@@ -1,25 +1,25 @@
-//! Variables of the older optimiser of model calls, for the keys that mean the same.
+//! Maps the legacy LLM optimizer's `MAISD_*` environment variables to configuration keys.
 
 use super::environment::Environment;
 use super::error::{ConfigError, Place};
 use super::node::Node;
 use super::{ModeBounds, Modes};
 
-/// First characters of all of them.
+/// The prefix of the legacy variables.
 pub(super) const PREFIX: &str = "MAISD_";
 
-/// The kind of value that a variable has.
+/// The format of a variable's value.
 #[derive(Clone, Copy)]
 enum Value {
-    /// As the key takes it.
+    /// The same format as the configuration key.
     Same,
-    /// A share from 0 to 1, or in percent.
+    /// A fraction from 0 to 1, or a percentage.
     Percent,
     /// Hours.
     Hours,
 }
 
-/// Their names after the prefix, and the paths of the keys.
+/// Variable names without the prefix, with their key paths and formats.
 const KEYS: [(&str, &[&str], Value); 11] = [
     ("ENABLE_INTELLIGENT_CACHING", &["llm", "cache"], Value::Same),
     ("ENABLE_REQUEST_DEDUPLICATION", &["llm", "deduplication"], Value::Same),
@@ -34,15 +34,15 @@ const KEYS: [(&str, &[&str], Value); 11] = [
     ("REDUCED_ERROR_COUNT_THRESHOLD", &["modes", "reduced", "errors"], Value::Same),
 ];
 
-/// True if a key means the same as this variable.
+/// True if the variable has an equivalent configuration key.
 pub(super) fn is_known(name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|rest| KEYS.iter().any(|(known, ..)| *known == rest))
 }
 
-/// Sets what they say.
+/// Applies the legacy variables to `tree`.
 ///
 /// # Errors
-/// A section that is no map, or a figure that is none.
+/// Fails if a section is not a map, or a percentage is not a number.
 pub(super) fn set_keys(environment: &Environment, tree: &mut Node) -> Result<(), ConfigError> {
     for (rest, path, kind) in KEYS {
         let name = format!("{PREFIX}{rest}");
@@ -57,7 +57,7 @@ pub(super) fn set_keys(environment: &Environment, tree: &mut Node) -> Result<(),
             }
         };
 
-        // Bounds of a mode are written whole, or not at all.
+        // A mode requires all of its keys, so fill in the defaults before overriding one.
         let modes = Modes::default();
         for (mode, bounds) in [("reduced", modes.reduced), ("emergency", modes.emergency)] {
             if path.contains(&mode) && tree.at(&path[..2]).is_none() {

@@ -1,4 +1,4 @@
-//! Users who are denied again and again.
+//! The `penalty` section and its validation.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `penalty`: when batches of a user who is denied often are refused for a while.
+/// Temporary blocking of batch requests from frequently denied users.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, expecting = "a map of the settings of penalties")]
+#[serde(deny_unknown_fields, expecting = "a map with `after` and `for`")]
 pub struct Penalty {
-    /// Denials within a minute, 1 to 1000000.
+    /// Number of denials within a minute after which a user is blocked, 1 to 1,000,000. Required.
     pub after: u32,
-    /// Length of a penalty: 1 ms to 1 day.
+    /// How long the user stays blocked, `1ms` to `1d`. Required.
     #[serde(rename = "for", deserialize_with = "duration::deserialize")]
     pub lasts: Duration,
 }

@@ -1,4 +1,4 @@
-//! From providers and routes as people write them to those that calls go by, and back.
+//! Validates provider and route documents, and converts them to and from their runtime types.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use tollgate_llm::{Jitter, Model, OnLimit, Prices, Provider, ProviderLimits, Rou
 
 use super::checks::in_range;
 
-/// Longest call, if the document says nothing else.
+/// Default timeout of a provider call.
 const DEFAULT_TIMEOUT_MS: u64 = 600_000;
-/// Longest time that it can be set to.
+/// Maximum configurable timeout.
 const MAX_TIMEOUT_MS: u64 = 3_600_000;
 
 const MAX_ID_BYTES: usize = 32;
@@ -25,7 +25,7 @@ const MAX_HEADERS: usize = 16;
 const MAX_CONFIG_BYTES: usize = 16 * 1024;
 const MAX_ROUTE_PROVIDERS: usize = 32;
 
-/// Headers that would hold a key, which is to be stored encrypted, or that every call sets itself.
+/// Reserved headers. They carry credentials, which must be stored encrypted, or are set on every call.
 const OWN_HEADERS: [&str; 9] = [
     "api-key",
     "authorization",
@@ -38,16 +38,16 @@ const OWN_HEADERS: [&str; 9] = [
     "x-goog-api-key",
 ];
 
-/// Millionths of a dollar in one.
+/// Microdollars per dollar.
 const MICROS: f64 = 1_000_000.0;
 
-/// The highest price, in dollars for a million tokens.
+/// Maximum price, in dollars per million tokens.
 const MAX_PRICE: f64 = 1_000_000.0;
 
-/// The id of a provider, and the provider without its key.
+/// Validates a provider document. Returns the ID and the provider, without its API key.
 ///
 /// # Errors
-/// The first field that cannot be.
+/// Reports the first invalid field.
 pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Provider), FieldError> {
     let kind = kind_of(document.kind);
     let id = if document.id.is_empty() { tollgate_api::json_name(document.kind) } else { document.id.clone() };
@@ -56,11 +56,11 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
         (Some(url), _) => checked_url(url)?,
         (None, Some(url)) => url.to_owned(),
         (None, None) => {
-            return Err(FieldError::new("base_url", "is missing: providers of this kind have no common one"));
+            return Err(FieldError::new("base_url", "is required: this provider kind has no default URL"));
         }
     };
     if document.models.len() > MAX_MODELS {
-        return Err(FieldError::new("models", format!("must be at most {MAX_MODELS}")));
+        return Err(FieldError::new("models", format!("must have at most {MAX_MODELS} entries")));
     }
     let models = document.models.iter().map(|(name, model)| {
         let model = model_from_document(name, model).map_err(|error| error.within(format!("models.{name}")))?;
@@ -78,7 +78,7 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
         ));
     }
     if document.config.as_ref().is_some_and(|config| config.get("api_key").is_some()) {
-        return Err(FieldError::new("config.api_key", "would be shown to all: give it as `api_key`"));
+        return Err(FieldError::new("config.api_key", "would be stored unencrypted: use the provider's `api_key` field"));
     }
     let config = document.config.as_ref().map(ToString::to_string).unwrap_or_default();
     if config.len() > MAX_CONFIG_BYTES {
@@ -101,30 +101,30 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
     Ok((id, provider))
 }
 
-/// A provider of the configuration.
+/// A provider defined in the configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfiguredProvider {
-    /// Its id.
+    /// The provider ID.
     pub id: String,
-    /// The provider, without its key.
+    /// The provider, without its API key.
     pub provider: Provider,
-    /// Its key; `None` for one that is given to the cluster by a call.
+    /// The API key. `None` if the key is set through the HTTP API instead.
     pub api_key: Option<Secret>,
 }
 
-/// The providers of AI models in the configuration, and the routes to them.
+/// The LLM providers and routes defined in the configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfiguredCatalog {
-    /// The providers, each with an id of its own.
+    /// The providers. IDs are unique.
     pub providers: Vec<ConfiguredProvider>,
-    /// The routes, by their names.
+    /// The routes and their names.
     pub routes: Vec<(String, Route)>,
 }
 
-/// Reads the providers and routes of the configuration.
+/// Validates and converts the configured providers and routes.
 ///
 /// # Errors
-/// The path of the first field that cannot be.
+/// Reports the first invalid field.
 pub(super) fn read_catalog(
     providers: &[ProviderDocument],
     routes: &[RouteDocument],
@@ -134,7 +134,7 @@ pub(super) fn read_catalog(
         let within = |error: FieldError| error.within(format!("providers[{index}]"));
         let (id, provider) = provider_from_document(document).map_err(within)?;
         if read.iter().any(|other| other.id == id) {
-            return Err(within(FieldError::new("id", "is that of an earlier provider, too")));
+            return Err(within(FieldError::new("id", "is already used by another provider")));
         }
         read.push(ConfiguredProvider { id, provider, api_key: document.api_key.clone() });
     }
@@ -144,18 +144,18 @@ pub(super) fn read_catalog(
         let within = |error: FieldError| error.within(format!("routes[{index}]"));
         let (name, route) = route_from_document(document).map_err(within)?;
         if read_routes.iter().any(|(other, _)| *other == name) {
-            return Err(within(FieldError::new("name", "is that of an earlier route, too")));
+            return Err(within(FieldError::new("name", "is already used by another route")));
         }
         let unknown = route.providers.iter().position(|wanted| read.iter().all(|provider| provider.id != wanted.id));
         if let Some(place) = unknown {
-            return Err(within(FieldError::new(format!("providers[{place}].id"), "is none of `providers`")));
+            return Err(within(FieldError::new(format!("providers[{place}].id"), "is not defined in `providers`")));
         }
         read_routes.push((name, route));
     }
     Ok(ConfiguredCatalog { providers: read, routes: read_routes })
 }
 
-/// The document of a provider, without its key.
+/// Converts a provider to its document, without the API key.
 pub fn document_from_provider(id: &str, provider: &Provider) -> ProviderDocument {
     let ProviderLimits { rpm, tpm, itpm, otpm, concurrency, per_window } = provider.limits;
     let (limit, time_window) = per_window.unzip();
@@ -173,22 +173,22 @@ pub fn document_from_provider(id: &str, provider: &Provider) -> ProviderDocument
     }
 }
 
-/// The name of a route, and the route.
+/// Validates a route document. Returns the name and the route.
 ///
 /// # Errors
-/// The first field that cannot be.
+/// Reports the first invalid field.
 pub fn route_from_document(document: &RouteDocument) -> Result<(String, Route), FieldError> {
     check_name("name", &document.name)?;
     if !(1..=MAX_ROUTE_PROVIDERS).contains(&document.providers.len()) {
-        return Err(FieldError::new("providers", format!("must be 1 to {MAX_ROUTE_PROVIDERS}")));
+        return Err(FieldError::new("providers", format!("must have 1 to {MAX_ROUTE_PROVIDERS} entries")));
     }
     for (index, provider) in document.providers.iter().enumerate() {
         if document.providers[..index].iter().any(|other| other.id == provider.id) {
-            return Err(FieldError::new(format!("providers[{index}].id"), "is named twice"));
+            return Err(FieldError::new(format!("providers[{index}].id"), "is listed twice"));
         }
     }
     if document.models.len() > MAX_MODELS {
-        return Err(FieldError::new("models", format!("must be at most {MAX_MODELS}")));
+        return Err(FieldError::new("models", format!("must have at most {MAX_MODELS} entries")));
     }
     if document
         .larger_model
@@ -233,7 +233,7 @@ pub fn route_from_document(document: &RouteDocument) -> Result<(String, Route), 
     Ok((document.name.clone(), route))
 }
 
-/// The document of a route.
+/// Converts a route to its document.
 pub fn document_from_route(name: &str, route: &Route) -> RouteDocument {
     let provider = |RouteProvider { id, priority, weight }: &RouteProvider| RouteProviderDocument {
         id: id.clone(),
@@ -273,14 +273,14 @@ fn check_name(field: &str, name: &str) -> Result<(), FieldError> {
     if (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(fits) && !name.starts_with('.') {
         return Ok(());
     }
-    Err(FieldError::new(field, "must be 1 to 32 characters of A-Z a-z 0-9 _ . -, the first not a dot"))
+    Err(FieldError::new(field, "must be 1 to 32 characters of A-Z a-z 0-9 _ . - and not start with a dot"))
 }
 
 fn checked_url(url: &str) -> Result<String, FieldError> {
     validate_url("base_url", url, &["https://", "http://"])?;
     let authority = url.split('/').nth(2).unwrap_or_default();
     if authority.contains('@') {
-        return Err(FieldError::new("base_url", "must have no user or password: `api_key` is stored encrypted"));
+        return Err(FieldError::new("base_url", "must not contain credentials: use `api_key`, which is stored encrypted"));
     }
     if url.contains(['?', '#']) {
         return Err(FieldError::new("base_url", "must have neither a query nor a fragment"));
@@ -290,12 +290,12 @@ fn checked_url(url: &str) -> Result<String, FieldError> {
 
 fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), FieldError> {
     if headers.len() > MAX_HEADERS {
-        return Err(FieldError::new("headers", format!("must be at most {MAX_HEADERS}")));
+        return Err(FieldError::new("headers", format!("must have at most {MAX_HEADERS} entries")));
     }
     for (name, value) in headers {
         let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         if !is_name || OWN_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
-            let problem = "must have names of A-Z a-z 0-9 - and none that hold a key: `api_key` is stored encrypted";
+            let problem = "names must use only A-Z a-z 0-9 - and not be reserved: put credentials in `api_key`";
             return Err(FieldError::new("headers", problem));
         }
         if value.len() > 1_024 || value.bytes().any(|byte| !(b' '..=b'~').contains(&byte)) {
@@ -310,13 +310,13 @@ fn limits_from_document(document: ProviderLimitsDocument) -> Result<ProviderLimi
     let per_window = match (limit, time_window) {
         (Some(limit), Some(seconds)) => Some((limit, seconds)),
         (None, None) => None,
-        (Some(_), None) => return Err(FieldError::new("limits.time_window", "is missing: it goes with `limit`")),
-        (None, Some(_)) => return Err(FieldError::new("limits.limit", "is missing: it goes with `time_window`")),
+        (Some(_), None) => return Err(FieldError::new("limits.time_window", "is required with `limit`")),
+        (None, Some(_)) => return Err(FieldError::new("limits.limit", "is required with `time_window`")),
     };
     let named = [("rpm", rpm), ("tpm", tpm), ("itpm", itpm), ("otpm", otpm), ("concurrency", concurrency)];
     match named.into_iter().find(|(_, limit)| *limit == Some(0)) {
         Some((name, _)) => {
-            Err(FieldError::new(format!("limits.{name}"), "must be at least 1; leave it out for no limit"))
+            Err(FieldError::new(format!("limits.{name}"), "must be at least 1; omit it for no limit"))
         }
         None => Ok(ProviderLimits { rpm, tpm, itpm, otpm, concurrency, per_window }),
     }
@@ -330,7 +330,7 @@ fn model_from_document(name: &str, document: &ModelDocument) -> Result<Model, Fi
     }
     let micros = |field: &str, price: Option<f64>| match price {
         Some(price) if !(0.0..=MAX_PRICE).contains(&price) => {
-            Err(FieldError::new(field, "must be dollars for a million tokens, 0 to 1000000"))
+            Err(FieldError::new(field, "must be from 0 to 1000000 dollars per million tokens"))
         }
         price => Ok(price.map(|price| (price * MICROS).round() as u64)),
     };

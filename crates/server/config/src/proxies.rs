@@ -1,4 +1,4 @@
-//! Proxies that are believed where a request comes from.
+//! Parses the IP addresses and CIDR ranges of `trusted_proxies`.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -16,7 +16,7 @@ impl FromStr for AddressRange {
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
         let range = text.parse().or_else(|_| text.parse().map(|address: IpAddr| IpNet::from(address)));
-        range.map(Self).map_err(|_| "must be an address or a network such as `10.0.0.1` or `10.0.0.0/8`")
+        range.map(Self).map_err(|_| "must be an IP address or CIDR range such as `10.0.0.1` or `10.0.0.0/8`")
     }
 }
 

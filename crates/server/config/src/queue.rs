@@ -1,4 +1,4 @@
-//! Batches: how many items a call should have, and how many requests wait for units.
+//! The `queue` section and its validation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// `queue`: batches of items, and the requests that wait for units of them.
+/// Batch sizes and request queues for adaptive batching.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of the queue")]
+#[serde(deny_unknown_fields, default, expecting = "a map of queue settings")]
 pub struct Queue {
-    /// Most requests that wait for one endpoint, 1 to 10000000; further ones are refused.
+    /// Maximum number of waiting requests per endpoint, 1 to 10,000,000. Further requests get 503. Default: `1000`.
     pub max_size: u64,
-    /// Items of the first call, 1 to `max_size`.
+    /// Initial batch size in items, 1 to `max_size`. It is capped at `max_batch_size`. Default: `10`.
     pub batch_size: u64,
-    /// Most items of a call, 1 to 10000.
+    /// Maximum batch size in items, 1 to 10,000. Default: `1000`.
     pub max_batch_size: u64,
-    /// Algorithm by which the size of calls is found; `fixed` keeps that of the first.
+    /// Algorithm that adapts the batch size. `fixed` keeps the initial size. Default: `sage`.
     pub sizing: Sizing,
-    /// Latency of a call up to which its items count as done in time: 1 ms to 1 day.
+    /// Latency target of an upstream call, `1ms` to `1d`. The items of slower calls count as late. Default: `10s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub latency: Duration,
-    /// Shares of users who wait, by their label `tier`: 1 to 1000; 1 for tiers that are not named.
+    /// Scheduling weights of waiting users by their `tier` label, each 1 to 1,000. Unlisted tiers have weight 1.
     pub weights: BTreeMap<String, u64>,
 }
 

@@ -1,4 +1,4 @@
-//! The Redis to keep in step with.
+//! The `redis` section and its validation.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,49 +9,53 @@ use tollgate_api::{FieldError, Secret};
 use super::checks::{in_range, secret_url};
 use super::duration;
 
-/// Schemes of a server, a primary that sentinels name, and a cluster; each without and with TLS.
+/// URL schemes for a single server, Redis Sentinel and Redis Cluster, each without and with TLS.
 const SCHEMES: [&str; 6] =
     ["redis://", "rediss://", "redis+sentinel://", "rediss+sentinel://", "redis+cluster://", "rediss+cluster://"];
 
-/// `redis`: the Redis to keep in step with. Its URLs are secrets, for they may hold a password.
+/// The Redis deployment shared with legacy rate limiters. URLs are secrets, because they can contain passwords.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, expecting = "a map of the settings of Redis")]
+#[serde(deny_unknown_fields, expecting = "a map of Redis settings")]
 pub struct Redis {
-    /// The first to try.
+    /// Redis URL. The scheme is `redis`, `redis+sentinel` or `redis+cluster`; replace `redis` with `rediss` for TLS.
+    /// Required, unless `url_file` names a file that contains it.
     pub url: Secret,
-    /// The next ones, in order.
+    /// URLs to try, in order, when `url` is unavailable. Alternatively, `failover_urls_file` names a file with one URL
+    /// per line.
     #[serde(default)]
     pub failover_urls: Vec<Secret>,
-    /// Certificates for those that speak TLS.
+    /// Certificates for TLS connections to Redis. Requires at least one `rediss` URL.
     #[serde(default)]
     pub tls: RedisTls,
-    /// True if counters of older limiters are to be charged at the start, too, beside their sorted sets.
+    /// Whether to import the legacy limiters' counters at cluster startup, in addition to their sorted sets. Default:
+    /// `false`.
     #[serde(default)]
     pub import: bool,
-    /// Extent of what is written there.
+    /// Additional keys that Tollgate writes to Redis.
     #[serde(default)]
     pub mirror: RedisMirror,
 }
 
-/// `redis.tls`: files in PEM format.
+/// PEM files for TLS connections to Redis.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
-#[serde(default, deny_unknown_fields, expecting = "a map of the certificates for Redis")]
+#[serde(default, deny_unknown_fields, expecting = "a map of Redis TLS settings")]
 pub struct RedisTls {
-    /// Certificates of the authorities that are trusted, instead of the system's.
+    /// PEM file with the CA certificates that verify Redis. If omitted, the system's trust store is used.
     pub ca_file: Option<PathBuf>,
-    /// Certificate of the node, for a Redis that asks for one.
+    /// PEM file with a client certificate. Requires `key_file`. If omitted, the node presents no certificate.
     pub cert_file: Option<PathBuf>,
-    /// Its key.
+    /// PEM file with the client certificate's private key. Required with `cert_file`.
     pub key_file: Option<PathBuf>,
 }
 
-/// `redis.mirror`: extent of what is written there.
+/// Additional keys that Tollgate writes to Redis.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(default, deny_unknown_fields, expecting = "a map of what is written to Redis")]
+#[serde(default, deny_unknown_fields, expecting = "a map of Redis mirror settings")]
 pub struct RedisMirror {
-    /// True if each bucket is to have a key that holds its remaining units, for limiters that count those.
+    /// Whether to write each bucket's remaining units to a string key, for legacy limiters that read it. Default:
+    /// `false`.
     pub token_strings: bool,
-    /// Least time for which such a key lives, up to a year; a number without a unit is seconds.
+    /// Minimum TTL of the keys that `token_strings` writes, `1s` to `366d`. Default: `60s`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub expiry: Duration,
 }
@@ -63,7 +67,7 @@ impl Default for RedisMirror {
 }
 
 impl Redis {
-    /// All URLs, in the order in which they are to be tried.
+    /// Returns all URLs in failover order.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         [&self.url].into_iter().chain(&self.failover_urls).map(Secret::expose)
     }
@@ -79,12 +83,12 @@ impl Redis {
 
     fn check_tls(&self) -> Result<(), FieldError> {
         match (&self.tls.cert_file, &self.tls.key_file) {
-            (Some(_), None) => return Err(FieldError::new("key_file", "is missing: a certificate needs its key")),
-            (None, Some(_)) => return Err(FieldError::new("cert_file", "is missing: a key needs its certificate")),
+            (Some(_), None) => return Err(FieldError::new("key_file", "is required with `cert_file`")),
+            (None, Some(_)) => return Err(FieldError::new("cert_file", "is required with `key_file`")),
             _ => {}
         }
         if self.tls != RedisTls::default() && !self.urls().any(|url| url.starts_with("rediss")) {
-            return Err(FieldError::new("", "is for URLs that begin with `rediss`, and there is none"));
+            return Err(FieldError::new("", "requires at least one URL that starts with `rediss`"));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
-//! Secrets that stand in files of their own, so that the configuration can be shown to anyone.
+//! Loads secrets from separate files, so that the configuration file is safe to share.
 //!
-//! Wherever a key is a secret, the same key with `_file` names a file that holds it. That is resolved in the tree, before
-//! it is read into types, so no type needs to know.
+//! Each secret key has a `_file` variant that names a file. These variants are resolved before deserialization, so the
+//! settings types do not declare them.
 
 use std::path::PathBuf;
 
@@ -12,19 +12,19 @@ use super::error::ConfigError;
 use super::node::{FILE_SUFFIX, Node, Value};
 use super::text_file;
 
-/// Largest file of a secret: many times the longest key or URL.
+/// Maximum size of a secret file, far above that of any key or URL.
 const MAX_BYTES: u64 = 64 * 1024;
 
-/// Content of a file of secrets.
+/// The format of a secret file.
 #[derive(Clone, Copy)]
 enum Holds {
-    /// One secret; a line break at its end is not part of it.
+    /// One secret. Trailing line breaks are ignored.
     One,
-    /// A secret in each line that is not empty.
+    /// One secret per non-empty line.
     Lines,
 }
 
-/// Every key that is a secret.
+/// The secret keys outside `providers` whose `_file` variants are resolved here.
 const SECRETS: [(&[&str], Holds); 8] = [
     (&["redis", "url"], Holds::One),
     (&["redis", "failover_urls"], Holds::Lines),
@@ -36,11 +36,11 @@ const SECRETS: [(&[&str], Holds); 8] = [
     (&["alerts", "receivers", "alertmanager", "url"], Holds::One),
 ];
 
-/// Puts what the files say in place of the keys that name them.
+/// Replaces each secret's `_file` key with the contents of the file.
 ///
 /// # Errors
-/// A file that cannot be read, and a secret that is given in both ways. The file's name is not told, since it might be
-/// the secret itself under the wrong key.
+/// Fails if a file is unreadable, or both variants of a key are set. The error omits the file name, which might be a
+/// secret under the wrong key.
 pub(super) fn read_all(tree: &mut Node) -> Result<(), ConfigError> {
     SECRETS.into_iter().try_for_each(|(path, holds)| read_one(tree, path, holds))?;
     let providers = tree.elements_of("providers").iter_mut();
@@ -56,10 +56,10 @@ fn read_one(tree: &mut Node, path: &[&str], holds: Holds) -> Result<(), ConfigEr
     let file_path = [section, &[file_key.as_str()]].concat();
     let Some(node) = tree.take(&file_path) else { return Ok(()) };
 
-    // The file stands in for the key, so errors name the key that was written.
+    // Errors name the `_file` key, because that is the one the operator set.
     let place = node.place.clone();
     let secret = if tree.at(path).is_some() {
-        Err(FieldError::new("", format!("is given beside `{key}`: keep one of them")))
+        Err(FieldError::new("", format!("conflicts with `{key}`: set only one of them")))
     } else {
         secret_node(node, holds)
     };

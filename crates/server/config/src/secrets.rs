@@ -1,24 +1,27 @@
-//! The key for secrets that the cluster keeps.
+//! The `secrets` section and its validation.
 
 use std::path::PathBuf;
 
 use serde::Deserialize;
 use tollgate_api::{FieldError, Secret};
 
-/// `secrets`: the master key, by which keys of AI providers are encrypted. All nodes need the same.
+/// The master key, which encrypts provider API keys.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
-#[serde(default, deny_unknown_fields, expecting = "a map of the settings of secrets")]
+#[serde(default, deny_unknown_fields, expecting = "a map with `master_key_file` or `master_key`")]
 pub struct Secrets {
-    /// File that holds it: 64 hexadecimal digits; two lines of them while the first takes the place of the second. Only its owner may read it.
+    /// File with the master key: 64 hexadecimal digits. During rotation, put the new key on the first line and the old
+    /// key on the second. The file must not be world-accessible. If omitted, the node uses `master_key`, or else the
+    /// systemd credential `tollgate-master-key`, if present.
     pub master_key_file: Option<PathBuf>,
-    /// The key itself, for a variable of the environment.
+    /// The master key itself, intended for the variable `TOLLGATE_SECRETS__MASTER_KEY`. Omit it if you set
+    /// `master_key_file` or use the systemd credential.
     pub master_key: Option<Secret>,
 }
 
 impl Secrets {
     pub(super) fn check(&self) -> Result<(), FieldError> {
         if self.master_key_file.is_some() && self.master_key.is_some() {
-            return Err(FieldError::new("master_key", "is given beside `master_key_file`: keep one of them"));
+            return Err(FieldError::new("master_key", "conflicts with `master_key_file`: set only one of them"));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Where the configuration comes from, layer by layer.
+//! Merges defaults, the file, environment variables and flags into one configuration.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,17 +15,17 @@ use super::{
     Config, ConfiguredCatalog, Flags, deserializer, log, older_names, optimiser_names, secret_file, text_file, yaml,
 };
 
-/// Largest configuration file: far above what people write, far below what hurts.
+/// Maximum size of the configuration file. It bounds memory use and is far above any realistic size.
 const MAX_FILE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The tiers of a node that is told of none. A layer of their own, so that a variable can change one figure of one tier.
+/// The tiers used if the file omits `rate_limits`. They are part of the tree, so a variable can override one value.
 const DEFAULT_TIERS: &str = "
 basic: {requests_per_minute: 100, burst_limit: 20}
 pro: {requests_per_minute: 500, burst_limit: 100}
 enterprise: {requests_per_minute: 1000, burst_limit: 200}
 ";
 
-/// All that a configuration is read from; the file itself is read anew each time.
+/// The sources of a configuration. The file is reread on every load.
 #[derive(Clone, Debug)]
 pub(super) struct Sources {
     file: Option<Arc<PathBuf>>,
@@ -34,10 +34,10 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// The sources that `flags` and the variables name.
+    /// Captures the flags and variables, and selects the configuration file.
     ///
     /// # Errors
-    /// A variable of ours that is not UTF-8.
+    /// Fails if a setting's variable is not UTF-8.
     pub(super) fn new(
         flags: &Flags,
         variables: impl IntoIterator<Item = (OsString, OsString)>,
@@ -47,26 +47,26 @@ impl Sources {
         Ok(Self { file, environment, flags: flags.clone() })
     }
 
-    /// Reads them.
+    /// Loads the configuration.
     ///
     /// # Errors
-    /// The first mistake.
+    /// Returns the first configuration error.
     pub(super) fn read(self) -> Result<Config, ConfigError> {
         let text = self.file_text()?;
         self.parse(text.as_deref())
     }
 
-    /// Reads them again. A file without any text is refused: whoever writes one anew empties it first, and a node that reads it just
-    /// then would drop every limit in it.
+    /// Reloads the configuration. Rejects a blank file: writers often truncate a file first, and reloading at that
+    /// moment would delete all of its limits.
     ///
     /// # Errors
-    /// The first mistake, or a file that is blank.
+    /// Fails if the configuration is invalid or the file is blank.
     pub(super) fn reread(mut self) -> Result<Config, ConfigError> {
         self.flags.force = false;
         let text = self.file_text()?;
         match (&self.file, &text) {
             (Some(file), Some(text)) if text.trim_ascii().is_empty() => {
-                let problem = "is empty: a file that asks for the defaults holds at least a comment";
+                let problem = "is empty: to reload with the defaults, add at least a comment";
                 Err(ConfigError::new(Place::File(Arc::clone(file)), problem))
             }
             _ => self.parse(text.as_deref()),
@@ -93,7 +93,7 @@ impl Sources {
         Ok(Config { catalog, ..self.config(document, limits, warnings) })
     }
 
-    /// All that was set, and a line for each setting without an effect.
+    /// Returns the merged tree, and a warning for each setting that has no effect.
     fn tree(&self, text: Option<&str>) -> Result<(Node, Vec<String>), ConfigError> {
         let mut tree = match self.file.as_ref().zip(text) {
             Some((file, text)) => file_tree(file, text)?,

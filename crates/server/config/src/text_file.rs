@@ -1,12 +1,12 @@
-//! Reads a file that should hold text.
+//! Reads UTF-8 files with a size limit.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Why a file gives no text. Says nothing of what is in it.
+/// A failure to read a text file. It never includes the file's contents.
 pub(super) struct TextFileError {
-    /// Line and column, counted from 1, of the first byte that is not text, if that is the problem.
+    /// The 1-based line and column of the first invalid UTF-8 byte, if any.
     pub(super) position: Option<(u64, u64)>,
     pub(super) problem: String,
 }
@@ -23,10 +23,10 @@ impl From<io::Error> for TextFileError {
     }
 }
 
-/// The text of the file at `path`, of which no more than `max_bytes` are read.
+/// Reads the file at `path` into a string.
 ///
 /// # Errors
-/// A file that is a directory, cannot be read, is larger, or is not UTF-8.
+/// Fails if the file is a directory, is unreadable, exceeds `max_bytes` or is not UTF-8.
 pub(super) fn read(path: &Path, max_bytes: u64) -> Result<String, TextFileError> {
     let file = File::open(path)?;
     if file.metadata()?.is_dir() {

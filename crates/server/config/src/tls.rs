@@ -1,18 +1,19 @@
-//! Certificates of the HTTP API.
+//! The `tls` section.
 
 use std::path::PathBuf;
 
 use serde::Deserialize;
 
-/// `tls`: files in PEM format. With them, `http` speaks TLS only.
+/// PEM files for serving the HTTP API over TLS.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, expecting = "a map of the certificates of the HTTP API")]
+#[serde(deny_unknown_fields, expecting = "a map with `cert_file` and `key_file`")]
 pub struct HttpTls {
-    /// Certificate of the node, with those that vouch for it.
+    /// PEM file with the server certificate, followed by its intermediate certificates. Required.
     pub cert_file: PathBuf,
-    /// Its key.
+    /// PEM file with the certificate's private key. It must not be world-accessible. Required.
     pub key_file: PathBuf,
-    /// Certificates of the authorities by one of which each client must be known; `None`: clients need no certificate.
+    /// PEM file with CA certificates. Every client must present a certificate from one of these CAs. If omitted,
+    /// clients need no certificate.
     #[serde(default)]
     pub client_ca_file: Option<PathBuf>,
 }

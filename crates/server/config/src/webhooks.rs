@@ -1,11 +1,12 @@
-//! Webhooks that clients name.
+//! The `webhooks` section.
 
 use serde::Deserialize;
 
-/// `webhooks`: news for clients, at addresses that they name.
+/// Completion webhooks of batch jobs.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default, expecting = "a map of the settings of webhooks")]
+#[serde(deny_unknown_fields, default, expecting = "a map of webhook settings")]
 pub struct Webhooks {
-    /// Addresses may be private, link-local or of this machine: whoever submits jobs can then have this node post to them.
+    /// Whether webhook URLs may point to private, link-local or loopback addresses. If enabled, any client that submits
+    /// jobs can make this node send requests to your internal network. Default: `false`.
     pub allow_private: bool,
 }

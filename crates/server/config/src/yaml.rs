@@ -1,4 +1,4 @@
-//! YAML text as a tree of nodes.
+//! Parses YAML into the configuration tree.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -11,28 +11,28 @@ use serde_saphyr::{Error, Location, MessageFormatter, Options, Spanned, UserMess
 use super::error::{ConfigError, Place};
 use super::node::{Node, Value};
 
-/// Deepest nesting; the configuration needs six levels, and the reading of one takes stack.
+/// Maximum nesting depth, which bounds stack use. The configuration needs six levels.
 const MAX_DEPTH: usize = 32;
-/// Most values, those that aliases repeat included: three times what fits in the largest file without aliases.
+/// Maximum number of values after alias expansion: three times as many as the largest file has without aliases.
 const MAX_NODES: usize = 1_000_000;
-/// Most values that aliases may repeat, so that a short file cannot stand for a long one.
+/// Maximum number of values that aliases may repeat, so that a small file cannot expand to a huge tree.
 const MAX_REPEATED: usize = 100_000;
 
-/// Up to here, 2⁵³, every whole number is a float of its own.
+/// An `f64` represents every integer up to 2⁵³ exactly.
 const TWO_POW_53: f64 = 9_007_199_254_740_992.0;
 
-/// Why a text is not YAML.
+/// A YAML parse error.
 pub(super) struct SyntaxError {
     /// Line and column, counted from 1, if they are known.
     position: Option<(u64, u64)>,
-    /// One line without any value of the text.
+    /// A one-line description that includes no input values.
     pub(super) problem: String,
 }
 
-/// The tree of the file's text; a text without any value is an empty map.
+/// Parses a configuration file. An empty document becomes an empty map.
 ///
 /// # Errors
-/// Invalid YAML, a key that is given twice, and aliases that repeat too much.
+/// Fails on invalid YAML, duplicate keys and excessive alias expansion.
 pub(super) fn read_file(file: &Arc<PathBuf>, text: &str) -> Result<Node, ConfigError> {
     let place = |position| Place::of_file(file, Some(position));
     let spanned = parse(text).map_err(|error| ConfigError::new(Place::of_file(file, error.position), error.problem))?;
@@ -43,10 +43,10 @@ pub(super) fn read_file(file: &Arc<PathBuf>, text: &str) -> Result<Node, ConfigE
     })
 }
 
-/// The tree of a piece of YAML that stands in a variable or flag, all of it at `place`.
+/// Parses the YAML value of a variable or flag. Every node gets the location `place`.
 ///
 /// # Errors
-/// As [`read_file`].
+/// Fails like [`read_file`].
 pub(super) fn read_value(place: &Place, text: &str) -> Result<Node, SyntaxError> {
     Ok(parse(text)?.value.at((1, 1), &|_| place.clone()))
 }
@@ -58,10 +58,10 @@ fn parse(text: &str) -> Result<Spanned<Raw>, SyntaxError> {
 
 fn problem_of(error: &Error) -> String {
     match error.without_snippet() {
-        Error::DuplicateMappingKey { .. } => "the key is given twice in its map".to_owned(),
+        Error::DuplicateMappingKey { .. } => "duplicate key".to_owned(),
         Error::Budget { .. } => "is too large or nested too deeply".to_owned(),
         Error::AliasError { error, .. } => problem_of(error),
-        Error::AliasReplayLimitExceeded { .. } => "repeats too much by aliases".to_owned(),
+        Error::AliasReplayLimitExceeded { .. } => "exceeds the alias expansion limit".to_owned(),
         other => format!("is not valid YAML: {}", UserMessageFormatter.format_message(other)),
     }
 }
@@ -100,7 +100,7 @@ impl Raw {
             Self::Signed(number) => Value::Signed(number),
             Self::Float(number) => Value::Float(number),
             Self::Text(text) => Value::Text(text),
-            // An element that is an alias has its place where it is used, which is what the user must look at.
+            // Locate an alias at its use, not at its anchor, because that is the line to fix.
             Self::List(elements) => {
                 let node = |element: Spanned<Self>| element.value.at(position_of(element.referenced), place);
                 Value::List(elements.into_iter().map(node).collect())
@@ -152,7 +152,7 @@ impl<'de> Visitor<'de> for RawVisitor {
     }
 
     fn visit_f64<E: de::Error>(self, number: f64) -> Result<Raw, E> {
-        // Whoever writes 1e6 means a whole number.
+        // Accept notation such as 1e6 for integers.
         let is_whole = (0.0..TWO_POW_53).contains(&number) && number.fract() == 0.0;
         Ok(if is_whole { Raw::Unsigned(number as u64) } else { Raw::Float(number) })
     }

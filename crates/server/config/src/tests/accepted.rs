@@ -1,4 +1,4 @@
-//! Accepted configurations, and their meaning.
+//! Tests valid configurations and their defaults.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Which layer decides: defaults < file < environment < flags.
+//! Tests precedence: defaults < file < environment < flags.
 
 use std::time::Duration;
 
@@ -125,9 +125,9 @@ fn names_without_a_meaning_are_told_and_those_of_others_are_not() {
     ]);
     let expected = [
         "APISIX_ADMIN_KEY has no effect: calls to providers need no gateway",
-        "DATABASE_URL has no effect: batches are kept in `data`",
-        "MAISD_CLEANUP_INTERVAL_HOURS has no effect: no setting means the same",
-        "RATE_LIMIT_DELAY has no effect: an answer's `retry_after_ms` says how long to wait",
+        "DATABASE_URL has no effect: batches are stored in the data directory",
+        "MAISD_CLEANUP_INTERVAL_HOURS has no effect: there is no equivalent setting",
+        "RATE_LIMIT_DELAY has no effect: responses report the delay in `retry_after_ms`",
     ];
     assert_eq!(config.map(|config| config.warnings), Ok(expected.map(str::to_owned).to_vec()));
 }
@@ -168,7 +168,7 @@ fn the_older_limiters_bucket_takes_the_place_of_the_default_tiers() {
     let (capacity, rate) = (("TOKEN_BUCKET_CAPACITY", "7"), ("TOKEN_BUCKET_REFILL_RATE", "0.5"));
     assert_eq!(limits("log: info", &[capacity, rate]), ("default".to_owned(), 7, String::new()));
     assert_eq!(limits("log: info", &[rate]), ("default".to_owned(), 100, String::new()));
-    let warning = "TOKEN_BUCKET_CAPACITY has no effect: the configuration has limits of its own";
+    let warning = "TOKEN_BUCKET_CAPACITY has no effect: the configuration file defines limits";
     let own = "rate_limits: {pro: {requests_per_minute: 5}}";
     assert_eq!(limits(own, &[capacity]), ("pro".to_owned(), 5, warning.to_owned()));
 

@@ -1,4 +1,4 @@
-//! Every kind of mistake, and the line that it is told by.
+//! Tests the error message for each kind of invalid configuration.
 
 use std::fs;
 
@@ -23,8 +23,8 @@ fn check_key(yaml: &str, expected: &str) {
 #[test]
 fn what_is_not_yaml_is_told_by_line() {
     for (yaml, expected) in [
-        ("http: a\nhttp: b", "t.yaml:2:1: the key is given twice in its map"),
-        ("limits:\n- {name: a, name: b}", "t.yaml:2:13: the key is given twice in its map"),
+        ("http: a\nhttp: b", "t.yaml:2:1: duplicate key"),
+        ("limits:\n- {name: a, name: b}", "t.yaml:2:13: duplicate key"),
         ("http:\n\t- a", "t.yaml:2:2: is not valid YAML: tabs disallowed within this context (block indentation)"),
         ("http: 'a", "t.yaml:1:7: is not valid YAML: unclosed quote"),
         ("cluster: {node: 1", "t.yaml:1:10: is not valid YAML: unclosed bracket '{'"),
@@ -43,13 +43,13 @@ fn what_is_not_yaml_is_told_by_line() {
 
 #[test]
 fn unknown_and_missing_keys_are_told_with_what_was_meant() {
-    check("htpp: x", "t.yaml:1:1: htpp: is not a key: did you mean `http`?");
-    check("cluster:\n  node: 1\n  shard: 2", "t.yaml:3:3: cluster.shard: is not a key: did you mean `shards`?");
-    check("limits:\n  - name: a\n    ratee: 1", "t.yaml:3:5: limits[0].ratee: is not a key: did you mean `rate`?");
-    check("colour: x", &format!("t.yaml:1:1: colour: is not a key here, where there are {KEYS}"));
-    check("\"a\\nb\": 1", &format!("t.yaml:1:1: a\\nb: is not a key here, where there are {KEYS}"));
+    check("htpp: x", "t.yaml:1:1: htpp: unknown key: did you mean `http`?");
+    check("cluster:\n  node: 1\n  shard: 2", "t.yaml:3:3: cluster.shard: unknown key: did you mean `shards`?");
+    check("limits:\n  - name: a\n    ratee: 1", "t.yaml:3:5: limits[0].ratee: unknown key: did you mean `rate`?");
+    check("colour: x", &format!("t.yaml:1:1: colour: unknown key: expected one of {KEYS}"));
+    check("\"a\\nb\": 1", &format!("t.yaml:1:1: a\\nb: unknown key: expected one of {KEYS}"));
     let long = "k".repeat(500);
-    check(&format!("{long}: 1"), &format!("t.yaml:1:1: {}…: is not a key here, where there are {KEYS}", &long[..200]));
+    check(&format!("{long}: 1"), &format!("t.yaml:1:1: {}…: unknown key: expected one of {KEYS}", &long[..200]));
     check("redis: {}", "t.yaml:1:1: redis.url: is missing");
     check("rate_limits: {a: {burst_limit: 1}}", "t.yaml:1:15: rate_limits.a.requests_per_minute: is missing");
     check("alerts: {receivers: {pagerduty: {}}}", "t.yaml:1:22: alerts.receivers.pagerduty.routing_key: is missing");
@@ -63,19 +63,19 @@ fn values_of_the_wrong_type_are_told_with_the_right_one() {
         ("http: 8080", "http", ADDRESS),
         ("http: localhost", "http", ADDRESS),
         ("http: [a, b]", "http", ADDRESS),
-        ("http:", "http", "has no value: give it one or leave the key out"),
-        ("limits: null", "limits", "has no value: give it one or leave the key out"),
-        ("redis:", "redis", "has no value: give it one or leave the key out"),
-        ("data: 7", "data", "must be a text"),
-        ("cluster: [1]", "cluster", "must be a map of the settings of the cluster"),
+        ("http:", "http", "has no value: set one or remove the key"),
+        ("limits: null", "limits", "has no value: set one or remove the key"),
+        ("redis:", "redis", "has no value: set one or remove the key"),
+        ("data: 7", "data", "must be a string"),
+        ("cluster: [1]", "cluster", "must be a map of cluster settings"),
         ("limits: {}", "limits", "must be a list"),
         ("limits: 5", "limits", "must be a list"),
         ("rate_limits: []", "rate_limits", "must be a map"),
-        ("max_buckets: many", "max_buckets", "must be a whole number that is not negative"),
-        ("max_buckets: -1", "max_buckets", "must be a whole number that is not negative"),
-        ("max_buckets: 1.5", "max_buckets", "must be a whole number that is not negative"),
-        ("max_buckets: '1'", "max_buckets", "must be a whole number that is not negative"),
-        ("max_buckets: 99999999999999999999", "max_buckets", "must be a whole number that is not negative"),
+        ("max_buckets: many", "max_buckets", "must be a non-negative integer"),
+        ("max_buckets: -1", "max_buckets", "must be a non-negative integer"),
+        ("max_buckets: 1.5", "max_buckets", "must be a non-negative integer"),
+        ("max_buckets: '1'", "max_buckets", "must be a non-negative integer"),
+        ("max_buckets: 99999999999999999999", "max_buckets", "must be a non-negative integer"),
     ] {
         check(yaml, &format!("t.yaml:1:1: {key}: {problem}"));
     }
@@ -86,10 +86,10 @@ fn values_of_the_wrong_type_are_told_with_the_right_one() {
         ("cluster: {horizon_lead: 1.5}", &format!("cluster.horizon_lead: {DURATION}")),
         (
             "cluster: {deadline: 1mo}",
-            "cluster.deadline: must not be in months, which differ in length: write days, such as `30d`",
+            "cluster.deadline: must not be in months, which vary in length: use days, such as `30d`",
         ),
         ("cluster: {deadline: 9e18}", "cluster.deadline: must be at most 292 years"),
-        ("cluster: {nodes: {x: 'a:1'}}", "cluster.nodes.x: must be a whole number that is not negative"),
+        ("cluster: {nodes: {x: 'a:1'}}", "cluster.nodes.x: must be a non-negative integer"),
     ] {
         check_key(yaml, expected);
     }
@@ -114,25 +114,25 @@ fn values_out_of_range_are_told_with_the_range() {
         ("cluster: {deadline: 0ms}", "cluster.deadline: must be from 1ms to 10s"),
         ("cluster: {quorum_timeout: 999ms}", "cluster.quorum_timeout: must be from 1s to 60s"),
         ("cluster: {quorum_timeout: 61}", "cluster.quorum_timeout: must be from 1s to 60s"),
-        ("cluster: {nodes: {2: 'a:1'}}", "cluster.nodes: must hold this node, which is 1"),
-        ("cluster: {nodes: {1: 'a:1', 2: 'a:1'}}", "cluster.nodes.2: has the address of another node"),
+        ("cluster: {nodes: {2: 'a:1'}}", "cluster.nodes: must include this node, whose ID is 1"),
+        ("cluster: {nodes: {1: 'a:1', 2: 'a:1'}}", "cluster.nodes.2: has the same address as another node"),
         ("cluster: {nodes: {1: 'a:0'}}", "cluster.nodes.1: must have a port other than 0"),
-        ("cluster: {nodes: {0: 'a:1'}}", "cluster.nodes.0: is no node: their numbers begin with 1"),
+        ("cluster: {nodes: {0: 'a:1'}}", "cluster.nodes.0: node IDs must be at least 1"),
         ("cluster: {join: 'a:0'}", "cluster.join: must have a port other than 0"),
         (
             "cluster: {join: 'a:1', nodes: {1: 'a:1'}}",
-            "cluster.join: is given beside `nodes`: form a cluster with one or join it with the other",
+            "cluster.join: conflicts with `nodes`: use `nodes` to create a cluster, or `join` to join one",
         ),
         ("circuit_breaker: {threshold: 0}", "circuit_breaker.threshold: must be from 1 to 1000000"),
         ("circuit_breaker: {timeout: 0}", "circuit_breaker.timeout: must be from 1ms to 86400s"),
         ("modes: {min_calls: 0}", "modes.min_calls: must be from 1 to 1000000"),
         (
             "modes: {reduced: {error_rate: 0, errors: 5, for: 5m}}",
-            "modes.reduced.error_rate: must be more than 0 and at most 100, for it is in percent",
+            "modes.reduced.error_rate: must be a percentage above 0 and at most 100",
         ),
         (
             "modes: {reduced: {error_rate: 15, errors: 11, for: 5m}}",
-            "modes.emergency: must not begin before `reduced` does",
+            "modes.emergency: must not have lower thresholds than `reduced`",
         ),
         ("queue: {max_size: 0}", "queue.max_size: must be from 1 to 10000000"),
         ("queue: {max_size: 5}", "queue.batch_size: must be from 1 to `max_size`, which is 5"),
@@ -148,7 +148,7 @@ fn values_out_of_range_are_told_with_the_range() {
             "alerts.rules.r.severity: must be one of `info`, `warning`, `error`, `critical`",
         ),
         ("alerts: {rules: {r: {receivers: []}}}", "alerts.rules.r.receivers: must name at least one receiver"),
-        ("alerts: {routes: [{to: [slack]}]}", "alerts.routes[0].to[0]: is not one of the keys of `alerts.receivers`"),
+        ("alerts: {routes: [{to: [slack]}]}", "alerts.routes[0].to[0]: is not configured in `alerts.receivers`"),
         (
             "alerts: {receivers: {slack: {url: x}}}",
             "alerts.receivers.slack.url: must be a URL that begins with one of https://, http://",
@@ -177,11 +177,11 @@ fn a_redis_that_cannot_be_is_told_by_key() {
         ),
         (
             "redis: {url: 'redis://a', tls: {ca_file: a.pem}}",
-            "redis.tls: is for URLs that begin with `rediss`, and there is none",
+            "redis.tls: requires at least one URL that starts with `rediss`",
         ),
         (
             "redis: {url: 'rediss://a', tls: {cert_file: a.pem}}",
-            "redis.tls.key_file: is missing: a certificate needs its key",
+            "redis.tls.key_file: is required with `cert_file`",
         ),
         ("redis: {url: 'redis://a', mirror: {expiry: 0}}", "redis.mirror.expiry: must be from 1s to 31622400s"),
     ] {
@@ -191,21 +191,21 @@ fn a_redis_that_cannot_be_is_told_by_key() {
 
 #[test]
 fn a_rule_that_could_never_mean_anything_is_told_by_key() {
-    const NO_RULE: &str = "is missing: no built-in rule has this name, so say";
+    const NO_RULE: &str = "is required for a custom rule (no built-in rule has this name)";
     let never = |most: u64, metric: &str| {
-        format!("must be below {most}, the most that `{metric}` ever shows: it would never fire")
+        format!("must be below {most}, the maximum of `{metric}`, or the rule can never fire")
     };
     let names = "error_rate, queue_full, circuit_trips, response_time, batch_failures, redis_latency, redis_unavailable, \
                  breaches, key_denials, usage_spike, degraded, leaderless, disk_failed, disk_full, node_down, mode, \
                  provider_slow, queue_stuck, dead_letters, workers_away, no_room";
     for (rule, expected) in [
-        ("r: {fire: 1}", format!("r.metric: {NO_RULE} what to look at")),
-        ("r: {metric: mode}", format!("r.fire: {NO_RULE} when it fires")),
-        ("r: {metric: error_rat, fire: 1}", "r.metric: is not a metric: did you mean `error_rate`?".to_owned()),
-        ("r: {metric: colour, fire: 1}", format!("r.metric: is not a metric, of which there are {names}")),
+        ("r: {fire: 1}", format!("r.metric: {NO_RULE}")),
+        ("r: {metric: mode}", format!("r.fire: {NO_RULE}")),
+        ("r: {metric: error_rat, fire: 1}", "r.metric: unknown metric: did you mean `error_rate`?".to_owned()),
+        ("r: {metric: colour, fire: 1}", format!("r.metric: unknown metric: expected one of {names}")),
         (
             "error_rate: {metric: mode}",
-            "error_rate.metric: is given to a built-in rule: give the rule another name".to_owned(),
+            "error_rate.metric: cannot be set on a built-in rule: use another name to define a custom rule".to_owned(),
         ),
         ("error_rate: {clear: 6}", "error_rate.clear: must be at most `fire`, which is 5 by default".to_owned()),
         ("response_time: {fire: 1000}", format!("response_time.fire: {}", never(1_000, "response_time"))),
@@ -213,11 +213,11 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
         ("node_down: {fire: 1}", format!("node_down.fire: {}", never(1, "node_down"))),
         (
             "limiter_failing: {fire: 0.5}",
-            "limiter_failing.fire: is given to a rule of several metrics: give each a rule of its own".to_owned(),
+            "limiter_failing.fire: cannot be set on a rule with several metrics: define one rule per metric".to_owned(),
         ),
         (
             "limiter_failing: {clear: 0}",
-            "limiter_failing.clear: is given to a rule of several metrics: give each a rule of its own".to_owned(),
+            "limiter_failing.clear: cannot be set on a rule with several metrics: define one rule per metric".to_owned(),
         ),
     ] {
         check_key(&format!("alerts: {{rules: {{{rule}}}}}"), &format!("alerts.rules.{expected}"));
@@ -232,18 +232,18 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
 fn a_template_that_would_fail_at_night_is_told_at_the_start() {
     let too_long = "x".repeat(4_097);
     for (template, expected) in [
-        ("{{ rule", "line 1: is not a template of Jinja: an expression or a tag is not complete or not known"),
-        ("a\nb {% if %}", "line 2: is not a template of Jinja: an expression or a tag is not complete or not known"),
-        ("{{ colour }}", "uses `colour`, which no message has"),
-        ("{{ labels.colour }}", "uses `labels.colour`, which no message has"),
-        ("{% if status == 'never' %}{{ colour }}{% endif %}", "uses `colour`, which no message has"),
-        ("{% for alert in alerts %}{{ alert.colour }}{% endfor %}", "line 1: uses something that no message has"),
+        ("{{ rule", "line 1: invalid Jinja syntax: incomplete or unknown expression or tag"),
+        ("a\nb {% if %}", "line 2: invalid Jinja syntax: incomplete or unknown expression or tag"),
+        ("{{ colour }}", "uses `colour`, which is undefined"),
+        ("{{ labels.colour }}", "uses `labels.colour`, which is undefined"),
+        ("{% if status == 'never' %}{{ colour }}{% endif %}", "uses `colour`, which is undefined"),
+        ("{% for alert in alerts %}{{ alert.colour }}{% endfor %}", "line 1: uses an undefined value"),
         ("{{ rule | colour }}", "line 1: uses a filter that does not exist"),
-        ("{{ colour() }}", "uses `colour`, which no message has"),
-        ("{% for i in range(99999) %}{{ i }}{% endfor %}", "line 1: takes too many steps"),
+        ("{{ colour() }}", "uses `colour`, which is undefined"),
+        ("{% for i in range(99999) %}{{ i }}{% endfor %}", "line 1: exceeds the evaluation step limit"),
         (
             "{% include 'x' %}",
-            "line 1: is not a template of Jinja: an expression or a tag is not complete or not known",
+            "line 1: invalid Jinja syntax: incomplete or unknown expression or tag",
         ),
         (&too_long, "must be at most 4096 bytes long"),
     ] {
@@ -260,11 +260,11 @@ fn a_wrong_mail_setting_is_told_by_key() {
     let email = "alerts: {receivers: {email: {smtp: 'smtps://host', from: a@b, to: [c@d]}}}";
     for (right, wrong, expected) in [
         ("smtps://host", "host", "smtp: must be a URL that begins with one of smtps://, smtp://"),
-        ("a@b", "ab", "from: must be a mail address such as `ops@example.org`"),
-        ("c@d", "c@d, e", "to[1]: must be a mail address such as `ops@example.org`"),
-        ("[c@d]", "[]", "to: must hold at least one address"),
+        ("a@b", "ab", "from: must be an email address such as `ops@example.org`"),
+        ("c@d", "c@d, e", "to[1]: must be an email address such as `ops@example.org`"),
+        ("[c@d]", "[]", "to: must contain at least one address"),
         ("[c@d]", "[c@d], digest_at: '25:00'", "digest_at: must be a time of day such as `08:00`"),
-        ("[c@d]", "[c@d], digest_at: 8", "digest_at: must be a text"),
+        ("[c@d]", "[c@d], digest_at: 8", "digest_at: must be a string"),
         (
             "[c@d]",
             "[c@d], time_zone: 'Not a zone'",
@@ -306,14 +306,14 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
         ),
         (
             "  - requests_per_minute: 5\n    name: a",
-            "t.yaml:4:5: limits[1].name: is the name of `limits[0]`, too: every tier and limit needs a name of its own",
+            "t.yaml:4:5: limits[1].name: is already used by `limits[0]`: tier and limit names must be unique",
         ),
         (
             "  - requests_per_minute: 5\n    name: pro",
-            "t.yaml:4:5: limits[1].name: is the name of `rate_limits.pro`, too: every tier and limit needs a name of its own",
+            "t.yaml:4:5: limits[1].name: is already used by `rate_limits.pro`: tier and limit names must be unique",
         ),
         ("  - [a, b]", "t.yaml:3:5: limits[1]: must be a limit: an object with `name`, a rate, and what it matches"),
-        ("  -", "t.yaml:3:4: limits[1]: has no value: give it one or leave the key out"),
+        ("  -", "t.yaml:3:4: limits[1]: has no value: set one or remove the key"),
     ] {
         check(&format!("{limits}{yaml}\n"), expected);
     }
@@ -354,7 +354,7 @@ fn a_short_file_cannot_stand_for_a_huge_tree() {
     let bomb: String = (1..10).map(tenfold).collect();
     let deep: String = (0..40).map(|depth| format!("{}a:\n", " ".repeat(depth))).collect();
     for (yaml, problem) in [
-        (format!("a0: &a0 [x]\n{bomb}"), "repeats too much by aliases"),
+        (format!("a0: &a0 [x]\n{bomb}"), "exceeds the alias expansion limit"),
         (deep, "is too large or nested too deeply"),
         (format!("http: {}{}", "[".repeat(100), "]".repeat(100)), "is too large or nested too deeply"),
         (format!("http: {}", "[".repeat(100_000)), "is not valid YAML: recursion limit exceeded"),
@@ -367,15 +367,15 @@ fn a_short_file_cannot_stand_for_a_huge_tree() {
 #[test]
 fn a_wrong_variable_is_told_by_its_name() {
     for (name, value, expected) in [
-        ("TOLLGATE_HTPP", "a:1", "TOLLGATE_HTPP: htpp: is not a key: did you mean `http`?"),
-        ("TOLLGATE_CLUSTER__NODEZ", "1", "TOLLGATE_CLUSTER__NODEZ: cluster.nodez: is not a key: did you mean `node`?"),
+        ("TOLLGATE_HTPP", "a:1", "TOLLGATE_HTPP: htpp: unknown key: did you mean `http`?"),
+        ("TOLLGATE_CLUSTER__NODEZ", "1", "TOLLGATE_CLUSTER__NODEZ: cluster.nodez: unknown key: did you mean `node`?"),
         (
             "TOLLGATE_CLUSTER__NODE",
             "one",
-            "TOLLGATE_CLUSTER__NODE: cluster.node: must be a whole number that is not negative",
+            "TOLLGATE_CLUSTER__NODE: cluster.node: must be a non-negative integer",
         ),
         ("TOLLGATE_CLUSTER__NODE", "0", "TOLLGATE_CLUSTER__NODE: cluster.node: must be at least 1"),
-        ("TOLLGATE_CLUSTER", "one", "TOLLGATE_CLUSTER: cluster: must be a map of the settings of the cluster"),
+        ("TOLLGATE_CLUSTER", "one", "TOLLGATE_CLUSTER: cluster: must be a map of cluster settings"),
         ("TOLLGATE_LIMITS", "[{name: a}", "TOLLGATE_LIMITS: limits: is not valid YAML: unclosed bracket '['"),
         (
             "TOLLGATE_LIMITS",
@@ -428,22 +428,22 @@ fn a_variable_cannot_reach_into_what_is_not_a_map() {
     let files = Files::new();
     let flags = Flags { config: Some(files.write("t.yaml", "cluster: 5")), ..Flags::default() };
     let error = Config::load(&flags, variables(&[("TOLLGATE_CLUSTER__NODE", "1")])).expect_err("no map");
-    let expected = "t.yaml:1:1: cluster: must be a map of keys, since TOLLGATE_CLUSTER__NODE sets one of them";
+    let expected = "t.yaml:1:1: cluster: must be a map, because TOLLGATE_CLUSTER__NODE sets one of its keys";
     assert_eq!(files.relative(&error.to_string()), expected);
 }
 
 #[test]
 fn a_wrong_flag_is_told_by_its_name() {
     for (arguments, expected) in [
-        (&["--node", "x"][..], "--node: cluster.node: must be a whole number that is not negative"),
+        (&["--node", "x"][..], "--node: cluster.node: must be a non-negative integer"),
         (&["--http", "80"], "--http: http: must be an address such as `127.0.0.1:8080`, `[::1]:8080` or `host:8080`"),
         (&["--nodes", "a:1"], "--nodes: must be a list such as `1=10.0.0.1:9101,2=10.0.0.2:9101`"),
-        (&["--nodes", "1=a:1,1=b:1"], "--nodes: names a node twice"),
-        (&["--nodes", "x=a:1"], "--nodes: cluster.nodes.x: must be a whole number that is not negative"),
-        (&["--nodes", "2=a:1"], "--nodes: cluster.nodes: must hold this node, which is 1"),
+        (&["--nodes", "1=a:1,1=b:1"], "--nodes: contains a duplicate node ID"),
+        (&["--nodes", "x=a:1"], "--nodes: cluster.nodes.x: must be a non-negative integer"),
+        (&["--nodes", "2=a:1"], "--nodes: cluster.nodes: must include this node, whose ID is 1"),
         (
             &["--node", "2", "--nodes", "2=a:1", "--nodes", "3=a:1"],
-            "--nodes: cluster.nodes.3: has the address of another node",
+            "--nodes: cluster.nodes.3: has the same address as another node",
         ),
     ] {
         let error = Config::load(&flags(arguments), []).expect_err(expected);
@@ -456,10 +456,10 @@ fn providers_and_routes_are_told_by_their_places() {
     for (yaml, expected) in [
         (
             "providers: [{kind: openai_compatible}]",
-            "providers[0].base_url: is missing: providers of this kind have no common one",
+            "providers[0].base_url: is required: this provider kind has no default URL",
         ),
-        ("providers: [{kind: openai}, {kind: openai}]", "providers[1].id: is that of an earlier provider, too"),
-        ("routes: [{name: chat, providers: [{id: a}]}]", "routes[0].providers[0].id: is none of `providers`"),
+        ("providers: [{kind: openai}, {kind: openai}]", "providers[1].id: is already used by another provider"),
+        ("routes: [{name: chat, providers: [{id: a}]}]", "routes[0].providers[0].id: is not defined in `providers`"),
         (
             "{providers: [{kind: openai}], routes: [{name: a, providers: [{id: openai}], models: [b], larger_model: c}]}",
             "routes[0].larger_model: must be one of `models`",

@@ -1,4 +1,4 @@
-//! The configuration from outside: texts, variables and flags in, settings or one line out.
+//! Tests configuration loading through the public API.
 
 mod accepted;
 mod layers;

@@ -1,4 +1,4 @@
-//! Reading the same sources again, and what a running node can take over.
+//! Tests reloading, and the detection of changes that require a restart.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Secrets come from files, too, and are never shown.
+//! Tests that secrets load from files and never appear in output.
 
 use super::{Files, load_yaml, variables};
 use crate::{Config, Flags};
@@ -85,7 +85,7 @@ fn a_secret_and_its_file_replace_each_other_between_layers_and_exclude_each_othe
     let section = format!("{{url_file: '{secret}'}}");
     assert_eq!(load(plain, &[("TOLLGATE_REDIS", &section)]), Ok(Some("redis://file".to_owned())));
     let both = format!("redis:\n  url: 'redis://plain'\n  url_file: '{secret}'");
-    let refused = "redis.url_file: is given beside `url`: keep one of them";
+    let refused = "redis.url_file: conflicts with `url`: set only one of them";
     assert_eq!(load(&both, &[]), Err(format!("t.yaml:3:3: {refused}")));
     let variables = [("TOLLGATE_REDIS__URL", "redis://own"), ("TOLLGATE_REDIS__URL_FILE", secret)];
     assert_eq!(load("", &variables), Err(format!("TOLLGATE_REDIS__URL_FILE: {refused}")));
