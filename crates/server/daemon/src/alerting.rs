@@ -1,4 +1,4 @@
-//! Alerts as a node has them: what is configured, who is told, and the metrics of both.
+//! Connects a node's alerts to its metric samples and receivers, and exports alert metrics.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,7 +14,7 @@ use tollgate_telemetry::{ReceiverKind, Samples, Telemetry};
 
 use crate::unrecorded_alerts::tell_of_failed_disk;
 
-/// The subscriber of the metric stream that the alerts are.
+/// Name under which alerting subscribes to metric samples.
 const SUBSCRIBER: &str = "alerts";
 
 /// Receivers of alerts, and the counts of their messages.
@@ -22,15 +22,15 @@ pub(crate) struct Alerting {
     receivers: Receivers,
     telemetry: Arc<Telemetry>,
     clock: Arc<dyn Clock>,
-    /// Where people see more.
+    /// URL that notifications link to.
     client_url: Option<String>,
 }
 
 impl Alerting {
-    /// The receivers of a configuration; `client_url` is where people see more.
+    /// Creates the configured receivers. Notifications link to `client_url`.
     ///
     /// # Errors
-    /// A receiver that cannot be made.
+    /// Fails if a receiver cannot be initialized.
     pub(crate) fn new(
         alerts: &Alerts,
         client_url: Option<String>,
@@ -41,17 +41,17 @@ impl Alerting {
         Ok(Self { receivers, telemetry, clock, client_url })
     }
 
-    /// Puts a new configuration in place of the present one.
+    /// Applies new alert settings.
     ///
     /// # Errors
-    /// A receiver that cannot be made; then all stays as it is.
+    /// Fails without changes if a receiver cannot be initialized.
     pub(crate) fn reconfigure(&self, alerts: &Alerts, node: &Node) -> Result<(), ReceiversError> {
         self.receivers.replace(settings(alerts, self.client_url.clone()))?;
         node.configure_alerts(alerts.options());
         Ok(())
     }
 
-    /// Passes on what the node measures, and shows how the alerts stand, for as long as the node is there.
+    /// Spawns tasks that forward samples, export alert metrics and report disk failure until the node is dropped.
     pub(crate) fn watch(self: &Arc<Self>, node: &Arc<Node>) {
         let samples = self.telemetry.subscribe(SUBSCRIBER);
         tokio::spawn(pass_on(samples, Arc::downgrade(node), Arc::clone(&self.telemetry)));
@@ -68,20 +68,20 @@ async fn pass_on(mut samples: Samples, node: Weak<Node>, telemetry: Arc<Telemetr
     }
 }
 
-/// The sample without the endpoints at which nothing happened: what is absent counts as that.
+/// Removes idle endpoints from a sample. A missing endpoint counts as idle.
 fn busy(sample: &Sample) -> Sample {
     let mut sample = sample.clone();
     sample.endpoints.retain(|_, requests| *requests != Requests::default());
     sample
 }
 
-/// Shows how the alerts stand where group 0 is led: elsewhere they would be counted once more.
+/// Updates the gauges of firing alerts and pending notifications.
 fn show(node: &Node, telemetry: &Telemetry) {
     let options = node.alert_options();
     let is_leader = node.leader() == Some(node.number()) && node.has_lease();
     let (mut firing, mut waiting) = (BTreeMap::<Severity, usize>::new(), 0);
 
-    // Only the leader of group 0 shows the alerts, or a sum over all nodes would count each of them several times.
+    // Only the metadata leader reports alerts, so that a sum over all nodes counts each alert once.
     if is_leader {
         node.read_alerts(|ledger| {
             for (subject, standing) in ledger.standing() {
@@ -109,7 +109,7 @@ pub(crate) fn settings(alerts: &Alerts, client_url: Option<String>) -> Settings<
     }
 }
 
-/// The notifier of a node: its receivers, each attempt counted.
+/// A notifier that counts each delivery attempt in the metrics.
 pub(crate) struct CountingNotifier(pub(crate) Arc<Alerting>);
 
 impl Notifier for CountingNotifier {

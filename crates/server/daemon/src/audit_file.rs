@@ -1,4 +1,4 @@
-//! The audit trail as a file, an object a line.
+//! Appends the audit trail to a file as JSON lines.
 
 use std::borrow::Cow;
 use std::io;
@@ -20,18 +20,18 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// A line of the file.
 #[derive(Deserialize, Serialize)]
 struct Line<'a> {
-    /// Tells the cluster from others that wrote to the file before.
+    /// The cluster ID, because several clusters may have written to the file.
     cluster: Cow<'a, str>,
     #[serde(flatten)]
     entry: Cow<'a, AuditEntryAnswer>,
 }
 
-/// Writes every entry of the cluster's trail once, whichever node made it, until it is aborted. After a restart it goes on where the file ends.
+/// Appends each audit entry of the cluster once, until aborted. After a restart, resumes at the file's last entry.
 pub(crate) async fn write(path: PathBuf, node: Arc<Node>) {
     let cluster = format!("{:032x}", node.cluster());
     let mut written = match last_number(&path, &cluster).await {
         Ok(written) => written,
-        Err(error) => return tracing::error!(path = %path.display(), %error, "the audit trail cannot be written"),
+        Err(error) => return tracing::error!(path = %path.display(), %error, "failed to write audit file"),
     };
     let mut ticks = interval(PERIOD);
     loop {
@@ -43,7 +43,7 @@ pub(crate) async fn write(path: PathBuf, node: Arc<Node>) {
         });
         match append(&path, &cluster, &new).await {
             Ok(()) => written = new.last().map_or(written, |entry| entry.number),
-            Err(error) => tracing::error!(path = %path.display(), %error, "the audit trail cannot be written"),
+            Err(error) => tracing::error!(path = %path.display(), %error, "failed to write audit file"),
         }
     }
 }
@@ -62,7 +62,7 @@ async fn append(path: &Path, cluster: &str, entries: &[AuditEntryAnswer]) -> io:
     file.flush().await
 }
 
-/// Number of the last entry of this cluster in the file; 0 if there is none. A line that was cut off is taken out, and written again.
+/// Returns the number of this cluster's last entry in the file, or 0. Truncates a partial last line.
 async fn last_number(path: &Path, cluster: &str) -> io::Result<u64> {
     let text = match fs::read(path).await {
         Ok(text) => text,

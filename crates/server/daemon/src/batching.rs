@@ -1,4 +1,4 @@
-//! Lanes as the configuration wants them, and the load that they are told of.
+//! Configures the adaptive batching lanes and reports the node's load to them.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(crate) fn lane_options(config: &Config) -> LaneOptions {
     }
 }
 
-/// Tells the lanes each second how much of adaptive limits the load of this node leaves, and the telemetry how its lanes are.
+/// Every second, updates the load factor of adaptive limits and exports queue and circuit breaker metrics.
 pub(crate) fn watch(load: Option<Load>, telemetry: &Arc<Telemetry>, lanes: &Arc<Lanes>) {
     let (mut samples, lanes) = (telemetry.subscribe("lanes"), Arc::downgrade(lanes));
     let telemetry = Arc::clone(telemetry);

@@ -1,4 +1,4 @@
-//! `tollgate config check`.
+//! `tollgate config check`: validates a configuration without starting a node.
 
 use std::path::PathBuf;
 
@@ -16,20 +16,20 @@ use crate::{alerting, https, trust};
   tollgate config check tollgate.yaml && systemctl reload tollgate
   tollgate config check --credentials tollgate.yaml
 
-Variables such as TOLLGATE_HTTP count as they do for `tollgate serve`.
-Exit code: 0 valid, 2 not valid")]
+Environment variables such as TOLLGATE_HTTP apply as they do for `tollgate serve`.
+Exit code: 0 valid, 2 invalid")]
 pub struct CheckArgs {
     /// The configuration file
     file: PathBuf,
-    /// Also read the cluster key, the master key and the certificates that it names
+    /// Also validate the cluster key, master key and certificates
     #[arg(long)]
     credentials: bool,
 }
 
-/// Reads a configuration as a node would, without opening a port or writing a file. Returns the lines to print.
+/// Validates a configuration without opening ports or writing files. Returns the text to print.
 ///
 /// # Errors
-/// The first mistake.
+/// Returns the first configuration error.
 pub fn check(args: &CheckArgs) -> Result<String, ServeError> {
     let flags = Flags { config: Some(args.file.clone()), ..Flags::default() };
     let config = Config::load(&flags, std::env::vars_os())?;

@@ -1,7 +1,7 @@
-//! Start of a node that takes itself to be alone, on a directory that was copied.
+//! Detects a standalone node that starts from a stale copy of its data directory.
 //!
-//! The copy may be from before others joined. It knows no peer to ask, would elect itself, and answer beside the real cluster. But the others keep
-//! calling the node, so it gives them a moment.
+//! A copy taken before other nodes joined lists no peers. The node would elect itself and serve requests independently
+//! of the real cluster. Its peers keep reconnecting, so the node briefly listens for them first.
 #![expect(clippy::disallowed_types, reason = "a node without a key has no transport that could listen")]
 
 use std::fs;
@@ -20,8 +20,8 @@ pub(crate) const PEERS_CALL_WITHIN: Duration = Duration::from_secs(2);
 /// Holds the [`origin`] that the directory had at the last start.
 const ORIGIN_FILE: &str = "origin";
 
-/// Inode and change time of a file that is written once. No program that copies files can keep them. A snapshot of a whole machine does, so
-/// the boot counts, too.
+/// Identifies the directory by the inode and change time of a write-once file, which copying cannot preserve. A machine
+/// snapshot does preserve them, so the boot ID is included.
 fn origin(data: &Path) -> Option<String> {
     let file = data.join("format").metadata().ok()?;
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -33,14 +33,14 @@ pub(crate) fn is_copy(data: &Path) -> bool {
     fs::read_to_string(data.join(ORIGIN_FILE)).ok() != origin(data)
 }
 
-/// Takes the directory for the original from now on. If that fails, the next start waits again.
+/// Records the directory as the original. If that fails, the next start waits again.
 pub(crate) fn adopt(data: &Path) {
     if let Some(Err(error)) = origin(data).map(|origin| fs::write(data.join(ORIGIN_FILE), origin)) {
-        tracing::debug!(%error, "the origin of the data directory was not written");
+        tracing::debug!(%error, "failed to write origin file in data directory");
     }
 }
 
-/// Listens for a moment, and returns the address of a node that calls. Nothing is answered.
+/// Listens briefly, and returns the address of the first peer that starts a handshake. Sends no response.
 pub(crate) async fn caller(listen: SocketAddr) -> Option<SocketAddr> {
     let listener = TcpListener::bind(listen).await.ok()?;
     let called = async {

@@ -1,6 +1,6 @@
-//! Keys and certificates from files.
+//! Loads keys and certificates from files.
 //!
-//! A file that holds a secret is read only if it is nobody else's to read: see [`read_private`].
+//! [`read_private`] rejects secret files that are world-accessible.
 
 mod certificates;
 mod file_watch;

@@ -1,9 +1,9 @@
-//! Text for whoever starts a node.
+//! Prints the startup banner.
 
 use std::io::Write;
 use std::path::Path;
 
-/// Says where the node listens, and three lines to try it by.
+/// Prints the node's URL and three example requests.
 pub(crate) fn greet(url: &str) {
     say(&format!(
         "tollgate listens on {url}
@@ -15,13 +15,13 @@ pub(crate) fn greet(url: &str) {
     ));
 }
 
-/// Says of a node on a network what is open as long as there is no token, and how to close it.
+/// Warns that the node allows anonymous network access, and explains how to require tokens.
 pub(crate) fn tell_what_is_open(url: &str, admin_socket: &Path) {
     let socket = std::path::absolute(admin_socket).unwrap_or_else(|_| admin_socket.to_owned());
     say(&format!(
         "
-whoever reaches {url} may acquire and read; to change anything takes a token, and there is none. This makes one, and from then on
-nobody may do anything without a token (`auth` in the configuration says otherwise):
+Any client that can reach {url} can acquire and read. Changes require an admin token, and none exists yet.
+Creating one ends anonymous access, unless the `auth` setting allows it:
 
   tollgate tokens create --name admin --scope admin --url unix:{}
 ",
@@ -29,7 +29,7 @@ nobody may do anything without a token (`auth` in the configuration says otherwi
     ));
 }
 
-/// Prints a text, unless our output is closed: then nobody is in need of it.
+/// Writes to standard output, ignoring errors such as a closed pipe.
 fn say(text: &str) {
     drop(std::io::stdout().write_all(text.as_bytes()).and_then(|()| std::io::stdout().flush()));
 }

@@ -1,4 +1,4 @@
-//! Certificates of the HTTP API.
+//! Loads and reloads the TLS certificates of the HTTP API.
 
 use std::path::PathBuf;
 
@@ -6,20 +6,20 @@ use crate::credentials::{CredentialError, authorities, certified_key};
 use tollgate_config::HttpTls;
 use tollgate_http::Tls;
 
-/// Reads the certificates that the configuration names.
+/// Loads the configured certificates.
 ///
 /// # Errors
-/// Files that cannot be read or are not what they should be, and a key that anybody can read.
+/// Fails if a file is unreadable or invalid, or the key is world-accessible.
 pub(crate) fn read(config: &HttpTls) -> Result<Tls, CredentialError> {
     let own = certified_key(&config.cert_file, &config.key_file)?;
     let clients = config.client_ca_file.as_deref().map(authorities).transpose()?;
     Tls::new(own, clients).map_err(|error| unusable(config, &error.to_string()))
 }
 
-/// Reads them again, for the connections to come.
+/// Reloads the certificates for new connections.
 ///
 /// # Errors
-/// As [`read`]; then those of before stay.
+/// Fails like [`read`], and keeps the current certificates.
 pub(crate) fn renew(tls: &Tls, config: &HttpTls) -> Result<(), CredentialError> {
     let own = certified_key(&config.cert_file, &config.key_file)?;
     let clients = config.client_ca_file.as_deref().map(authorities).transpose()?;

@@ -1,4 +1,4 @@
-//! Join tokens: makes them, and lets nodes in that have one.
+//! Issues join tokens and admits the nodes that present them.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -15,20 +15,20 @@ use tollgate_transport::{ClusterKey, ClusterKeys, Gatekeeper, HelloRefusal, Inst
 
 use crate::trust;
 
-/// Time for which a join token is good.
+/// How long a join token is valid.
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// The way in for other nodes.
+/// Issues join tokens.
 pub(crate) struct Invitations {
     pub(crate) transport: Arc<TcpTransport>,
-    /// Where the node is to listen for others, should it be alone yet.
+    /// The peer address to bind if the node is still standalone.
     pub(crate) listens_at: Address,
-    /// Where others reach it then.
+    /// The address that peers connect to.
     pub(crate) advertised: String,
     pub(crate) data: PathBuf,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
-    /// The key is in the data directory, and not in a file of the operator's.
+    /// True if the key is stored in the data directory instead of `cluster.key_file`.
     pub(crate) keeps_key: bool,
     /// Held while a cluster gets its first key.
     pub(crate) opening: Mutex<()>,
@@ -44,7 +44,8 @@ impl Invitations {
         Ok((number, JoinTokenAnswer { token: token.expose(), until_ms, peer: self.advertised.clone() }))
     }
 
-    /// The cluster's keys. A node that was alone until now gets one, and opens its port. Whatever fails is done again by the next token.
+    /// Returns the cluster keys. A standalone node first generates a key and opens its peer port. The next token
+    /// request retries any failed step.
     async fn keys(&self) -> Result<ClusterKeys, JoinTokenError> {
         let _one = self.opening.lock().await;
         let listens = self.transport.local_address().is_some();
@@ -59,18 +60,18 @@ impl Invitations {
         if !listens {
             let listen = self.listens_at.resolve().await.map_err(|error| failed(error.to_string()))?;
             if listen.port() == 0 {
-                return Err(failed("its port is 0, by which no other node finds it".to_owned()));
+                return Err(failed("peers cannot connect to port 0; set a fixed port".to_owned()));
             }
 
-            // The key first: nobody is to find a port that is open to everybody.
+            // Set the key first, so that the port is never open without authentication.
             self.transport.set_trust(PeerTrust::Keys(keys.clone()));
             self.transport.listen(listen).await.map_err(|error| failed(error.to_string()))?;
-            tracing::info!(peer = self.advertised, "listening for other nodes from now on");
+            tracing::info!(peer = self.advertised, "listening for peers");
         }
 
-        // Only a node that could listen is to listen after a restart.
+        // Persist the key only after binding succeeds, because a node with a key binds the port at startup.
         if self.keeps_key && !trust::is_kept(&self.data) {
-            trust::keep(&self.data, &keys).map_err(|error| failed(format!("the key cannot be kept: {error}")))?;
+            trust::keep(&self.data, &keys).map_err(|error| failed(format!("failed to store the cluster key: {error}")))?;
         }
         Ok(keys)
     }
@@ -89,7 +90,7 @@ impl JoinTokens for Invitations {
     }
 }
 
-/// Has the cluster decide who joins. The node outlives no connection for it.
+/// Redeems join tokens through the cluster. The weak reference keeps connections from holding the node alive.
 pub(crate) struct Gate(pub(crate) Weak<Node>);
 
 impl Gatekeeper for Gate {
@@ -105,7 +106,7 @@ impl Gatekeeper for Gate {
                 Ok(true) => Some(Ok(())),
                 Ok(false) => Some(Err(HelloRefusal::TokenSpent)),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot decide whether a node may join");
+                    tracing::warn!(%error, "failed to redeem join token");
                     None
                 }
             }

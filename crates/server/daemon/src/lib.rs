@@ -1,4 +1,4 @@
-//! A node: configuration, data, the other nodes, the HTTP API and alerts, from its start to its last answer.
+//! Runs a Tollgate node: assembles its components, and handles startup, reload and shutdown.
 
 mod alerting;
 mod audit_file;

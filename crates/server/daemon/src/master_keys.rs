@@ -1,4 +1,4 @@
-//! Master keys, by which the keys of AI providers are encrypted.
+//! Loads the master keys that encrypt provider API keys.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,10 @@ use tollgate_config::Secrets;
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 const CREDENTIAL: &str = "tollgate-master-key";
 
-/// The keys that the configuration names, or systemd passes on; `None` without either.
+/// Loads the keys from the configuration or the systemd credential. Returns `None` if neither is set.
 ///
 /// # Errors
-/// A file that cannot be read, that everybody can read, or that holds no keys.
+/// Fails if the file is unreadable or world-accessible, or a key is invalid.
 pub(crate) fn read(config: &Secrets) -> Result<Option<MasterKeys>, CredentialError> {
     if let Some(key) = &config.master_key {
         return parse("secrets.master_key".as_ref(), key.expose());

@@ -1,4 +1,4 @@
-//! The memory that this process may use.
+//! Derives the default memory budget from machine and cgroup limits.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Ways of a node to the others of its cluster, as its configuration says.
+//! Sets up the peer transport, and determines whether the node founds a cluster, joins one or runs standalone.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,92 +18,99 @@ use tollgate_transport::{
 
 use crate::{copied_data, trust};
 
-/// Longest wait of a node that joins for an answer before it asks again.
+/// Timeout of one attempt to probe the cluster.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same of one that joins by a token, which the cluster has to agree on.
+/// Timeout of one attempt to join with a token, which requires a commit.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The pause between two questions.
+/// Delay between attempts.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Why a node cannot meet the others.
+/// A failure to set up peer connections.
 #[derive(Debug, thiserror::Error)]
 pub enum PeeringError {
-    /// The data is another node's, or cannot be read.
+    /// The data directory belongs to another node, or is unreadable.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The address for the other nodes cannot be listened on.
+    /// The peer address cannot be bound.
     #[error("cluster.peer: {0}")]
     Bind(#[from] BindError),
-    /// The address for the other nodes stands for nothing.
+    /// The peer address cannot be resolved.
     #[error("cluster.peer: {address} cannot be resolved: {source}")]
     Resolve {
-        /// As it was written.
+        /// The configured address.
         address: String,
-        /// Why not.
+        /// The resolver error.
         source: std::io::Error,
     },
-    /// The node to join has this node's own number.
-    #[error("cluster.join: node {node} is at {address} already: give this node a number of its own with cluster.node")]
+    /// The contacted node has the same ID as this node.
+    #[error("cluster.join: node ID {node} is already in use at {address}: set a unique ID in cluster.node")]
     OwnNumber {
-        /// The number.
+        /// The node ID.
         node: u64,
-        /// As it was written.
+        /// The address of the contacted node.
         address: String,
     },
-    /// The others would look for this node on their own machines.
+    /// The node advertises a loopback or wildcard address to a remote cluster.
     #[error(
-        "cluster.peer: the nodes behind {contact} cannot reach this one at {advertised}: say where they can, and where this node listens, with cluster.peer; if the two differ, the first with cluster.advertise"
+        "cluster.peer: the cluster at {contact} cannot reach this node at {advertised}: set cluster.peer to a \
+         reachable address, and set cluster.advertise if peers must connect to a different one"
     )]
     Unreachable {
-        /// The node to join, as it was written.
+        /// The address of the contacted node.
         contact: String,
-        /// Where this node would be.
+        /// The address that this node advertises.
         advertised: String,
     },
-    /// The address to join is no node of a cluster that this one could join.
+    /// The join address is not a compatible node, or it rejected this node.
     #[error("cluster.join: {0}")]
     Join(ProbeError),
     /// A key or a certificate cannot be used.
     #[error("cluster: {0}")]
     Credential(#[from] CredentialError),
-    /// Nodes without a key or certificates that can be reached over a network.
+    /// A peer address is not on loopback, and neither a key nor certificates are configured.
     #[error(
-        "cluster: {0} is not on loopback, and whoever reaches it could take part: give all nodes one key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and name it in cluster.key_file), or certificates (cluster.tls); a node that joins can have a token instead (`tollgate cluster token`, --join-token-file)"
+        "cluster: {0} is not on loopback, so peers must authenticate: give all nodes the same key \
+         (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and set cluster.key_file) or certificates \
+         (cluster.tls); a joining node can use a join token instead (`tollgate cluster token`, --join-token-file)"
     )]
     Unprotected(String),
     /// Data in encoding 3 has peers, and the configuration would make the node standalone.
     #[error(
-        "cluster: the data belongs to a cluster of several nodes, and a node without a key no longer listens for peers by default: give all nodes one key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and name it in cluster.key_file), or certificates (cluster.tls); the data was not migrated"
+        "cluster: the data belongs to a multi-node cluster, but a node without a key does not listen for peers by \
+         default: give all nodes the same key (`openssl rand -hex 32 > cluster.key`, `chmod 600` it, and set \
+         cluster.key_file) or certificates (cluster.tls); the data was not migrated"
     )]
     KeyRequired,
     /// The stored members of the cluster cannot be read.
-    #[error("cannot read the members of the cluster from the data directory: {0}")]
+    #[error("failed to read cluster membership from the data directory: {0}")]
     Members(std::io::Error),
-    /// A copy of a node that was alone is called by others.
+    /// A peer connected to a node whose copied data directory lists no peers.
     #[error(
-        "a node at {0} calls this one as its peer, although its data knows no other: if the data directory is an old copy, remove the node from the cluster and join it anew with an empty directory; if the caller is of another cluster, keep the data, and stop the caller or change cluster.peer"
+        "a peer connected from {0}, but this node's data lists no peers: if the data directory is an old copy, \
+         remove this node from the cluster and rejoin with an empty directory; if the peer belongs to another \
+         cluster, keep the data, and stop that peer or change cluster.peer"
     )]
     NoLongerAlone(std::net::IpAddr),
-    /// The key that a join token gave cannot be kept.
-    #[error("the cluster's key cannot be kept in the data directory: {0}")]
+    /// The key received with a join token cannot be persisted.
+    #[error("failed to store the cluster key in the data directory: {0}")]
     KeyNotKept(std::io::Error),
 }
 
-/// A node as the others will know it.
+/// A node's identity and peer transport.
 pub(crate) struct Peering {
     pub(crate) identity: NodeIdentity,
     pub(crate) forming: Bootstrap,
     /// Identity of the cluster.
     pub(crate) cluster: u128,
-    /// Where the others reach it.
+    /// The address that peers connect to.
     pub(crate) advertised: String,
     pub(crate) transport: Arc<TcpTransport>,
     pub(crate) inbound: Inbound,
 }
 
-/// Listens for the other nodes, as who the data says this one is. A node that is alone, and was never told of others, does not.
+/// Loads the node's identity and listens for peers. A standalone node without peer credentials opens no port.
 ///
 /// # Errors
 /// See [`PeeringError`].
@@ -154,7 +161,7 @@ pub(crate) async fn meet(
     }
     copied_data::adopt(data);
 
-    // Where the system has chosen the port, the others must hear which.
+    // If the OS chose the port, advertise the bound port.
     let advertised = match (advertised.rsplit_once(':'), transport.local_address()) {
         (Some((host, "0")), Some(bound)) => format!("{host}:{}", bound.port()),
         _ => advertised.to_owned(),
@@ -163,9 +170,9 @@ pub(crate) async fn meet(
     Ok(Peering { identity, forming, cluster, advertised, transport: Arc::new(transport), inbound })
 }
 
-/// Gives nodes that have joined since the data was copied a moment to call.
+/// Waits briefly for connections from nodes that joined after the data was copied.
 async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Result<(), PeeringError> {
-    tracing::info!("the data directory may be a copy: waiting a moment for nodes that know a later state of it");
+    tracing::info!("data directory may be a copy; waiting briefly in case a peer has newer state");
     if transport.local_address().is_some() {
         // Their check-ins wait for the node to start.
         tokio::time::sleep(copied_data::PEERS_CALL_WITHIN).await;
@@ -177,7 +184,8 @@ async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Res
     Ok(())
 }
 
-/// Trust of a node that has neither a key nor certificates: it joins by a token, or nobody else can reach it.
+/// Selects authentication for a node without a key or certificates. It must have a join token, be standalone, or use
+/// only loopback addresses.
 async fn first_trust(config: &Cluster, data: &Path, identity: &NodeIdentity) -> Result<PeerTrust, PeeringError> {
     if let (Some(contact), Some(file), None) = (&config.join, &config.join_token_file, identity.cluster) {
         let keys = join_by_token(contact, file, Instance(identity.instance)).await?;
@@ -185,7 +193,7 @@ async fn first_trust(config: &Cluster, data: &Path, identity: &NodeIdentity) -> 
         return Ok(PeerTrust::Keys(keys));
     }
 
-    // A node that is alone listens for nobody.
+    // A standalone node opens no peer port.
     if config.nodes.len() < 2 && config.contacts().is_empty() {
         return Ok(PeerTrust::Everybody);
     }
@@ -196,19 +204,19 @@ async fn first_trust(config: &Cluster, data: &Path, identity: &NodeIdentity) -> 
         }
     }
     tracing::warn!(
-        "the nodes of this cluster have no key (cluster.key_file): every user of this machine can take part in it"
+        "peers are not authenticated, so any local user can join the cluster; set cluster.key_file"
     );
     Ok(PeerTrust::Everybody)
 }
 
-/// Asks a node of the cluster for its keys, until it answers.
+/// Exchanges a join token for the cluster keys, retrying until the peer responds.
 async fn join_by_token(contact: &Address, file: &Path, instance: Instance) -> Result<ClusterKeys, PeeringError> {
     let unusable = |problem: String| PeeringError::Credential(CredentialError::new(file, problem));
     let token: JoinToken = read_private(file)?.parse().map_err(|error: KeyError| unusable(error.to_string()))?;
     until_answered(async || Ok(join(contact.as_str(), &token, instance, JOIN_TIMEOUT).await?.keys)).await
 }
 
-/// Way of the node into its cluster, and the identity of that cluster.
+/// Returns the bootstrap method and the cluster ID.
 async fn forming(
     config: &Cluster,
     identity: &NodeIdentity,
@@ -249,7 +257,7 @@ pub(crate) fn addresses(config: &Cluster) -> BTreeMap<u64, String> {
     config.nodes.iter().map(|(node, address)| (*node, address.as_str().to_owned())).collect()
 }
 
-/// Asks a node of the cluster, until it answers.
+/// Retries a request to a peer until it succeeds or fails permanently.
 async fn until_answered<T>(ask: impl AsyncFn() -> Result<T, ProbeError>) -> Result<T, PeeringError> {
     loop {
         match ask().await {
@@ -260,7 +268,7 @@ async fn until_answered<T>(ask: impl AsyncFn() -> Result<T, ProbeError>) -> Resu
             Err(
                 error @ (ProbeError::CannotConnect { .. } | ProbeError::Timeout { .. } | ProbeError::Failed { .. }),
             ) => {
-                tracing::warn!(%error, "waiting for the cluster that this node is to join");
+                tracing::warn!(%error, "failed to reach the cluster to join; retrying");
                 tokio::time::sleep(ASK_AGAIN).await;
             }
         }

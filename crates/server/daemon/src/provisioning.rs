@@ -1,7 +1,8 @@
-//! Providers of AI models and routes of the configuration, as the cluster is to have them.
+//! Applies the configured LLM providers and routes to the cluster.
 //!
-//! As with limits, what has changed in the configuration since this node applied it last is applied, and what it names for the first time replaces
-//! nothing. So changes that were made by calls outlive a restart. An edit that is older than a different one that was applied changes nothing.
+//! As with limits, a node applies only the entries that changed since it last applied its configuration. Its first
+//! configuration overwrites nothing. Changes made through the API therefore survive a restart. An edit is ignored if
+//! the cluster has applied a newer, different file.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,29 +14,29 @@ use tollgate_gateway::{Gateway, ProviderError};
 use tollgate_llm::{Catalog, Configured, Route};
 use tollgate_node::{Author, ChangeError, acting_for};
 
-/// The first pause before what the cluster did not take is offered again, and the longest. Each is twice as long as the one before.
+/// Initial and maximum retry backoff. The delay doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// A change that the cluster is to make.
+/// A change to commit.
 #[derive(Debug, PartialEq)]
 enum Step {
     PutProvider(Box<ConfiguredProvider>),
     PutRoute(String, Route),
     DeleteRoute(String),
     DeleteProvider(String),
-    /// This is what the configuration names.
+    /// Records the fingerprints of the configured entries.
     Note(Configured),
 }
 
-/// Has the cluster follow a configuration, in a task that goes on until it does, or until what this returns is dropped.
+/// Spawns a task that applies the configuration. Dropping the handle cancels it.
 pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> AbortOnDropHandle<()> {
     let (gateway, wanted) = (Arc::clone(gateway), config.catalog.clone());
     let age = config.modified_ms.map(|modified_ms| modified_ms.min(now_ms)..=now_ms);
     let me = gateway.node().number();
     let author = Author { name: format!("configuration of node {me}"), address: None, token: None };
     AbortOnDropHandle::new(tokio::spawn(acting_for(author, async move {
-        // What it has applied before stands in the cluster's state.
+        // The last applied configuration is in the metadata, which is current only under a lease.
         while !gateway.node().has_lease() {
             tokio::time::sleep(PAUSE).await;
         }
@@ -64,22 +65,23 @@ pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> Ab
         for step in steps {
             let name = name_of(&step);
             if let Err(error) = until_taken(&gateway, step).await {
-                tracing::error!(name, %error, "the cluster does not have this as the configuration says");
+                tracing::error!(name, %error, "failed to apply configured provider or route");
                 configured.remove(&name);
             }
         }
         if gateway.node().catalog().configured_by(me).cloned().unwrap_or_default() != configured {
             match until_taken(&gateway, Step::Note(configured)).await {
-                Ok(()) => tracing::info!("the providers and routes of the configuration are applied"),
-                Err(error) => tracing::error!(%error, "it is not noted what the configuration names"),
+                Ok(()) => tracing::info!("applied configured providers and routes"),
+                Err(error) => tracing::error!(%error, "failed to record applied providers and routes"),
             }
         }
     })))
 }
 
-/// The changes that follow from a configuration, and what it names; `None` if it is outdated. Routes come after their providers, and go before them.
+/// Returns the changes to apply and the fingerprints to record, or `None` if the file is stale. Routes are created
+/// after their providers, and deleted before them.
 ///
-/// `age` runs from the modification of the file until now, in Unix milliseconds. Without one, no file is outdated.
+/// `age` runs from the file's modification time to now, in Unix milliseconds. `None` skips the staleness check.
 fn plan(
     wanted: ConfiguredCatalog,
     age: Option<RangeInclusive<i64>>,
@@ -90,7 +92,7 @@ fn plan(
     let before = catalog.configured_by(node);
     let mut configured = Configured::new();
 
-    // True if an entry is new, or another one than before; and notes it.
+    // Records an entry's fingerprint, and returns true if the entry is new or changed.
     let mut has_changed = |step: &Step, text: Vec<u8>, exists: bool| {
         let (name, fingerprint) = (name_of(step), fingerprint(&text));
         let known = before.and_then(|before| before.get(&name)).copied();
@@ -99,20 +101,20 @@ fn plan(
     };
     let mut steps = Vec::new();
     for provider in wanted.providers {
-        let mut text = serde_json::to_vec(&provider.provider).expect("a provider is JSON");
+        let mut text = serde_json::to_vec(&provider.provider).expect("a provider serializes to JSON");
         text.extend(provider.api_key.iter().flat_map(|key| key.expose().bytes()));
         let exists = catalog.providers().contains_key(&provider.id);
         let step = Step::PutProvider(Box::new(provider));
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
     for (name, route) in wanted.routes {
-        let text = serde_json::to_vec(&route).expect("a route is JSON");
+        let text = serde_json::to_vec(&route).expect("a route serializes to JSON");
         let exists = catalog.routes().contains_key(&name);
         let step = Step::PutRoute(name, route);
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
 
-    // A file that was touched, or copied anew, is no edit, and keeps its time.
+    // Touching or copying a file is not an edit, so keep the recorded time.
     if entries(&configured).eq(before.into_iter().flat_map(entries)) {
         return Some((steps, before.cloned().unwrap_or_default()));
     }
@@ -142,18 +144,18 @@ fn is_outdated(edit: &Configured, age: &RangeInclusive<i64>, before: &Configured
         && catalog.all_configured().filter(is_later).any(|other| entries(other).ne(entries(edit)))
 }
 
-/// The providers and routes among what is noted.
+/// Returns the provider and route entries of a record.
 fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
     configured.iter().filter(|(name, _)| *name != MODIFIED && *name != INSTANCE)
 }
 
-/// Name under which the time of the last edit is noted. Release 0.2.0 takes it for a provider that is gone.
+/// Record key for the time of the last edit. Release 0.2.0 treats it as a deleted provider.
 const MODIFIED: &str = "modification time";
 
 /// Name under which a joiner records the identity of its data.
 const INSTANCE: &str = "instance of the node";
 
-/// Beginnings of the names of what is configured.
+/// Prefixes of the record keys.
 const PROVIDER: &str = "provider ";
 const ROUTE: &str = "route ";
 
@@ -166,7 +168,7 @@ fn name_of(step: &Step) -> String {
     }
 }
 
-/// Makes a change until the cluster takes it, or says why it never will.
+/// Retries a change until it commits or fails permanently.
 async fn until_taken(gateway: &Gateway, step: Step) -> Result<(), ProviderError> {
     let mut pause = PAUSE;
     loop {
@@ -187,7 +189,7 @@ async fn make(gateway: &Gateway, step: &Step) -> Result<(), ProviderError> {
         Step::PutProvider(wanted) => {
             let ConfiguredProvider { id, provider, api_key } = &**wanted;
             if gateway.apply_provider(id, provider, api_key.as_ref()).await? {
-                tracing::info!(provider = id, "the cluster has the provider as the configuration says");
+                tracing::info!(provider = id, "applied configured provider");
             }
         }
         Step::PutRoute(name, route) => {

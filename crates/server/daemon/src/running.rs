@@ -1,4 +1,4 @@
-//! A node that runs: signals, what a new configuration changes, and keys and certificates that are replaced.
+//! The main loop of a running node: signals, configuration reloads and credential rotation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) struct Signals {
     interrupt: Signal,
 }
 
-/// Request by a signal.
+/// The action that a signal requests.
 pub(crate) enum Asked {
     Reload,
     Stop,
@@ -50,7 +50,7 @@ impl Signals {
     }
 }
 
-/// A node that runs, with what a new configuration changes.
+/// A running node and its reloadable components.
 pub(crate) struct Running {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -61,22 +61,22 @@ pub(crate) struct Running {
     pub(crate) secrets: Arc<SecretStore>,
     /// Certificates of the HTTP API, if it speaks TLS.
     pub(crate) tls: Option<Tls>,
-    /// Has the cluster follow what is configured of AI providers.
+    /// The task that applies the configured providers and routes.
     pub(crate) provisioning: Mutex<AbortOnDropHandle<()>>,
 }
 
-/// Interval at which keys and certificates are looked at: they are replaced while the node runs.
+/// Polling interval for changes to key and certificate files.
 const RENEWAL: Duration = Duration::from_secs(10);
 
-/// Interval at which the log is told of certificates that end soon, or have ended.
+/// Interval between warnings about expiring or expired certificates.
 const VALIDITY: Duration = Duration::from_hours(24);
 
-/// Deadline for reading files while the node runs. A FIFO may never answer.
+/// Deadline for reading files while the node runs. A FIFO can block forever.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Running {
-    /// Looks after the node until a signal stops it, or it has left its cluster, or fails.
-    /// `credentials` has watched keys and certificates since before they were read.
+    /// Runs until the node receives a stop signal, leaves its cluster or fails. Create `credentials` before first
+    /// reading the files, so that no change is missed.
     pub(crate) async fn until_told(
         &self,
         signals: &mut Signals,
@@ -120,21 +120,22 @@ impl Running {
                 outdated = self.gateway.node().outdated() => return Err(ServeError::Node(outdated.into())),
                 // Removed by an operator: exit with success, or a service manager would start it again.
                 () = &mut left => {
-                    tracing::warn!("this node was removed from its cluster, and its data is of no more use");
+                    tracing::warn!("this node was removed from its cluster; its data directory cannot be reused");
                     return Ok(());
                 }
             }
         }
     }
 
-    /// Reads keys and certificates again. Connections that there are stay, but for those by a key that is not taken any more, and so does what was read before if there is a mistake in the new.
+    /// Reloads keys and certificates, keeping the current ones on error. Only connections that use a removed key are
+    /// closed.
     async fn renew_credentials(&self, config: &Config) {
         let (tls, now) = (self.tls.clone(), self.clock.read().since_epoch());
         let read = read_in_time(config, move |config| {
             if let Some((tls, settings)) = tls.as_ref().zip(config.tls.as_ref())
                 && let Err(error) = https::renew(tls, settings)
             {
-                tracing::error!(%error, "the certificates for clients stay as they were");
+                tracing::error!(%error, "failed to reload HTTPS certificates; keeping the current ones");
             }
             warn_of_certificates(config, now);
             (trust::read(&config.cluster, &config.data), master_keys::read(&config.secrets))
@@ -144,22 +145,22 @@ impl Running {
         match trust {
             Ok(Some(trust)) => self.transport.set_trust(trust),
             Ok(None) => {}
-            Err(error) => tracing::error!(%error, "the key or the certificates for other nodes stay as they were"),
+            Err(error) => tracing::error!(%error, "failed to reload peer credentials; keeping the current ones"),
         }
         match master_keys {
             Ok(keys) => self.secrets.replace_keys(keys),
-            Err(error) => tracing::error!(%error, "the master key stays as it was"),
+            Err(error) => tracing::error!(%error, "failed to reload master key; keeping the current one"),
         }
-        tracing::info!("keys and certificates are read again");
+        tracing::info!("finished reloading keys and certificates");
     }
 
-    /// Reads the configuration again. With a mistake in it, the old one stays.
+    /// Reloads the configuration. Returns `old` on error.
     async fn reload(&self, old: Config) -> Config {
         let Some(read) = read_in_time(&old, Config::reload).await else { return old };
         let new = match read {
             Ok(new) => new,
             Err(error) => {
-                tracing::error!(%error, "the configuration has a mistake; the old one stays");
+                tracing::error!(%error, "invalid configuration; keeping the current one");
                 return old;
             }
         };
@@ -167,22 +168,22 @@ impl Running {
         warn(&new);
         let restart = old.needs_restart(&new);
         if !restart.is_empty() {
-            tracing::warn!(?restart, "these changes take effect when the node is started anew");
+            tracing::warn!(?restart, "some configuration changes require a restart");
         }
 
-        // First, because without a quorum the limits take long, and people are to be told of that.
+        // Alerts go first: without a quorum, applying limits is slow, and operators need alerts during that time.
         if let Err(error) = self.alerting.reconfigure(&new.alerts, self.gateway.node()) {
-            tracing::error!(%error, "the alerts were not configured anew; the old ones stay");
+            tracing::error!(%error, "failed to apply alert settings; keeping the current ones");
         }
 
         if let Err(error) = self.gateway.node().apply_file(limit_file(&new)).await {
-            tracing::error!(%error, "the limits were not applied; the old ones stay");
+            tracing::error!(%error, "failed to apply limits; keeping the current ones");
             return old;
         }
 
         *self.provisioning.lock() = provisioning::follow(&self.gateway, &new, self.clock.wall_ms());
         self.telemetry.know(&self.gateway.node().limits());
-        tracing::info!(limits = self.gateway.node().limits().len(), "the configuration is read again");
+        tracing::info!(limits = self.gateway.node().limits().len(), "reloaded configuration");
         new
     }
 }
@@ -199,7 +200,7 @@ async fn read_in_time<T: Send + 'static>(
     let result = timeout(READ_DEADLINE, result).await.ok().and_then(Result::ok);
     if result.is_none() {
         tracing::error!(
-            "the configuration or a file that it names was not read within {READ_DEADLINE:?}; the old one stays"
+            "reading configuration or credentials timed out after {READ_DEADLINE:?}; keeping the current settings"
         );
     }
     result
@@ -217,12 +218,12 @@ pub(crate) fn watch(config: &Config) -> FileWatch {
     FileWatch::new(files)
 }
 
-/// Has the log say which of this node's certificates are good no more, not yet, or not for long.
+/// Logs a warning for each certificate that is expired, about to expire or not yet valid.
 fn warn_of_certificates(config: &Config, now: Duration) {
     let peers = config.cluster.tls.as_ref().map(|tls| &tls.cert_file);
     for file in config.tls.iter().map(|tls| &tls.cert_file).chain(peers) {
         if let Err(error) = check_validity(file, now) {
-            tracing::warn!(%error, "a certificate needs attention");
+            tracing::warn!(%error, "certificate is invalid or expires soon");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `tollgate serve`: a node, from its configuration to its last answer.
+//! `tollgate serve`: starts a node, runs it and shuts it down.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -42,23 +42,23 @@ use crate::peering::{self, Peering, PeeringError};
 use crate::running::{Asked, Running, Signals};
 use crate::{audit_file, https, master_keys, memory, provisioning, running, service_manager};
 
-/// Deadline of requests that are under way after a SIGTERM. With the handover, the node is gone within 10 s.
+/// Deadline for in-flight requests after SIGTERM. Including leadership transfer, shutdown takes at most 10 s.
 const DRAIN: Duration = Duration::from_secs(4);
 
-/// In the data directory.
+/// Name of the admin socket in the data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
 
-/// In the data directory, records of calls to AI providers.
+/// Subdirectory of the data directory for LLM call records.
 const CALLS: &str = "llm-calls";
 
-/// Part of that time that clients may go on waiting for their turn. Then they are told to ask again, which needs a moment, too.
+/// The part of `DRAIN` in which queued requests may keep waiting. The rest is for sending them a retry response.
 const LAST_TURNS: Duration = Duration::from_secs(2);
 
 /// Runs a node.
 #[derive(Args, Debug, Default)]
 #[command(after_help = "Examples:
   tollgate serve                                    one node on 127.0.0.1:8080, data in ./tollgate-data
-  tollgate serve --config tollgate.yaml             the same, as the file says
+  tollgate serve --config tollgate.yaml             read settings from a file
   tollgate serve --http 0.0.0.0:80 --data /var/lib/tollgate
 
 SIGHUP reloads the configuration. SIGTERM stops the node, and loses no units while the cluster has a quorum.")]
@@ -67,27 +67,29 @@ pub struct ServeArgs {
     flags: Flags,
 }
 
-/// Why a node could not run.
+/// An error that prevents a node from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A receiver of alerts that cannot be used.
+    /// An alert receiver cannot be initialized.
     #[error(transparent)]
     Receivers(#[from] ReceiversError),
-    /// A Redis cannot be connected to.
+    /// The Redis connection settings are unusable.
     #[error(transparent)]
     Redis(#[from] ServerError),
-    /// The node cannot meet the others of its cluster.
+    /// Peer connections cannot be set up.
     #[error(transparent)]
     Peering(#[from] PeeringError),
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] OpenError),
-    /// The state was damaged, and the log no longer holds what it was made from.
+    /// A snapshot is damaged, and the log entries needed to rebuild it have been compacted.
     #[error(
-        "the state in {directory} is lost for Raft groups {groups:?}, and their logs begin too late to rebuild it; remove this node from its cluster and join it again with an empty directory (a single node: start empty and run `tollgate restore`); never put back an older copy of the directory"
+        "the state in {directory} is lost for Raft groups {groups:?}, and their compacted logs cannot rebuild it; \
+         remove this node from its cluster and join it again with an empty directory (standalone node: start empty \
+         and run `tollgate restore`); never use an older copy of the directory"
     )]
     SnapshotLost {
         /// The data directory.
@@ -104,41 +106,41 @@ pub enum ServeError {
     /// The master key cannot be used.
     #[error("secrets: {0}")]
     MasterKey(CredentialError),
-    /// The configuration has keys of AI providers, and none to encrypt them with.
+    /// Provider API keys are configured without a master key.
     #[error("providers: {0}")]
     NoMasterKey(SecretError),
-    /// The address cannot be listened on.
+    /// The HTTP address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: String,
-        /// Why not.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A part of the node failed that cannot be started anew by itself.
-    #[error("a part of the node has failed, as the lines above say: it ends as by a crash, and is to be started again")]
+    /// A component failed and cannot recover without a process restart.
+    #[error("a component failed, so the node is exiting without a graceful shutdown: check the log and restart it")]
     Failed,
-    /// The operating system refused something.
+    /// A system call failed.
     #[error("{0}")]
     System(#[from] std::io::Error),
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it receives a stop signal or is removed from its cluster.
 ///
 /// # Errors
-/// Whatever keeps it from starting; once it answers, it stops only when it is told to.
+/// Fails if the node cannot start, a component fails permanently, or the node's data proves stale.
 pub fn serve(args: &ServeArgs) -> LocalBoxFuture<'_, Result<(), ServeError>> {
     Box::pin(run(args))
 }
 
 async fn run(args: &ServeArgs) -> Result<(), ServeError> {
-    // What a node keeps is for nobody else to read: files that it makes by this mask, and older ones by their folder.
+    // Keep the data private. The umask protects new files, and the directory's mode protects existing ones.
     umask(Mode::RWXG | Mode::RWXO);
     let config = Config::load(&args.flags, std::env::vars_os())?;
     let _log = logging::start(&config)?;
     forbid_core_dumps();
 
-    // Before the data is opened, so that an address that is taken is told at once.
+    // Bind before opening storage, so that a port conflict is reported immediately.
     let credentials = running::watch(&config);
     let tls = config.tls.as_ref().map(https::read).transpose()?;
     let listener = bind(&config, tls.clone()).await?;
@@ -196,7 +198,7 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let running = Running { gateway, clock, telemetry, alerting, transport, secrets, tls, provisioning };
     running.until_told(&mut signals, config, credentials).await?;
 
-    // Messages that are not run here any more go to workers of other nodes, which take up what this one leads. Meanwhile it goes on answering.
+    // Other nodes take over this node's job messages and leaderships. It keeps serving requests in the meantime.
     tokio::join!(workers.stop(), finish_requests(serving, stop, &node));
     llm.stop().await;
     analytics.write().await;
@@ -227,7 +229,7 @@ fn start_redis(
     RedisAdapter::start(servers, &options, Arc::clone(node), Arc::clone(clock), Arc::clone(telemetry))
 }
 
-/// All that a node answers.
+/// Builds the HTTP API and the LLM proxy.
 fn answers(
     config: &Config,
     gateway: Gateway,
@@ -259,7 +261,7 @@ fn proxy_options(config: &Config) -> ProxyOptions {
     }
 }
 
-/// Tells where the node answers, and the operator of one on a network that it is open to all who reach it.
+/// Prints the startup banner, with a warning if the node allows anonymous network access by default.
 fn welcome(config: &Config, url: &str, address: SocketAddr, node: &Node) {
     greet(url);
     if config.auth == Auth::ByAddress && !address.ip().is_loopback() && !node.tokens().is_closed() {
@@ -267,8 +269,7 @@ fn welcome(config: &Config, url: &str, address: SocketAddr, node: &Node) {
     }
 }
 
-/// Hands over what the node leads, takes no more requests, and waits until all are answered that are under way; those that do not get their turn
-/// are shed.
+/// Transfers leadership, stops accepting requests and drains those in flight. Sheds requests that stay queued.
 async fn finish_requests(mut serving: JoinHandle<()>, stop: oneshot::Sender<()>, node: &Node) {
     service_manager::stopping();
     node.drain().await;
@@ -279,15 +280,15 @@ async fn finish_requests(mut serving: JoinHandle<()>, stop: oneshot::Sender<()>,
     }
 }
 
-/// The way of a node to the others.
+/// The peer transport and its address.
 struct Peers {
     transport: Arc<TcpTransport>,
-    /// Where they reach it.
+    /// The address that peers connect to.
     advertised: String,
 }
 
 impl Peers {
-    /// The way in for further nodes.
+    /// Creates the issuer of join tokens.
     fn invitations(&self, config: &Config, clock: Arc<dyn Clock>) -> Invitations {
         Invitations {
             transport: Arc::clone(&self.transport),
@@ -302,24 +303,24 @@ impl Peers {
     }
 }
 
-/// The admin socket and the audit file, as long as what this returns lives.
+/// Serves the admin socket and writes the audit file until the returned handles are dropped.
 fn serve_operator(config: &Config, api: Api, node: &Arc<Node>) -> Vec<AbortOnDropHandle<()>> {
     let administering = tokio::spawn(administer(config.data.join(ADMIN_SOCKET), api));
     let auditing = config.audit.file.clone().map(|file| tokio::spawn(audit_file::write(file, Arc::clone(node))));
     [administering].into_iter().chain(auditing).map(AbortOnDropHandle::new).collect()
 }
 
-/// Answers the owner of the data directory. A node serves without that: where there is a token for changes, others can be made by it.
+/// Serves the admin socket. Failure is not fatal, because an admin token gives the same access over HTTP.
 async fn administer(path: PathBuf, api: Api) {
     match AdminSocket::bind(path.clone()) {
         Ok(socket) => socket.serve(api).await,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "there is no admin socket: it cannot be listened on")
+            tracing::warn!(path = %path.display(), %error, "failed to bind admin socket; continuing without it")
         }
     }
 }
 
-/// Starts the node, which may have to wait for others; `None` when it is told to stop before.
+/// Starts the node, which may wait for peers. Returns `None` if a stop signal arrives first.
 async fn start_node(
     config: &Config,
     environment: Environment,
@@ -357,20 +358,20 @@ async fn start_node(
         Ok::<_, ServeError>((node, Peers { transport, advertised }))
     };
 
-    // A node may wait long for the others of its cluster, and must stop when told to.
+    // Waiting for peers can take long, so keep handling signals.
     tokio::pin!(starting);
     loop {
         tokio::select! {
             started = &mut starting => return started.map(Some),
             asked = signals.next() => match asked {
-                Asked::Reload => tracing::warn!("the configuration is not read again before the node has started"),
+                Asked::Reload => tracing::warn!("ignoring SIGHUP: the node is still starting"),
                 Asked::Stop => return Ok(None),
             },
         }
     }
 }
 
-/// Where clients reach the HTTP API: on the host by which the other nodes know this one, if it listens on all addresses.
+/// Returns the HTTP address for clients. A wildcard host is replaced with the advertised peer host.
 fn reachable(http: SocketAddr, advertised: &str) -> String {
     match advertised.rsplit_once(':') {
         Some((host, _)) if http.ip().is_unspecified() => format!("{host}:{}", http.port()),
@@ -378,7 +379,7 @@ fn reachable(http: SocketAddr, advertised: &str) -> String {
     }
 }
 
-/// Where people see more of an alert; `None` if it listens on all addresses, of which none is known to be theirs, or for this machine alone.
+/// Returns the URL that notifications link to, or `None` for a wildcard or loopback address.
 fn alerts_url(http: SocketAddr, url: &str) -> Option<String> {
     (!http.ip().is_unspecified() && !http.ip().is_loopback()).then(|| format!("{url}/v1/alerts"))
 }
@@ -398,7 +399,7 @@ async fn bind(config: &Config, tls: Option<Tls>) -> Result<Listener, ServeError>
 fn forbid_core_dumps() {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(error) = setrlimit(Resource::Core, none) {
-        tracing::warn!(%error, "a crash may leave keys in a core dump");
+        tracing::warn!(%error, "failed to disable core dumps; a crash may expose keys");
     }
 }
 
@@ -406,7 +407,7 @@ fn trusted_proxies(config: &Config) -> TrustedProxies {
     TrustedProxies::new(config.trusted_proxies.iter().map(|range| range.0).collect())
 }
 
-/// Names of the node, and sites whose pages may use it.
+/// Returns the allowed host names and CORS origins.
 fn pages(config: &Config) -> Pages {
     // `GET /v1/cluster` sends clients to the advertised host.
     let own = [config.http.host().to_owned(), config.cluster.advertised().host().to_owned()];
@@ -427,7 +428,7 @@ pub(crate) fn redis_servers(redis: &tollgate_config::Redis) -> Result<Servers, S
 fn open_storage(config: &Config) -> Result<DiskStorage, ServeError> {
     let (storage, notices) = DiskStorage::open(&config.data, &DiskOptions::default())?;
     if let Err(error) = fs::set_permissions(&config.data, Permissions::from_mode(0o700)) {
-        tracing::warn!(%error, "others may be able to read the data directory");
+        tracing::warn!(%error, "failed to restrict data directory permissions; other users may be able to read it");
     }
     notices.iter().for_each(|notice| tracing::warn!("{notice}"));
     let lost = notices.iter().filter_map(|notice| match notice {

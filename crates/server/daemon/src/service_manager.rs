@@ -10,7 +10,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Reports that the node has opened its data and waits for a quorum.
 pub(crate) fn starting() {
-    notify(&[NotifyState::Status("waiting for a quorum of the cluster")]);
+    notify(&[NotifyState::Status("waiting for leader election")]);
 }
 
 /// Reports the end of the start once `/ready` answers 200, so that a rolling restart can go on when `systemctl restart` returns.
@@ -34,7 +34,7 @@ pub(crate) fn reloading() {
 
 /// Reports the beginning of the shutdown.
 pub(crate) fn stopping() {
-    notify(&[NotifyState::Stopping, NotifyState::Status("handing over leaderships")]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("transferring leadership")]);
 }
 
 fn notify(states: &[NotifyState<'_>]) {

@@ -1,4 +1,4 @@
-//! Keys and certificates by which this node and the others know each other.
+//! Loads and stores the keys and certificates that authenticate peers.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,13 +9,13 @@ use crate::credentials::{CredentialError, authorities, certified_key, read_priva
 use tollgate_config::{Cluster, PeerTls};
 use tollgate_transport::{ClusterKeys, PeerCertificates, PeerTrust};
 
-/// In the data directory, the key of a cluster that was joined by a token, or founded by a node that made one.
+/// File in the data directory that stores the cluster key after the node creates or uses a join token.
 const KEY_FILE: &str = "cluster.key";
 
-/// The proof that the configuration, or else the data directory, holds; `None` where neither does.
+/// Loads peer credentials from the configuration, or else the data directory. Returns `None` if neither has any.
 ///
 /// # Errors
-/// Files that cannot be read or are not what they should be, and a key that anybody can read.
+/// Fails if a file is unreadable or invalid, or a key is world-accessible.
 pub(crate) fn read(config: &Cluster, data: &Path) -> Result<Option<PeerTrust>, CredentialError> {
     if let Some(tls) = &config.tls {
         return certificates(tls).map(PeerTrust::Certificates).map(Some);
@@ -56,10 +56,10 @@ pub(crate) fn is_kept(data: &Path) -> bool {
     data.join(KEY_FILE).exists()
 }
 
-/// Keeps the keys in the data directory. They are there as a whole or not at all, whenever the machine stops.
+/// Writes the keys to the data directory atomically and durably.
 ///
 /// # Errors
-/// Those of the disk.
+/// Returns any I/O error.
 pub(crate) fn keep(data: &Path, keys: &ClusterKeys) -> io::Result<()> {
     let (file, new) = (data.join(KEY_FILE), data.join(format!("{KEY_FILE}.new")));
     let mut written = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;

@@ -1,7 +1,8 @@
-//! Tells of a failed disk where the cluster cannot.
+//! Sends the disk failure alert when the cluster cannot commit it.
 //!
-//! Alerts are committed before they are sent, and a cluster of one or two nodes commits nothing once a failed disk has stopped group 0 on one
-//! of them. So that node keeps a ledger in memory, for this alert alone. A restart forgets it, so the end of the failure is not told.
+//! Alerts are normally committed before they are sent. In a cluster of one or two nodes, one failed disk costs the
+//! metadata group its quorum. The affected node therefore tracks this alert in an in-memory ledger. A restart discards
+//! that ledger, so no resolution is sent.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -17,13 +18,13 @@ use tollgate_node::{Duty, Entropy, Node, NodeId, Notifier};
 use tollgate_storage::StorageHealth;
 use tollgate_system::OsEntropy;
 
-/// Interval at which the disk and the messages are looked at.
+/// Polling interval for disk health and pending notifications.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The fewest voters that have a quorum without one of them.
+/// Minimum number of voters that tolerates one failure.
 const FEWEST_WITH_SPARE: usize = 3;
 
-/// Waits until the disk fails and the cluster cannot tell of it, and then tells, for as long as the node is there.
+/// Waits for a disk failure that costs the quorum, then sends notifications until the node is dropped.
 pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifier) {
     let mut alerts = loop {
         sleep(TICK).await;
@@ -43,17 +44,17 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
             alerts.claim(now_ms()).into_iter().map(|(number, delivery)| (number, notifier.deliver(delivery))).unzip();
         for (number, attempt) in numbers.into_iter().zip(join_all(attempts).await) {
             if let Attempt::Retry(RetryLater { reason, .. }) = &attempt {
-                tracing::warn!(reason, "alert not delivered");
+                tracing::warn!(reason, "failed to deliver alert");
             }
             if let Some(RecordedOutcome::GivenUp(reason)) = alerts.record(number, attempt, now_ms(), OsEntropy.bits()) {
-                tracing::error!(reason, "alert given up");
+                tracing::error!(reason, "gave up delivering alert");
             }
         }
         sleep(TICK).await;
     }
 }
 
-/// True if a failed disk has stopped group 0 here, which is for good, and the other nodes are no quorum.
+/// True if a disk failure has permanently stopped the local metadata replica, and the other nodes lack a quorum.
 fn has_cost_the_quorum(node: &Node) -> bool {
     let voters = || node.cluster_status().nodes.iter().filter(|member| member.duty != Duty::Leaving).count();
     !node.holds_limits()
@@ -65,7 +66,8 @@ fn has_cost_the_quorum(node: &Node) -> bool {
 struct UnrecordedAlerts {
     cluster: u128,
     node: NodeId,
-    /// Sets ids and episodes apart from those of the cluster's ledger, and of earlier failures: receivers merge what has the same.
+    /// Makes IDs and episodes distinct from those of the cluster and of earlier failures. Receivers deduplicate by
+    /// them.
     began_ms: i64,
     options: AlertOptions,
     evaluator: Evaluator,
@@ -73,7 +75,7 @@ struct UnrecordedAlerts {
 }
 
 impl UnrecordedAlerts {
-    /// Begins with the silences of the `recorded` ledger, and with nothing else of it: its alerts and messages go on after a restart.
+    /// Copies only the silences of the `recorded` ledger. Its alerts and notifications resume after a restart.
     fn new((cluster, node): (u128, NodeId), recorded: &Ledger, began_ms: i64) -> Self {
         let mut ledger = Ledger::default();
         for (_, silence) in recorded.silences(began_ms) {
@@ -83,7 +85,7 @@ impl UnrecordedAlerts {
         Self { cluster, node, began_ms, options: AlertOptions::default(), evaluator, ledger }
     }
 
-    /// Looks at the rules as they are configured now, and plans what is to be told.
+    /// Evaluates the current rules and queues notifications.
     fn evaluate(&mut self, options: AlertOptions, at_ms: i64) {
         let mut transitions = if options == self.options { Vec::new() } else { self.configure(options, at_ms) };
         let mut readings = Readings::default();
@@ -95,7 +97,7 @@ impl UnrecordedAlerts {
         self.ledger.apply(&Entry::Advance { after: self.ledger.advances(), at_ms, transitions: Vec::new(), messages });
     }
 
-    /// Goes on by other settings; returns the ends of the alerts whose rules are gone.
+    /// Applies new settings. Returns the resolutions of alerts whose rules were removed.
     fn configure(&mut self, options: AlertOptions, at_ms: i64) -> Vec<Transition> {
         let standing =
             self.ledger.standing().map(|(subject, alert)| (subject.clone(), alert.signal, alert.watch.clone()));

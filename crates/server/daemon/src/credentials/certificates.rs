@@ -1,4 +1,4 @@
-//! Certificates and their private keys, in PEM (RFC 7468).
+//! Loads certificates and private keys from PEM files (RFC 7468).
 
 use std::path::Path;
 
@@ -10,35 +10,35 @@ use tokio_rustls::rustls::{Error, RootCertStore};
 
 use crate::credentials::{CredentialError, read_private};
 
-/// A certificate with those that vouch for it, its own first, and its private key.
+/// Loads a certificate chain, leaf first, and its private key.
 ///
 /// # Errors
-/// A file that cannot be read or holds none, a key that anybody can read, and one of another certificate.
+/// Fails if a file is unreadable or invalid, or the key is world-accessible or does not match the certificate.
 pub(crate) fn certified_key(cert_file: &Path, key_file: &Path) -> Result<CertifiedKey, CredentialError> {
     let chain = certificates(cert_file)?;
     let text = read_private(key_file)?;
     let key = PrivateKeyDer::from_pem_slice(text.as_bytes())
-        .map_err(|_| CredentialError::new(key_file, "holds no private key in PEM"))?;
+        .map_err(|_| CredentialError::new(key_file, "contains no PEM private key"))?;
 
-    // Checks that the certificate is of this key, too.
+    // Also checks that the key matches the certificate.
     CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider()).map_err(|error| match error {
         Error::InconsistentKeys(_) => {
-            CredentialError::new(key_file, format!("is not the key of the certificate in {}", cert_file.display()))
+            CredentialError::new(key_file, format!("does not match the certificate in {}", cert_file.display()))
         }
         error => CredentialError::new(key_file, format!("cannot be used with the certificate: {error}")),
     })
 }
 
-/// The authorities whose certificates are believed.
+/// Loads the trusted CA certificates.
 ///
 /// # Errors
-/// A file that cannot be read, or holds no certificate of an authority.
+/// Fails if the file is unreadable or invalid.
 pub(crate) fn authorities(ca_file: &Path) -> Result<RootCertStore, CredentialError> {
     let mut authorities = RootCertStore::empty();
     for certificate in certificates(ca_file)? {
         authorities
             .add(certificate)
-            .map_err(|error| CredentialError::new(ca_file, format!("holds no certificate of an authority: {error}")))?;
+            .map_err(|error| CredentialError::new(ca_file, format!("contains an invalid CA certificate: {error}")))?;
     }
     Ok(authorities)
 }
@@ -48,7 +48,7 @@ pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     match read {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        Ok(_) | Err(_) => Err(CredentialError::new(file, "holds no certificate in PEM")),
+        Ok(_) | Err(_) => Err(CredentialError::new(file, "contains no valid PEM certificate")),
     }
 }
 
@@ -76,9 +76,9 @@ mod tests {
         assert!(certified_key(&cert, &key).is_ok());
         assert!(authorities(&cert).is_ok());
         for (cert, key, problem) in [
-            (&cert, &other_key, "is not the key of the certificate in"),
-            (&cert, &cert, "holds no private key in PEM"),
-            (&key, &key, "holds no certificate in PEM"),
+            (&cert, &other_key, "does not match the certificate in"),
+            (&cert, &cert, "contains no PEM private key"),
+            (&key, &key, "contains no valid PEM certificate"),
         ] {
             let error = certified_key(cert, key).expect_err("they do not belong together").to_string();
             assert!(error.contains(problem), "{error}");

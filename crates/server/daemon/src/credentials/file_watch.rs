@@ -1,17 +1,17 @@
-//! Notices that files were replaced.
+//! Detects file changes by polling metadata.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Some files, and which versions of them were seen last.
+/// A set of files and their last observed versions.
 #[derive(Debug)]
 pub(crate) struct FileWatch {
     files: Vec<PathBuf>,
     seen: Vec<Option<Version>>,
 }
 
-/// Tells a file from the one that takes its place: its inode, its size, and when it was changed last.
+/// Identifies a version of a file by its inode, size and change time.
 type Version = (u64, u64, i64, i64);
 
 impl FileWatch {
@@ -21,7 +21,7 @@ impl FileWatch {
         Self { files, seen }
     }
 
-    /// True if one of them is another than when this was asked last.
+    /// True if any file has changed since the last call.
     pub(crate) fn has_changed(&mut self) -> bool {
         let now: Vec<_> = self.files.iter().map(|file| version(file)).collect();
         let has_changed = now != self.seen;

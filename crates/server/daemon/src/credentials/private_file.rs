@@ -1,4 +1,4 @@
-//! Files that hold a secret.
+//! Reads secret files after checking their permissions.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -7,24 +7,24 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-/// The largest file of a secret: many times a private key.
+/// Maximum size of a secret file, far above that of a private key.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Permission of users who neither own the file nor are of its group.
 const OTHERS: u32 = 0o007;
 
-/// A file of which no credential can be made. Says nothing of what is in it.
+/// An unusable credential file. The error never includes the file's contents.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {problem}", path.display())]
 pub struct CredentialError {
     /// The file.
     pub path: PathBuf,
-    /// The fault in it.
+    /// The problem with the file.
     pub problem: String,
 }
 
 impl CredentialError {
-    /// A problem with the file at `path`, as it goes on after the file's name.
+    /// Creates an error. `problem` continues a sentence that starts with the path.
     pub(crate) fn new(path: &Path, problem: impl Into<String>) -> Self {
         Self { path: path.to_owned(), problem: problem.into() }
     }
@@ -34,18 +34,18 @@ impl CredentialError {
     }
 }
 
-/// The text of a file that holds a secret. Its group may read it, as that of a Kubernetes secret must.
+/// Reads a secret file. Group access is allowed, because Kubernetes secrets need it.
 ///
 /// # Errors
-/// A file that every user of the machine can read or replace; one that is absent, too large, or no text.
+/// Fails if the file is world-accessible, unreadable, too large or not UTF-8.
 pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<String>, CredentialError> {
     let unreadable = |error| CredentialError::unreadable(path, &error);
     let file = File::open(path).map_err(unreadable)?;
 
-    // Of the open file, which nobody can exchange for another meanwhile.
+    // Check the open file, because the path could be replaced between the check and the read.
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
     if mode & OTHERS != 0 {
-        return Err(CredentialError::new(path, "can be read by anybody on this machine: `chmod 600` it"));
+        return Err(CredentialError::new(path, "is accessible to all users: restrict it with `chmod 600`"));
     }
 
     let mut text = Zeroizing::new(String::new());

@@ -1,4 +1,4 @@
-//! Times between which certificates are good.
+//! Checks the validity period of certificates.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,24 +10,24 @@ use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
 use crate::credentials::CredentialError;
 use crate::credentials::certificates::certificates;
 
-/// Share of a certificate's time that is left when it should have been renewed: nine days of ninety.
+/// Remaining fraction of a certificate's lifetime at which renewal is overdue: 9 of 90 days.
 const LATE: f64 = 0.1;
 
-/// Checks that the first certificate in `cert_file` is good at `now`, counted from 1970, and not about to end.
+/// Checks the first certificate in `cert_file` at the Unix time `now`.
 ///
 /// # Errors
-/// One that has expired, is not good yet, or has less than a tenth of its time left; a file without a certificate.
+/// Fails if the certificate is missing, expired, not yet valid, or in the last tenth of its lifetime.
 pub(crate) fn check_validity(cert_file: &Path, now: Duration) -> Result<(), CredentialError> {
     let found = certificates(cert_file)?;
     let problem = |problem: String| CredentialError::new(cert_file, problem);
-    let (start, end) = validity(&found[0]).map_err(|error| problem(format!("holds no X.509 certificate: {error}")))?;
+    let (start, end) = validity(&found[0]).map_err(|error| problem(format!("contains no valid X.509 certificate: {error}")))?;
     let (starts, now, ends) = (start.as_second() as f64, now.as_secs_f64(), end.as_second() as f64);
     let [start, end] = [start, end].map(|time| time.strftime("%b %e %T %Y +00:00"));
     if now < starts {
-        return Err(problem(format!("is not valid before {start}: is the clock of this machine right?")));
+        return Err(problem(format!("is not valid before {start}: check the system clock")));
     }
     if now > ends {
-        return Err(problem(format!("expired on {end}: clients refuse it")));
+        return Err(problem(format!("expired on {end}: clients will reject it")));
     }
     if (ends - now) < (ends - starts) * LATE {
         return Err(problem(format!("expires on {end}: renew it")));
