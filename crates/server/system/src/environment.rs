@@ -1,4 +1,4 @@
-//! Clocks and random numbers of the operating system.
+//! Implements the clock and entropy traits with system calls.
 #![expect(clippy::disallowed_types, reason = "here time comes in from outside")]
 
 use std::cell::RefCell;
@@ -15,14 +15,14 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// The machine's clocks, with the identity of its present boot, so that monotonic readings from before a restart of this
-    /// process still compare.
+    /// Reads the boot ID, so that monotonic readings stay comparable across process restarts.
     pub fn detect() -> Self {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let bits = boot.and_then(|id| u128::from_str_radix(&id.trim().replace('-', ""), 16).ok());
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
 
-        // Without the kernel's word two boots must not seem the same: then the wall clock bridges every restart.
+        // Without a kernel boot ID, use a random one so that two boots never match. Restarts then rely on the wall
+        // clock.
         Self { boot: bits.unwrap_or_else(|| OsEntropy.bits()), offset_ns: boottime_offset_ns(&offsets).unwrap_or(0) }
     }
 }
@@ -33,7 +33,7 @@ impl Clock for SystemClock {
     }
 
     fn mono_ns(&self) -> i64 {
-        // Goes on while the machine is suspended, so that no lease outlives that.
+        // This clock advances during suspend, so leases expire on time.
         nanos(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).saturating_sub(self.offset_ns)
     }
 }
@@ -69,9 +69,9 @@ impl Entropy for OsEntropy {
         UNUSED.with_borrow_mut(|unused| {
             if unused.is_empty() {
                 unused.resize(64, [0; 16]);
-                getrandom::fill(unused.as_flattened_mut()).expect("Linux gives random numbers once it has booted");
+                getrandom::fill(unused.as_flattened_mut()).expect("getrandom succeeds after boot");
             }
-            u128::from_le_bytes(unused.pop().expect("it was just filled"))
+            u128::from_le_bytes(unused.pop().expect("the buffer was just refilled"))
         })
     }
 }

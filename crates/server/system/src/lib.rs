@@ -1,6 +1,6 @@
-//! The operating system's clocks and random numbers, and the log.
+//! System clocks, entropy and logging.
 //!
-//! Every decision reads the clock and enters a span of the log. So this crate is optimized, unlike the daemon that sets it up.
+//! Every decision reads the clock and enters a tracing span, so this crate is optimized, unlike the daemon.
 
 mod environment;
 mod log_filter;

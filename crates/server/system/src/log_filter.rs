@@ -1,4 +1,4 @@
-//! From the `log.filter` setting to directives in the notation of `RUST_LOG`.
+//! Converts the `log.filter` setting to `RUST_LOG` directives.
 
 /// Log targets of 0.2.0 and their present names. A filter that names the first also applies to the second.
 const RENAMED_TARGETS: [(&str, &str); 13] = [

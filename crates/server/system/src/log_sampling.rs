@@ -1,16 +1,16 @@
-//! Bounds the log lines of each place in the code, so that nobody can fill a disk by making a node complain.
+//! Rate-limits log lines per call site, so that clients cannot fill the disk by triggering errors.
 
 use std::time::Duration;
 
 use tracing::callsite::Identifier;
 
-/// Lines that a place may write at once.
+/// Number of lines that a call site may log in a burst.
 const BURST: u32 = 20;
 
-/// Interval at which it may write one more.
+/// Interval at which a call site earns another line.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Budgets of the places that have written. There are as many places as the code has.
+/// The budget of each call site that has logged. The number of call sites bounds its size.
 #[derive(Default)]
 pub(crate) struct LogSampling(Vec<Place>);
 
@@ -22,8 +22,8 @@ struct Place {
 }
 
 impl LogSampling {
-    /// Takes a line of a place at `now`, by any monotonic clock: `Some` if it is to be written, with the number of lines of that place that were
-    /// left out before it.
+    /// Charges one line at the monotonic time `now`. Returns `None` to suppress it, or else the number of lines
+    /// suppressed since the call site last logged.
     pub(crate) fn take(&mut self, callsite: &Identifier, now: Duration) -> Option<u64> {
         let known = self.0.iter().position(|place| place.callsite == *callsite);
         let index = known.unwrap_or_else(|| {

@@ -1,7 +1,7 @@
-//! The way of log lines to stderr, which may be a full disk, a pipe that nobody reads, or one whose reader has gone.
+//! A non-blocking log writer that tolerates a full disk and a stalled or closed pipe.
 //!
-//! A line is handed to a thread that writes it. So neither an error of the sink nor one that blocks reaches a task that logs: what
-//! cannot be written is lost, and counted.
+//! A dedicated thread writes the lines, so logging never blocks or fails a task. Lines that cannot be written are
+//! dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::log_sampling::LogSampling;
 
-/// The most lines that wait to be written. Beyond it lines are lost: a log that is behind must not take the node's memory.
+/// Maximum number of queued lines. Further lines are dropped, which bounds memory use.
 const MAX_WAITING: usize = 8_192;
 
-/// Deadline of the lines that wait to be written when the node ends, and how often there is asked for room to say so.
+/// Timeout of the flush at shutdown, and the number of attempts to enqueue it.
 const FLUSH: Duration = Duration::from_millis(500);
 const FLUSH_TRIES: u32 = 10;
 
 /// Input of the writer thread.
 enum Entry {
     Line(Vec<u8>),
-    /// To be answered when all that came before is written.
+    /// Acknowledged once all earlier lines are written.
     Flush(Sender<()>),
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct LogSink {
     format: LogFormat,
 }
 
-/// A line of the sink itself, in the form of the others.
+/// Formats a message from the sink itself.
 fn notice(format: LogFormat, text: &str) -> String {
     match format {
         LogFormat::Text => format!("{text}\n"),
@@ -50,7 +50,7 @@ fn notice(format: LogFormat, text: &str) -> String {
     }
 }
 
-/// Takes one line, or leaves it out.
+/// Writes or suppresses one line.
 pub(crate) struct LineWriter(Option<LogSink>);
 
 impl LogSink {
@@ -80,12 +80,12 @@ impl LogSink {
 
         drop(written);
 
-        // Without an answer the sink is blocked, and what waits is lost.
+        // A timeout means that the sink is blocked, and the queued lines are lost.
         all_written.recv_timeout(FLUSH).ok();
     }
 }
 
-/// Writes what comes, and tells how many lines were lost as soon as one can be written again.
+/// Writes queued lines. Reports the number of dropped lines after the next successful write.
 fn write_all(entries: &Receiver<Entry>, (mut sink, format): (impl Write, LogFormat), lost: &AtomicU64) {
     while let Ok(entry) = entries.recv() {
         match entry {
@@ -151,7 +151,7 @@ impl<'a> MakeWriter<'a> for LogSink {
             Some(left_out) => {
                 let mut writer = self.make_writer();
                 let target = metadata.target();
-                let text = format!("{left_out} lines of {target} such as the next were left out");
+                let text = format!("suppressed {left_out} lines from {target} similar to the next");
                 drop(writer.write_all(notice(self.format, &text).as_bytes()));
                 writer
             }

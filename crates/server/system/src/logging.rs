@@ -1,4 +1,4 @@
-//! The log of a node.
+//! Initializes logging from the configuration.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
@@ -10,7 +10,7 @@ use tracing_subscriber::EnvFilter;
 use crate::log_filter::directives;
 use crate::log_sink::LogSink;
 
-/// The log for as long as the node runs: when it ends, what was logged is written.
+/// A guard that flushes the log when dropped.
 pub struct OpenLog(LogSink);
 
 impl Drop for OpenLog {
@@ -19,10 +19,10 @@ impl Drop for OpenLog {
     }
 }
 
-/// Starts to log, as the configuration says.
+/// Installs the global log subscriber.
 ///
 /// # Errors
-/// A file that cannot be written.
+/// Fails if the log file cannot be opened or the writer thread cannot start.
 pub fn start(config: &Config) -> io::Result<OpenLog> {
     let Log { filter, format, file, keep } = &config.log;
     let sink: Box<dyn Write + Send> = match file {
@@ -33,7 +33,7 @@ pub fn start(config: &Config) -> io::Result<OpenLog> {
     let log = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(directives(filter)))
         .with_writer(sink.clone())
-        // By default, a line that cannot be written is told on stderr, which panics where that is what fails.
+        // By default, write errors go to stderr, which panics if stderr itself has failed.
         .log_internal_errors(false)
         .with_ansi(file.is_none() && io::stderr().is_terminal());
     // A second node in one process keeps the first one's log.
