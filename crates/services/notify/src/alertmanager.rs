@@ -1,14 +1,13 @@
-//! An Alertmanager of Prometheus, by its API v2.
+//! Sends alerts to Prometheus Alertmanager through its API v2.
 //!
-//! An alert is known there by its labels: `alertname` (the rule), `severity`, `cluster`, and those of the alert itself. Alerts that a
-//! message counts and does not name are one more, with the label `aggregated`.
+//! Alertmanager identifies an alert by its labels: `alertname` (the rule), `severity`, `cluster` and the alert's own.
+//! Alerts that a notification counts but does not list become one alert with the label `aggregated`.
 //!
-//! An Alertmanager takes for resolved what it is not told again within minutes, because a Prometheus repeats itself for ever. A message
-//! here is delivered once. So what fires is given an end that is a day away, and what is over is told with its end; were the message
-//! of the end to be lost, the alert would still go away.
+//! By default, Alertmanager resolves an alert that is not resent within minutes. Tollgate sends each notification once,
+//! so it sets a firing alert to end after a day. The alert then expires even if its resolution is lost.
 //!
-//! A message of the end names only some, and so does one of what still fires when something else is over. So each ends whatever of its
-//! rule and cluster the Alertmanager still has and it does not name; only one that counts alerts it does not name ends none.
+//! A notification does not list every resolved alert. Each delivery therefore also resolves the unlisted alerts that
+//! Alertmanager holds for the same rule and cluster, unless the list of firing alerts is truncated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,9 +25,9 @@ use super::rendered::{RenderedMessage, timestamp};
 use crate::settings;
 
 const NAME: &str = "alertmanager";
-/// When an alert of which nothing more is heard goes away.
+/// Time after which a firing alert expires without an update.
 const FIRES_FOR: SignedDuration = SignedDuration::from_hours(24);
-/// When a test or a digest does: they are over as soon as they are told.
+/// Time after which a test or digest expires.
 const TOLD_FOR: SignedDuration = SignedDuration::from_mins(5);
 
 const ALERT_NAME: &str = "alertname";
@@ -55,7 +54,7 @@ struct Posted {
     generator_url: Option<String>,
 }
 
-/// Of an alert that the Alertmanager has, what tells it from others.
+/// The identifying fields of an alert that Alertmanager holds.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Held {
@@ -79,7 +78,7 @@ impl Alertmanager {
                 Err(attempt) => return attempt,
             }
         }
-        let body = serde_json::to_vec(&alerts).expect("texts and times are JSON");
+        let body = serde_json::to_vec(&alerts).expect("alerts serialize to JSON");
         let answer = self.http.post(rendered, &self.url(), HeaderMap::new(), body).await;
         answer.map_or_else(|attempt| attempt, |answer| answer.attempt())
     }
@@ -88,7 +87,7 @@ impl Alertmanager {
         below(self.settings.url.expose(), "/api/v2/alerts")
     }
 
-    /// Alerts of a rule of this cluster that the Alertmanager has; none if it does not let us see them.
+    /// Fetches this cluster's alerts for a rule. Returns an empty list if the query is rejected.
     async fn held(&self, rendered: &RenderedMessage, rule: &str) -> Result<Vec<Held>, Attempt> {
         let Ok(mut url) = Url::parse(&self.url()) else { return Ok(Vec::new()) };
         let (rule, cluster) = (value(rule), value(rendered.cluster()));
@@ -101,7 +100,7 @@ impl Alertmanager {
                 return Err(Attempt::Retry(RetryLater { after, may_have_arrived: false, reason }));
             }
 
-            // As behind a proxy through which alerts can only be posted. What is named can still be told.
+            // A proxy may allow only POST. The listed alerts can still be sent.
             Attempt::GivenUp(_) => return Ok(Vec::new()),
         }
 
@@ -109,13 +108,13 @@ impl Alertmanager {
             Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: false,
-                reason: format!("says what alerts it has in a way that makes no sense: {}", answer.words()),
+                reason: format!("invalid alert list: {}", answer.words()),
             })
         })
     }
 }
 
-/// The same after a question: nothing was told by it.
+/// Clears `may_have_arrived`, because a failed query delivers nothing.
 fn nothing_was_told(attempt: Attempt) -> Attempt {
     match attempt {
         Attempt::Retry(RetryLater { after, reason, .. }) => {
@@ -125,7 +124,7 @@ fn nothing_was_told(attempt: Attempt) -> Attempt {
     }
 }
 
-/// Adds the ends of alerts that the message does not name.
+/// Adds resolutions for the held alerts that the notification does not list.
 fn add_ends(alerts: &mut Vec<Posted>, held: Vec<Held>, rendered: &RenderedMessage) {
     for Held { labels, starts_at } in held {
         if alerts.iter().all(|alert| alert.labels != labels) {
@@ -171,14 +170,14 @@ fn posted(
     Posted {
         labels,
         annotations: annotations.into_iter().chain(runbook).collect(),
-        // A clock of another node may be ahead, and what ends before it begins is refused.
+        // Another node's clock may be ahead, and Alertmanager rejects an alert that ends before it starts.
         starts_at: starts_at.min(ends_at),
         ends_at,
         generator_url: rendered.client_url.clone(),
     }
 }
 
-/// The labels of an alert: its own, under names that Prometheus can have, and those by which it is found.
+/// Returns the alert's sanitized labels, plus `alertname`, `severity` and `cluster`.
 fn labels(rendered: &RenderedMessage, name: &str, about: &Labels) -> BTreeMap<String, String> {
     let mut labels: BTreeMap<_, _> = about.iter().map(|(name, text)| (label_name(name), value(text))).collect();
     labels.insert(ALERT_NAME.to_owned(), value(name));
@@ -198,7 +197,7 @@ fn label_name(name: &str) -> String {
     }
 }
 
-/// A value of a label, on one line. It is not to be empty, since an Alertmanager drops such a label.
+/// Sanitizes a label value. The result is never empty, because Alertmanager drops empty labels.
 fn value(text: &str) -> String {
     const MOST_VALUE: usize = 200;
     let text = super::printable::one_line(text, MOST_VALUE);

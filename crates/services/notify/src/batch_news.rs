@@ -1,10 +1,10 @@
-//! News of batches that have ended, for those who submitted them.
+//! Sends the completion webhooks of batch jobs.
 //!
-//! Signed as Standard Webhooks 1.0 has it: `webhook-id` is the same at each attempt, and `webhook-signature` has `v1,` and the HMAC-SHA256 of
-//! `<id>.<timestamp>.<body>` in base64, once for each secret.
+//! Requests follow Standard Webhooks 1.0. `webhook-id` is the same on every attempt. For each secret,
+//! `webhook-signature` contains `v1,` and the base64 HMAC-SHA256 of `<id>.<timestamp>.<body>`.
 //!
-//! Clients name the addresses, so only public ones are called, unless the configuration allows others. A name is looked up once, and what was
-//! checked is what is connected to. Redirects are not followed.
+//! Clients supply the URLs, so only public addresses are allowed by default. A host is resolved once, and the
+//! connection uses the checked addresses. Redirects are not followed.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -22,43 +22,43 @@ use sha2::Sha256;
 /// Deadline of an attempt.
 const ATTEMPT: Duration = Duration::from_secs(20);
 
-/// The beginning of a secret in the form in which people exchange it.
+/// Prefix of a serialized secret.
 const SECRET_PREFIX: &str = "whsec_";
 
-/// Posts news of batches.
+/// Sends completion webhooks.
 #[derive(Clone, Debug)]
 pub struct BatchNotifier {
     client: Client,
     allows_private: bool,
 }
 
-/// A piece of news.
+/// A completion webhook request.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchNews<'a> {
-    /// Where it is posted.
+    /// The destination URL.
     pub url: &'a str,
-    /// The same at each attempt.
+    /// The webhook ID, the same on every attempt.
     pub id: &'a str,
     /// Unix seconds of this attempt.
     pub timestamp: i64,
-    /// JSON.
+    /// The JSON payload.
     pub body: &'a str,
-    /// Secrets that sign it; two while one replaces the other.
+    /// The signing secrets: one, or two during rotation.
     pub secrets: &'a [WebhookSecret],
 }
 
-/// A secret that signs news.
+/// A secret that signs completion webhooks.
 #[derive(Clone, Eq, PartialEq)]
 pub struct WebhookSecret(Vec<u8>);
 
 /// Outcome of an attempt.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum NewsOutcome {
-    /// The receiver took it.
+    /// The receiver returned a 2xx status.
     Delivered,
-    /// The receiver wants no more: it answered 410.
+    /// The receiver returned 410, which stops retries.
     Gone,
-    /// It may succeed later. With what happened, for people.
+    /// A retryable failure, with a human-readable reason.
     Failed(String),
 }
 
@@ -68,7 +68,7 @@ impl WebhookSecret {
         Self(bytes.into())
     }
 
-    /// Reads a secret as people exchange it: `whsec_` and base64 of 24 to 64 bytes; `None` if it is none.
+    /// Parses `whsec_` followed by 24 to 64 bytes in base64. Returns `None` for any other input.
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text.strip_prefix(SECRET_PREFIX)?).ok()?;
         (24..=64).contains(&bytes.len()).then_some(Self(bytes))
@@ -80,13 +80,13 @@ impl WebhookSecret {
         (1..=2).contains(&secrets.len()).then_some(secrets)
     }
 
-    /// The secret as people exchange it.
+    /// Returns the secret in its `whsec_` form.
     pub fn expose(&self) -> String {
         format!("{SECRET_PREFIX}{}", STANDARD.encode(&self.0))
     }
 
     fn signature(&self, news: &BatchNews<'_>) -> String {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key of HMAC can be of any length");
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC accepts keys of any length");
         mac.update(format!("{}.{}.{}", news.id, news.timestamp, news.body).as_bytes());
         format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))
     }
@@ -116,16 +116,16 @@ impl BatchNotifier {
         Ok(Self { client, allows_private })
     }
 
-    /// Checks the address of a webhook as far as its text tells.
+    /// Validates a webhook URL without resolving its host.
     ///
     /// # Errors
-    /// What is wrong with it, for its author.
+    /// Returns a description of the problem for the client.
     pub fn check(&self, url: &str) -> Result<(), String> {
-        let url = Url::parse(url).map_err(|error| format!("is no URL: {error}"))?;
+        let url = Url::parse(url).map_err(|error| format!("is not a valid URL: {error}"))?;
         if !matches!(url.scheme(), "http" | "https") || !url.username().is_empty() || url.password().is_some() {
-            return Err("must begin with https:// or http://, without a user".to_owned());
+            return Err("must begin with https:// or http:// and contain no credentials".to_owned());
         }
-        // Addresses in brackets or of four numbers are looked up by nobody.
+        // IP literals bypass the resolver, so check them here.
         let address = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         if address.is_some_and(|address| !self.allows_private && !is_public(address)) {
             return Err(PRIVATE.to_owned());
@@ -150,9 +150,9 @@ impl BatchNotifier {
         match request.send().await.map(|response| response.status().as_u16()) {
             Ok(200..=299) => NewsOutcome::Delivered,
             Ok(410) => NewsOutcome::Gone,
-            Ok(status) => NewsOutcome::Failed(format!("the receiver answered with status {status}")),
+            Ok(status) => NewsOutcome::Failed(format!("the receiver returned status {status}")),
             Err(error) if error.is_timeout() => {
-                NewsOutcome::Failed(format!("the receiver did not answer within {} s", ATTEMPT.as_secs()))
+                NewsOutcome::Failed(format!("the receiver did not respond within {} s", ATTEMPT.as_secs()))
             }
             // The URL may have a secret in it.
             Err(error) => NewsOutcome::Failed(cause(&error.without_url())),
@@ -165,9 +165,9 @@ fn cause(error: &dyn std::error::Error) -> String {
     causes.last().map_or_else(String::new, ToString::to_string)
 }
 
-const PRIVATE: &str = "is private, which only `webhooks: {allow_private: true}` in the configuration allows";
+const PRIVATE: &str = "is private: set `webhooks: {allow_private: true}` in the configuration to allow it";
 
-/// Looks names up, and finds no private addresses unless they are allowed.
+/// A DNS resolver that filters out private addresses unless they are allowed.
 struct CheckedResolver {
     allows_private: bool,
 }
@@ -187,7 +187,7 @@ impl Resolve for CheckedResolver {
     }
 }
 
-/// True for an address that anybody on the internet may have.
+/// True if the address is publicly routable.
 fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),
@@ -199,7 +199,7 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
     let [first, second, third, _] = address.octets();
     let is_special = matches!(
         (first, second, third),
-        // This network, carriers' own, protocol assignments, benchmarks, and what is reserved.
+        // "This network", carrier-grade NAT, protocol assignments, benchmarking and reserved ranges.
         (0, ..) | (100, 64..=127, _) | (192, 0, 0) | (198, 18..=19, _) | (240.., ..)
     );
     !(is_special

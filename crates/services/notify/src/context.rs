@@ -1,4 +1,4 @@
-//! Variables of templates.
+//! Builds the variables that notification templates can use.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use tollgate_alerts::{Alerts, Content, Delivery, Digest, Labels, Message, Named,
 use super::printable::one_line;
 use super::rendered::{kind, timestamp};
 
-/// Most characters of a label, name or reason in a text. Whole values are for machines: see [`super::webhook`].
+/// Maximum characters in a label, name or reason. Only [`super::webhook`] sends untruncated values.
 const MOST_VALUE: usize = 200;
 
 /// Every label that some signal has, for samples.
 const LABELS: [&str; 6] = ["endpoint", "key", "limit", "node", "shard", Signal::LABEL];
 
-/// The variables of templates. Templates of others are on one line, short and printable. What a kind of message does not have is absent.
+/// Template variables. Untrusted strings are sanitized and truncated. Fields of other notification kinds are absent.
 #[derive(Debug, Serialize)]
 pub(super) struct TemplateContext {
     /// `alerts`, `undelivered`, `digest` or `test`.
@@ -28,17 +28,17 @@ pub(super) struct TemplateContext {
     severity: &'static str,
     /// True if an earlier attempt may have arrived.
     may_be_repeat: bool,
-    /// Where people see more.
+    /// URL that the notification links to.
     client_url: Option<String>,
     /// Section of the runbook.
     pub(super) runbook: Option<String>,
-    /// Of alerts.
+    /// Fields of an alert notification.
     #[serde(flatten)]
     pub(super) alerts: Option<AlertContext>,
-    /// A message to somebody else that could not be delivered.
+    /// A failed delivery to another receiver.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<UndeliveredContext>,
-    /// The day that is over.
+    /// The daily digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<DigestContext>,
     /// Summary in one line, once it is known.
@@ -58,7 +58,7 @@ pub(super) struct AlertContext {
     episode: u64,
     /// When the first of them fired.
     since: String,
-    /// Of the first that is named.
+    /// Fields of the first listed alert.
     #[serde(flatten)]
     first: Option<NamedFacts>,
     alerts: Vec<NamedFacts>,
@@ -220,7 +220,7 @@ pub(super) fn sample() -> [Delivery; 3] {
     [Status::Firing, Status::Resolved, Status::Flapping].map(|status| {
         let labels = LABELS.into_iter().map(|label| (label.to_owned(), "1".to_owned())).collect();
 
-        // Every field is filled, so a template that uses one wrongly fails at the start and not at night.
+        // Fill every field, so that a faulty template fails at startup and not during an incident.
         let named = Named { labels, signal: Signal::Breaches, value: 7.25, since_ms: 0, flaps: false };
         let alerts = Alerts {
             rule: "breaches".to_owned(),

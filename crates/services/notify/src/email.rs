@@ -1,12 +1,12 @@
-//! Mail, through a server that takes it for others (RFC 5321, RFC 6409).
+//! Sends alerts by email through an SMTP relay (RFC 5321, RFC 6409).
 //!
-//! `smtps://` is TLS from the first byte, at port 465. `smtp://` is STARTTLS where the server offers it, and a server must offer
-//! it before it is told a password; on this machine there is none of it, since nothing leaves the machine and the servers there have
-//! certificates that nobody trusts. Without a port in the URL it is 587 with an account and 25 without.
+//! `smtps://` uses implicit TLS, on port 465 by default. `smtp://` uses STARTTLS if offered, and requires it before
+//! sending a password. Its default port is 587 with credentials and 25 without. STARTTLS is skipped on loopback, where
+//! traffic stays local and certificates are rarely trusted.
 //!
-//! The conversation is led here step by step, and not by lettre's transport, for three reasons: its timeout covers no more than the
-//! connection, it does not say whether the message itself was on its way when something failed, and one address that is refused would
-//! keep the message from all others.
+//! This module drives the SMTP session itself, because lettre's transport has three drawbacks. Its timeout covers only
+//! connecting. It does not report whether a failed message may have been sent. One rejected recipient fails the
+//! delivery for all.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,9 +34,9 @@ use crate::settings;
 const NAME: &str = "email";
 /// For how long each attempt to connect may take.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Most characters of a subject: more is not shown anywhere.
+/// Maximum characters in a subject. Mail clients display no more.
 const MOST_SUBJECT: usize = 200;
-/// Ports: of TLS from the first byte, of those who have an account, and of servers among themselves.
+/// Default ports for implicit TLS, authenticated submission and unauthenticated relay.
 const SMTPS: u16 = 465;
 const SUBMISSION: u16 = 587;
 const SMTP: u16 = 25;
@@ -57,16 +57,16 @@ struct Server {
     account: Option<Credentials>,
 }
 
-/// Encryption of a conversation.
+/// The TLS policy of an SMTP session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Encryption {
-    /// All of it.
+    /// Implicit TLS.
     Always,
-    /// All after the greeting, or there is no conversation.
+    /// Mandatory STARTTLS.
     Required,
-    /// All after the greeting, if the server can.
+    /// Opportunistic STARTTLS.
     IfOffered,
-    /// Nothing.
+    /// No TLS.
     Needless,
 }
 
@@ -84,7 +84,7 @@ enum Failure {
     Smtp(Error),
     /// It took none of the addresses.
     AllRefused(Vec<String>, Error),
-    /// It is not to be told a password without encryption.
+    /// The server lacks STARTTLS, so the password cannot be sent.
     NotEncrypted,
     /// It took too long.
     Late,
@@ -92,10 +92,10 @@ enum Failure {
 
 impl Email {
     /// # Errors
-    /// An address, or the URL, that is none.
+    /// Fails if an email address or the SMTP URL is invalid.
     pub(super) fn new(settings: &settings::Email) -> Result<Self, ReceiversError> {
         let address = |text: &String| {
-            text.parse::<Address>().map_err(|_| ReceiversError::new(NAME, "has something for an address that is none"))
+            text.parse::<Address>().map_err(|_| ReceiversError::new(NAME, "`from` or `to` contains an invalid email address"))
         };
         let to = settings.to.iter().map(address).collect::<Result<_, _>>()?;
         let email = Self { smtp: settings.smtp.clone(), from: address(&settings.from)?, to };
@@ -106,7 +106,7 @@ impl Email {
     /// Makes one attempt.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         let (Some(server), Some(mail)) = (self.server(), self.mail(rendered)) else {
-            return Attempt::GivenUp("the message cannot be written as mail".to_owned());
+            return Attempt::GivenUp("failed to build the email".to_owned());
         };
 
         let ready = timeout_at(rendered.deadline, self.prepare(&server)).await;
@@ -118,7 +118,7 @@ impl Email {
         let answer = timeout_at(rendered.deadline, ready.connection.message(&mail)).await;
         let attempt = judge(answer.map(|answer| answer.map(|answer| words(&answer))), &ready.refused);
 
-        // Whether the server hears a farewell changes nothing, and one that does not answer it must not hold up the others.
+        // Skip QUIT: it cannot change the outcome, and an unresponsive server would delay other deliveries.
         drop(ready);
         attempt
     }
@@ -152,7 +152,7 @@ impl Email {
         Ok(Ready { connection, refused })
     }
 
-    /// Names the addresses, and returns those that the server does not take; an error if it takes none.
+    /// Sends `RCPT TO` for each recipient and returns the rejected ones. Fails if all are rejected.
     async fn name_receivers(&self, connection: &mut AsyncSmtpConnection) -> Result<Vec<String>, Failure> {
         let mut refused = Vec::new();
         let mut last = None;
@@ -161,7 +161,7 @@ impl Email {
                 Ok(_) => {}
                 // One address that the server does not take must not keep the mail from the others.
                 Err(error) if error.status().is_some() => {
-                    tracing::warn!(%address, %error, "the mail server does not take an alert for this address");
+                    tracing::warn!(%address, %error, "SMTP server rejected alert recipient");
                     refused.push(format!("{address} ({error})"));
                     last = Some(error);
                 }
@@ -185,7 +185,7 @@ impl Email {
             // The same at each attempt, so that servers and programs know a repeat.
             .message_id(Some(format!("<{}@{}>", identifier(&rendered.id), self.from.domain())))
             .raw_header(raw("Date", rfc2822::to_string(&rendered.written().to_zoned(jiff::tz::TimeZone::UTC)).ok()?))
-            // Nobody's absence note is to answer it (RFC 3834).
+            // Suppresses automatic replies (RFC 3834).
             .raw_header(raw("Auto-Submitted", "auto-generated".to_owned()));
 
         for address in &self.to {
@@ -229,17 +229,17 @@ impl From<Error> for Failure {
 }
 
 impl Failure {
-    /// Next step after it: the message was not sent.
+    /// Classifies a failure before sending as permanent or retryable.
     fn attempt(self) -> Attempt {
         let (is_lasting, reason) = match self {
-            Self::Smtp(error) => (error.is_permanent() || error.is_client(), format!("was not sent: {error}")),
+            Self::Smtp(error) => (error.is_permanent() || error.is_client(), format!("failed to send: {error}")),
             Self::AllRefused(refused, last) => {
-                (last.is_permanent(), format!("the server takes none of the addresses: {}", refused.join(", ")))
+                (last.is_permanent(), format!("the server rejected all recipients: {}", refused.join(", ")))
             }
             Self::NotEncrypted => {
-                (true, "was not sent: the server offers no encryption, and the password is not told without".to_owned())
+                (true, "failed to send: password authentication requires STARTTLS, which the server lacks".to_owned())
             }
-            Self::Late => (false, "was not sent: the server did not answer in time".to_owned()),
+            Self::Late => (false, "failed to send: the server timed out".to_owned()),
         };
 
         // Nothing was handed over yet, so a second attempt cannot be a repeat.
@@ -255,18 +255,18 @@ impl Failure {
 fn judge(answer: Result<Result<String, Error>, Elapsed>, refused: &[String]) -> Attempt {
     match answer {
         Ok(Ok(words)) if refused.is_empty() => Attempt::Delivered(words),
-        Ok(Ok(words)) => Attempt::Delivered(format!("{words}; but not to {}", refused.join(", "))),
-        Ok(Err(error)) if error.is_permanent() => Attempt::GivenUp(format!("was refused: {error}")),
+        Ok(Ok(words)) => Attempt::Delivered(format!("{words}; rejected recipients: {}", refused.join(", "))),
+        Ok(Err(error)) if error.is_permanent() => Attempt::GivenUp(format!("the server rejected the message: {error}")),
         // After the text was sent only a clear refusal by the server proves that no mail went out.
         Ok(Err(error)) => Attempt::Retry(RetryLater {
             after: None,
             may_have_arrived: !error.is_transient(),
-            reason: format!("was sent and not confirmed: {error}"),
+            reason: format!("sent but not confirmed: {error}"),
         }),
         Err(_) => Attempt::Retry(RetryLater {
             after: None,
             may_have_arrived: true,
-            reason: "was sent, and the server did not answer in time".to_owned(),
+            reason: "sent but not confirmed: the server timed out".to_owned(),
         }),
     }
 }
@@ -275,7 +275,7 @@ fn words(answer: &lettre::transport::smtp::response::Response) -> String {
     format!("{} {}", answer.code(), answer.message().collect::<Vec<_>>().join(" "))
 }
 
-/// A text as what stands left of the `@` of a Message-ID.
+/// Sanitizes a string for the local part of a Message-ID.
 fn identifier(text: &str) -> String {
     let fit = |character: char| if character.is_ascii_alphanumeric() { character } else { '-' };
     text.chars().map(fit).collect()

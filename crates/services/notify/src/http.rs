@@ -1,8 +1,8 @@
-//! One request to a receiver that speaks HTTP, and what its answer means.
+//! Sends one HTTP request to a receiver and classifies the response.
 //!
-//! Certificates are trusted that the operating system trusts, so that an authority of a company's own, installed as on any of its
-//! machines, is trusted here as well. Redirects are not followed: they may lead anywhere, and what is sent holds secrets. Proxies of
-//! the environment are not used, because nobody would see from the configuration where secrets go.
+//! The client uses the system's trust store, so an installed private CA works. It does not follow redirects, because
+//! requests contain secrets. It ignores proxy environment variables, so that the configuration alone determines where
+//! secrets go.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use super::ReceiversError;
 use super::redactor::Redactor;
 use super::rendered::RenderedMessage;
 
-/// For how long a connection may take: names, TCP and TLS.
+/// Connect timeout, including DNS, TCP and TLS.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Most bytes that are read of an answer to a message. All that receivers say is shorter; one that streams for ever must end.
+/// Maximum bytes read from a delivery response. Real responses are shorter, but a stream could be endless.
 const MOST_BODY_BYTES: usize = 64 * 1024;
-/// Most bytes that are read of a list that was asked for: thousands of alerts, each with its texts.
+/// Maximum bytes read from an alert list, enough for thousands of alerts.
 const MOST_LIST_BYTES: usize = 16 * 1024 * 1024;
-/// Most characters of it that are told.
+/// Maximum characters of a response body quoted in a receipt or error.
 const MOST_SAID: usize = 200;
-/// For how long a body is waited for, once there is a status that says what became of the request.
+/// Timeout for reading the body after the status has arrived.
 const BODY: Duration = Duration::from_secs(5);
-/// The longest pause that a receiver can ask for: a message that is older is given up anyway.
+/// Maximum `Retry-After` delay. Older notifications are abandoned anyway.
 const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
 
 /// Makes requests.
@@ -40,11 +40,11 @@ pub(super) struct Http {
     redactor: Arc<Redactor>,
 }
 
-/// An answer, as far as it was read.
+/// A response, possibly truncated.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
-    /// For how long the receiver wants to be left alone.
+    /// The `Retry-After` delay.
     pub(super) retry_after: Option<Duration>,
     /// The beginning of the body.
     pub(super) body: String,
@@ -65,7 +65,7 @@ impl Http {
             .redirect(Policy::none())
             .no_proxy()
             .connect_timeout(CONNECT)
-            // Messages are minutes apart, and a connection of before may be dead without anybody knowing.
+            // Notifications are minutes apart, and an idle connection can break silently.
             .pool_max_idle_per_host(0)
             .user_agent(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
         let client = if url.starts_with("http://") { client.tls_certs_only([]) } else { client };
@@ -76,7 +76,7 @@ impl Http {
     /// Posts JSON.
     ///
     /// # Errors
-    /// Policy where there was no answer.
+    /// Returns the attempt's outcome if no response arrives.
     pub(super) async fn post(
         &self,
         rendered: &RenderedMessage,
@@ -89,10 +89,10 @@ impl Http {
         self.send(rendered, request.body(body), MOST_BODY_BYTES).await
     }
 
-    /// Asks for what is at `url`.
+    /// Sends a GET request.
     ///
     /// # Errors
-    /// Policy where there was no answer.
+    /// Returns the attempt's outcome if no response arrives.
     pub(super) async fn get(&self, rendered: &RenderedMessage, url: reqwest::Url) -> Result<Answer, Attempt> {
         self.send(rendered, self.client.get(url), MOST_LIST_BYTES).await
     }
@@ -110,7 +110,7 @@ impl Http {
             Err(_) => Err(Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: true,
-                reason: "took the request and did not answer in time".to_owned(),
+                reason: "timed out waiting for a response".to_owned(),
             })),
         }
     }
@@ -134,7 +134,7 @@ impl fmt::Debug for Http {
 impl Answer {
     /// Summary of the answer: the status, and the beginning of the body.
     pub(super) fn words(&self) -> String {
-        let answered = format!("answered {}", self.status);
+        let answered = format!("returned {}", self.status);
         match self.said.trim() {
             "" => answered,
             body => format!("{answered}: {body}"),
@@ -147,37 +147,37 @@ impl Answer {
             200..=299 => Attempt::Delivered(self.words()),
             408 | 425 | 429 | 500..=599 => self.later(),
             300..=399 => Attempt::GivenUp(format!(
-                "{}, a redirect, which is not followed: give the URL that it leads to",
+                "{}; redirects are not followed, so configure the target URL",
                 self.words()
             )),
             _ => Attempt::GivenUp(self.words()),
         }
     }
 
-    /// Says that the message may arrive later.
+    /// Returns a retryable outcome.
     pub(super) fn later(&self) -> Attempt {
-        // A gateway says so of what is behind it, and that may have heard.
+        // After a gateway error, the server behind the gateway may have received the request.
         let of_gateway = matches!(self.status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT);
         let may_have_arrived = of_gateway || (self.status.is_success() && !self.is_whole);
         Attempt::Retry(RetryLater { after: self.retry_after, may_have_arrived, reason: self.words() })
     }
 }
 
-/// Next step after a request without an answer.
+/// Classifies a request that got no response.
 fn unanswered(error: reqwest::Error) -> Attempt {
     if error.is_builder() {
-        return Attempt::GivenUp(format!("cannot be asked, its settings make no request: {}", cause(error)));
+        return Attempt::GivenUp(format!("failed to build a request from the receiver's settings: {}", cause(error)));
     }
     let (may_have_arrived, problem) = if error.is_connect() {
         let timed_out = error.is_timeout();
-        (false, if timed_out { "no connection within 5 s" } else { "no connection" })
+        (false, if timed_out { "failed to connect within 5 s" } else { "failed to connect" })
     } else {
-        (true, "took the request and gave no answer")
+        (true, "request sent, but no response received")
     };
     Attempt::Retry(RetryLater { after: None, may_have_arrived, reason: format!("{problem}: {}", cause(error)) })
 }
 
-/// Root cause of an error. The URL is a secret, and some of what is above says it.
+/// Returns the root cause of an error. Outer errors can include the URL, which is a secret.
 fn cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;
@@ -200,7 +200,7 @@ async fn read_body(mut response: Response, deadline: Instant, most_bytes: usize)
     (body, false)
 }
 
-/// For how long a receiver wants to be left alone: seconds, or a time (RFC 9110, 10.2.3). What is neither says nothing.
+/// Parses `Retry-After` as seconds or a date (RFC 9110, 10.2.3). Ignores invalid values.
 pub(super) fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let seconds = match text.parse::<f64>() {
@@ -224,7 +224,7 @@ pub(super) fn below(base: &str, path: &str) -> String {
     format!("{}{path}{query}", base.trim_end_matches('/'))
 }
 
-/// A header of ours with a text that may hold what a header cannot.
+/// Builds a header, or returns `None` if `text` is not a valid header value.
 pub(super) fn header(name: &'static str, text: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((HeaderName::from_static(name), HeaderValue::from_str(text).ok()?))
 }

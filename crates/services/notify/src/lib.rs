@@ -1,16 +1,16 @@
-//! Those who are told of alerts, and of batches that have ended ([`BatchNotifier`]): a channel of Slack, a service of PagerDuty, mail, any HTTP server, an Alertmanager.
+//! Delivers alerts to Slack, PagerDuty, email, webhooks and Alertmanager. [`BatchNotifier`] sends the completion
+//! webhooks of batch jobs.
 //!
 //! ```text
-//! Delivery ─► TemplateContext ─► Templates ─► RenderedMessage ─► Slack | PagerDuty | Email | Webhook | Alertmanager ─► Attempt
-//!                  (templates)                        Http: one request                 Redactor: no secret
+//! Delivery ─► TemplateContext ─► Templates ─► RenderedMessage ─► Receiver ─► Redactor ─► Attempt
 //! ```
 //!
-//! Each makes **one** attempt and says what became of it; when there is another is for the cluster to say, which writes down both.
-//! An attempt ends within 20 seconds, whatever the receiver does, and reads at most 64 KiB of what it says by HTTP (16 MiB of the list of
-//! alerts that an Alertmanager has). Of what a mail server says the time alone is a bound.
+//! Each call makes **one** attempt and returns its outcome. The cluster commits outcomes and schedules retries. An
+//! attempt ends within 20 seconds. It reads at most 64 KiB of an HTTP response, or 16 MiB of Alertmanager's alert list.
+//! SMTP responses are bounded only by time.
 //!
-//! Reasons are for the one who is on call: they name the receiver and the cause. They hold none of the secrets of the configuration,
-//! even if a receiver sends one back, because all that leaves this module goes through `redactor::Redactor`.
+//! Failure reasons name the receiver and the cause. They pass through `redactor::Redactor`, so they contain no
+//! configured secrets, even if a receiver echoes one.
 
 mod alertmanager;
 mod batch_news;
@@ -46,12 +46,12 @@ use self::text::Templates;
 pub use self::text::check_summary;
 use self::webhook::Webhook;
 
-/// Deadline of an attempt: the cluster gives up after a minute one that does not end.
+/// Deadline of an attempt, well below the cluster's own timeout of one minute.
 const ATTEMPT: Duration = Duration::from_secs(20);
-/// Most characters of a reason or a receipt.
+/// Maximum characters in a failure reason or receipt.
 const MOST_WORDS: usize = 400;
 
-/// The receivers that are configured, replaceable as the node runs.
+/// The configured alert receivers, which can be replaced at runtime.
 #[derive(Debug)]
 pub struct Receivers(ArcSwap<Configured>);
 
@@ -59,15 +59,15 @@ pub struct Receivers(ArcSwap<Configured>);
 pub struct Settings<'a> {
     /// Configured receivers.
     pub receivers: &'a settings::Receivers,
-    /// The lines that say what happened, by the names of the rules that have one of their own.
+    /// Custom summary templates, by rule name.
     pub templates: BTreeMap<String, String>,
-    /// A URL where people see more, named in messages; `None` if there is no such place.
+    /// The Tollgate URL that notifications link to, if any.
     pub client_url: Option<String>,
     /// URL of the runbook; `None` if it has none.
     pub runbook_url: Option<String>,
 }
 
-/// A receiver that cannot be made from its configuration.
+/// A failure to initialize a receiver.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("alerts.receivers.{receiver}: {problem}")]
 pub struct ReceiversError {
@@ -84,7 +84,7 @@ struct Configured {
     runbook_url: Option<String>,
 }
 
-/// One of them.
+/// A configured receiver.
 #[derive(Debug)]
 enum Receiver {
     Slack(Slack),
@@ -95,18 +95,18 @@ enum Receiver {
 }
 
 impl Receivers {
-    /// The receivers of a configuration.
+    /// Creates the configured receivers.
     ///
     /// # Errors
-    /// One that cannot be made, such as one with an address that is none.
+    /// Fails if a receiver cannot be initialized, for example because of an invalid address.
     pub fn new(settings: Settings<'_>) -> Result<Self, ReceiversError> {
         Ok(Self(ArcSwap::from_pointee(Configured::new(settings)?)))
     }
 
-    /// Puts the receivers of a new configuration in place of these. Attempts that are under way end by the old one.
+    /// Replaces the receivers. In-flight attempts finish with the old settings.
     ///
     /// # Errors
-    /// As [`Receivers::new`]; then the old ones stay.
+    /// Fails like [`Receivers::new`], and keeps the current receivers.
     pub fn replace(&self, settings: Settings<'_>) -> Result<(), ReceiversError> {
         self.0.store(Arc::new(Configured::new(settings)?));
         Ok(())
@@ -142,7 +142,7 @@ impl Configured {
         let name = delivery.message.receiver.clone();
         let attempt = match self.receivers.get(name.as_str()) {
             Some(receiver) => receiver.deliver(&self.rendered(delivery, now_ms)).await,
-            // Another node may have been configured already, and leads soon.
+            // Retry, because a node that already has this receiver may become the leader.
             None => Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: false,
@@ -170,7 +170,7 @@ impl Configured {
         }
     }
 
-    /// The same with words that are short, printable and without secrets, and that name the receiver.
+    /// Redacts and truncates the outcome's text, and prefixes failures with the receiver's name.
     fn cleaned(&self, name: &str, attempt: Attempt) -> Attempt {
         let clean = |words: &str| self.redactor.clean(words, MOST_WORDS);
         match attempt {

@@ -1,7 +1,7 @@
-//! A service of PagerDuty, by the Events API v2.
+//! Sends alerts to PagerDuty through the Events API v2.
 //!
-//! Events of one `dedup_key` are one incident, so all that is told of an episode has the same, and a message that arrives twice is
-//! told once. What is no incident, such as a test, is triggered with severity `info` and resolved at once.
+//! All notifications of an episode share a `dedup_key`, so they form one incident and duplicates are merged. Tests and
+//! digests are triggered with severity `info` and resolved immediately.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const NAME: &str = "pagerduty";
 /// PagerDuty's limits.
 const MOST_SUMMARY: usize = 1_024;
 const MOST_DEDUP_KEY: usize = 255;
-/// Most characters of what is not the summary.
+/// Maximum characters in the other fields.
 const MOST_FIELD: usize = 255;
 const MOST_DETAILS: usize = 20_000;
 
@@ -41,7 +41,7 @@ impl PagerDuty {
         Ok(Self { settings: settings.clone(), url, http: Http::new(NAME, &settings.url, redactor)? })
     }
 
-    /// Makes one attempt: an event, or two of what is no incident.
+    /// Makes one attempt. A test or digest takes two events: trigger and resolve.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         match &rendered.message.content {
             Content::Alerts(alerts) if alerts.status == Status::Resolved => {
@@ -89,23 +89,23 @@ impl PagerDuty {
     }
 }
 
-/// Outcome of a message that was told, when it was then tried to end its incident.
+/// Returns the outcome of a successful trigger followed by the resolve attempt `ended`.
 fn told(ended: Attempt, receipt: &str) -> Attempt {
     match ended {
         Attempt::Delivered(_) => ended,
         Attempt::Retry(RetryLater { after, reason, .. }) => {
             Attempt::Retry(RetryLater { after, may_have_arrived: true, reason })
         }
-        Attempt::GivenUp(reason) => Attempt::Delivered(format!("{receipt}; but its incident stays open: {reason}")),
+        Attempt::GivenUp(reason) => Attempt::Delivered(format!("{receipt}; failed to resolve the incident: {reason}")),
     }
 }
 
-/// Outcome by PagerDuty's answer: 202 is the only one by which it takes an event.
+/// Classifies a response. Only 202 means that PagerDuty accepted the event.
 fn judge(answer: &Answer) -> Attempt {
     match answer.status {
         StatusCode::ACCEPTED => answer.attempt(),
         status if status.is_success() => {
-            Attempt::GivenUp(format!("{}, where PagerDuty says 202: is this its URL?", answer.words()))
+            Attempt::GivenUp(format!("{}; expected 202, so check the PagerDuty URL", answer.words()))
         }
         _ => answer.attempt(),
     }
@@ -138,7 +138,7 @@ fn payload(rendered: &RenderedMessage) -> Value {
     })
 }
 
-/// By what PagerDuty knows that events are of one incident: of an episode; or of a message, which nothing resolves.
+/// Returns the incident key: one per episode for alerts, and one per notification otherwise.
 fn dedup_key(rendered: &RenderedMessage) -> String {
     let of = match &rendered.message.content {
         Content::Alerts(alerts) => format!("rule/{}/{}", alerts.rule, alerts.episode),

@@ -1,10 +1,10 @@
-//! Templates of others, made fit to be shown.
+//! Sanitizes and truncates untrusted text for display.
 
 /// Mark where something was cut off.
 const CUT: char = '…';
 
-/// The text with a space for whatever is not shown or changes how its neighbours are: control characters, and marks that turn the
-/// direction of writing, by which a text could seem to say something else. Nothing is taken out, so nothing comes together.
+/// Replaces control characters and bidirectional marks, which can disguise text, with spaces. Removing them instead
+/// could join unrelated text.
 pub(super) fn printable(text: &str) -> String {
     text.chars().map(|character| if is_shown(character) { character } else { ' ' }).collect()
 }

@@ -1,4 +1,4 @@
-//! Redaction of secrets in texts that are shown.
+//! Redacts secrets from delivery receipts and errors.
 
 use std::fmt;
 
@@ -14,8 +14,8 @@ use crate::settings::Receivers;
 /// Text in place of a secret.
 const BLANK: &str = "(secret)";
 
-/// Parts of a URL's path and query that are shorter, or a word in lower case such as `alertmanager`, are no secrets; blanked out they
-/// would take words from reasons.
+/// Minimum length of a secret URL component. Redacting shorter ones, or lower-case words such as `alertmanager`, would
+/// remove ordinary words from errors.
 const SHORTEST_PART: usize = 8;
 
 /// Every secret of the receivers, whole and in the parts in which a receiver may echo it.
@@ -38,12 +38,12 @@ impl Redactor {
         ];
         keys.into_iter().flatten().for_each(|key| secrets.add(key.expose()));
 
-        // The longest first, or what is left of it after a shorter one would stay.
+        // Longest first, because redacting a substring would leave the rest of a longer secret visible.
         secrets.0.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         secrets
     }
 
-    /// A text of somebody else, printable, without secrets, and at most `most` characters of it.
+    /// Redacts and sanitizes untrusted text, and truncates it to `most` characters.
     pub(super) fn clean(&self, text: &str, most: usize) -> String {
         // Secrets go before anything is cut, since half of one is not recognised.
         cut(&self.blank(&printable(&self.blank(text))), most)
@@ -94,7 +94,7 @@ impl Redactor {
     }
 }
 
-/// True if a part of a URL can be what nobody is to see.
+/// True if a URL component may be a secret.
 fn is_secret(part: &str) -> bool {
     part.len() >= SHORTEST_PART && !part.bytes().all(|byte| byte.is_ascii_lowercase())
 }

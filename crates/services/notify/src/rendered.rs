@@ -1,4 +1,4 @@
-//! A message on its way, with its texts.
+//! A rendered notification, ready for delivery.
 
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -7,11 +7,11 @@ use tollgate_alerts::{Content, Message};
 /// A message to deliver, with its texts.
 #[derive(Clone, Debug)]
 pub(super) struct RenderedMessage {
-    /// Tells the message from all others of the cluster.
+    /// The notification ID, unique in the cluster.
     pub(super) id: String,
     /// The message.
     pub(super) message: Message,
-    /// An attempt was made of which nobody knows what became.
+    /// True if an earlier attempt may have arrived.
     pub(super) may_be_repeat: bool,
     /// Summary, on one line that is never empty.
     pub(super) summary: String,
@@ -23,7 +23,7 @@ pub(super) struct RenderedMessage {
     pub(super) now: Timestamp,
     /// When the attempt must have ended.
     pub(super) deadline: Instant,
-    /// Where people see more; `None` if there is no such place.
+    /// The Tollgate URL to link to, if any.
     pub(super) client_url: Option<String>,
     /// Section of the runbook, as a URL or a path; `None` for a message that is no alert.
     pub(super) runbook: Option<String>,
@@ -61,7 +61,7 @@ pub(super) fn kind(content: &Content) -> &'static str {
     }
 }
 
-/// A time in Unix milliseconds; of one that no calendar has, the first or last that it has.
+/// Converts Unix milliseconds to a timestamp, clamped to the supported range.
 pub(super) fn timestamp(unix_ms: i64) -> Timestamp {
     let limit = if unix_ms < 0 { Timestamp::MIN } else { Timestamp::MAX };
     Timestamp::from_millisecond(unix_ms).unwrap_or(limit)

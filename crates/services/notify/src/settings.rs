@@ -1,4 +1,4 @@
-//! Settings of the receivers of alerts.
+//! The `alerts.receivers` configuration section and its validation.
 
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
@@ -15,79 +15,81 @@ const TIME_OF_DAY: &str = "%H:%M";
 /// Longest name of a time zone; the longest that exists has 32 letters.
 const MAX_TIME_ZONE_BYTES: usize = 64;
 
-/// `alerts.receivers`: who can be told. Whatever lets its holder send in our name is a secret.
+/// Destinations for alert notifications. Any value that authorizes sending is treated as a secret.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, default, expecting = "a map of receivers")]
 pub struct Receivers {
-    /// A channel of Slack.
+    /// Posts alerts to a Slack channel. Disabled if omitted.
     pub slack: Option<Slack>,
-    /// A service of PagerDuty.
+    /// Creates and resolves PagerDuty incidents. Disabled if omitted.
     pub pagerduty: Option<PagerDuty>,
-    /// Mail.
+    /// Sends alerts and an optional daily digest by email. Disabled if omitted.
     pub email: Option<Email>,
-    /// Any HTTP server.
+    /// Posts alerts as JSON to an HTTP endpoint. Disabled if omitted.
     pub webhook: Option<Webhook>,
-    /// An Alertmanager of Prometheus.
+    /// Forwards alerts to Prometheus Alertmanager. Disabled if omitted.
     pub alertmanager: Option<Alertmanager>,
 }
 
-/// An incoming webhook of Slack.
+/// A Slack incoming webhook.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `url`")]
 pub struct Slack {
-    /// The webhook's URL, which is all that it takes to post.
+    /// URL of the Slack incoming webhook. Required, unless `url_file` names a file that contains it.
     pub url: Secret,
 }
 
-/// An integration of PagerDuty's Events API v2.
+/// A PagerDuty Events API v2 integration.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `routing_key`")]
 pub struct PagerDuty {
-    /// The integration's key.
+    /// Integration key for the Events API v2. Required, unless `routing_key_file` names a file that contains it.
     pub routing_key: Secret,
-    /// Where events are posted, without `/v2/enqueue`.
+    /// Base URL of the Events API, without credentials or `/v2/enqueue`. Default: `https://events.pagerduty.com`.
     #[serde(default = "pagerduty_events")]
     pub url: String,
 }
 
-/// Mail through a server.
+/// Email delivery through an SMTP server.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `smtp`, `from` and `to`")]
 pub struct Email {
-    /// The server with the account on it: `smtps://user:password@host`.
+    /// URL of the SMTP server, such as `smtps://user:password@host`. `smtps://` uses implicit TLS, and `smtp://` uses
+    /// STARTTLS if offered. Required, unless `smtp_file` names a file that contains it.
     pub smtp: Secret,
-    /// The sender's address.
+    /// Email address of the sender. Required.
     pub from: String,
-    /// The receivers' addresses; at least one.
+    /// Email addresses of the recipients, at least one. Required.
     pub to: Vec<String>,
-    /// When the digest of the day is sent, `08:00`; `None` for no digest.
+    /// Time of day to send the daily digest, such as `"08:00"`. If omitted, no digest is sent.
     #[serde(default, deserialize_with = "time_of_day")]
     pub digest_at: Option<Time>,
-    /// Time zone of `digest_at`, by its name in the IANA time zone database.
+    /// IANA time zone of `digest_at`, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default = "universal_time")]
     pub time_zone: String,
 }
 
-/// Any HTTP server.
+/// An HTTP endpoint that receives alerts as JSON.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `url`")]
 pub struct Webhook {
-    /// Where alerts are posted.
+    /// HTTP or HTTPS URL to post alerts to. Required, unless `url_file` names a file that contains it.
     pub url: Secret,
-    /// The key with which they are signed; `None` for no signature.
+    /// Key for the HMAC-SHA256 signature in the `Tollgate-Signature` header. Alternatively, `secret_file` names a file
+    /// that contains it. If both are omitted, requests are not signed.
     pub secret: Option<Secret>,
 }
 
-/// An Alertmanager of Prometheus.
+/// A Prometheus Alertmanager.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a map with `url`")]
 pub struct Alertmanager {
-    /// Where it is, without `/api/v2/alerts`.
+    /// Base URL of Alertmanager, without `/api/v2/alerts`. Required, unless `url_file` names a file that contains it.
     pub url: Secret,
 }
 
 impl Receivers {
-    /// The names of those that are configured, as rules and routes name them.
+    /// Returns the names of the configured receivers, as used in rules and routes.
     pub fn names(&self) -> Vec<&'static str> {
         let configured = [
             ("slack", self.slack.is_some()),
@@ -99,10 +101,10 @@ impl Receivers {
         configured.into_iter().filter(|(_, is_configured)| *is_configured).map(|(name, _)| name).collect()
     }
 
-    /// Checks what the types leave open.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The path of the first value that cannot be.
+    /// Reports the first invalid value.
     pub fn check(&self) -> Result<(), FieldError> {
         if let Some(slack) = &self.slack {
             receiver_url("slack.url", slack.url.expose(), &HTTP)?;
@@ -114,7 +116,7 @@ impl Receivers {
 
             // This URL appears in logs and errors as it is; the secret is the routing key.
             if pagerduty.url.contains('@') {
-                return Err(FieldError::new("pagerduty.url", "must hold no account: what is in it is no secret here"));
+                return Err(FieldError::new("pagerduty.url", "must not contain credentials, because this URL is not redacted"));
             }
         }
 
@@ -137,7 +139,7 @@ impl Email {
         receiver_url("smtp", self.smtp.expose(), &SMTP)?;
         check_mailbox("from", &self.from)?;
         if self.to.is_empty() {
-            return Err(FieldError::new("to", "must hold at least one address"));
+            return Err(FieldError::new("to", "must contain at least one address"));
         }
         let mut addresses = self.to.iter().enumerate();
         addresses.try_for_each(|(index, address)| check_mailbox(&format!("to[{index}]"), address))?;
@@ -145,26 +147,26 @@ impl Email {
     }
 }
 
-/// Expects a URL with one of `schemes` that can be asked: what cannot is to be found here, where the file and the line are known.
+/// Validates a URL while loading the configuration, so that an error can name the file and line.
 fn receiver_url(field: &str, text: &str, schemes: &[&str]) -> Result<(), FieldError> {
     validate_url(field, text, schemes)?;
     if Url::parse(text).is_ok_and(|url| url.has_host()) {
         Ok(())
     } else {
-        Err(FieldError::new(field, "must be a URL with a host, and a port that is a number if it has one"))
+        Err(FieldError::new(field, "must be a URL with a host and an optional numeric port"))
     }
 }
 
-/// Expects the shape of an address; whether mail arrives there only sending can tell.
+/// Checks the syntax of an email address.
 fn check_mailbox(field: &str, address: &str) -> Result<(), FieldError> {
     if address.parse::<Address>().is_ok() {
         Ok(())
     } else {
-        Err(FieldError::new(field, "must be a mail address such as `ops@example.org`"))
+        Err(FieldError::new(field, "must be an email address such as `ops@example.org`"))
     }
 }
 
-/// Expects a name of the time zone database: that of the machine, or the one that this program brings along.
+/// Checks that the name is in the system's or the bundled time zone database.
 fn check_time_zone(name: &str) -> Result<(), FieldError> {
     let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'+' | b'-' | b'/');
     let is_name = (1..=MAX_TIME_ZONE_BYTES).contains(&name.len()) && name.bytes().all(is_name_byte);
@@ -180,7 +182,7 @@ fn time_of_day<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Time
     Time::strptime(TIME_OF_DAY, text).map(Some).map_err(|_| de::Error::custom("must be a time of day such as `08:00`"))
 }
 
-/// Expects `secret` to say something.
+/// Checks that `secret` is not empty.
 fn not_empty(field: &str, secret: &Secret) -> Result<(), FieldError> {
     if secret.expose().is_empty() { Err(FieldError::new(field, "must not be empty")) } else { Ok(()) }
 }

@@ -1,8 +1,8 @@
-//! A channel of Slack, by an incoming webhook.
+//! Sends alerts to a Slack channel through an incoming webhook.
 //!
-//! A webhook knows no idempotency, so what may be a repeat says so. Slack answers `ok` with status 200 and nothing else: another answer
-//! with status 200 comes from something on the way, such as a proxy that wants a password, and is asked again later, unless it is one
-//! of the words by which Slack says that the webhook is of no use any more.
+//! Incoming webhooks are not idempotent, so possible duplicates are marked. Slack confirms delivery with status 200 and
+//! the body `ok`. Any other 200 response is attributed to a proxy and retried, unless it is one of Slack's permanent
+//! error codes.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ const MOST_HEADER: usize = 150;
 const MOST_SECTION: usize = 3_000;
 /// With the header and `text` beside them, sections of this number stay below 12,000 characters.
 const MOST_SECTIONS: usize = 3;
-/// The most of one line, so that one that is too long leaves room for others.
+/// Maximum length of a line, so that one long line cannot displace the others.
 const MOST_LINE: usize = 1_000;
 const MOST_TEXT: usize = 1_500;
 
-/// Answers of Slack to a webhook that will never work again.
+/// Slack's error codes for a permanently broken webhook.
 const BROKEN: [&str; 9] = [
     "action_prohibited",
     "channel_is_archived",
@@ -54,7 +54,7 @@ impl Slack {
         Ok(Self { settings: settings.clone(), http: Http::new(NAME, settings.url.expose(), redactor)? })
     }
 
-    /// Makes one attempt; if Slack does not take the form of the message, it includes another as plain text.
+    /// Makes one attempt. Falls back to plain text if Slack rejects the blocks.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         let answer = match self.post(rendered, &with_blocks(rendered)).await {
             Ok(answer) if answer.status == StatusCode::BAD_REQUEST => self.post(rendered, &plain(rendered)).await,
@@ -68,7 +68,7 @@ impl Slack {
     }
 }
 
-/// Outcome by Slack's answer.
+/// Classifies Slack's response.
 fn judge(answer: &Answer) -> Attempt {
     let said = answer.body.trim();
     match answer.status.as_u16() {
@@ -77,13 +77,13 @@ fn judge(answer: &Answer) -> Attempt {
         200 if !BROKEN.contains(&said) => Attempt::Retry(RetryLater {
             after: answer.retry_after,
             may_have_arrived: true,
-            reason: format!("{}, where Slack says `ok`: is something between here and Slack?", answer.words()),
+            reason: format!("{}; expected `ok`, so a proxy may have intercepted the request", answer.words()),
         }),
         200 | 403 | 404 | 410 => {
-            Attempt::GivenUp(format!("{}: the webhook is broken, make a new one in Slack", answer.words()))
+            Attempt::GivenUp(format!("{}; the webhook is invalid, so create a new one in Slack", answer.words()))
         }
-        201..=299 => Attempt::GivenUp(format!("{}, where Slack says `ok`: is this its URL?", answer.words())),
-        400 => Attempt::GivenUp(format!("{}, to plain text as well", answer.words())),
+        201..=299 => Attempt::GivenUp(format!("{}; expected `ok`, so check the Slack webhook URL", answer.words())),
+        400 => Attempt::GivenUp(format!("{}; the plain text fallback was also rejected", answer.words())),
         _ => answer.attempt(),
     }
 }
@@ -117,11 +117,11 @@ fn plain(rendered: &RenderedMessage) -> Value {
 
 /// Text of notifications.
 fn text(rendered: &RenderedMessage) -> String {
-    let repeat = if rendered.may_be_repeat { " (may be a repeat)" } else { "" };
+    let repeat = if rendered.may_be_repeat { " (possible duplicate)" } else { "" };
     format!("{}{repeat}", escaped(&rendered.summary, MOST_TEXT))
 }
 
-/// The lines, escaped, in as few sections as they fit in; what does not fit is cut off, and says so.
+/// Escapes the lines and packs them into sections. Truncates any overflow with an ellipsis.
 fn sections(text: &str) -> Vec<String> {
     let mut sections: Vec<String> = Vec::new();
     for line in text.lines().map(|line| escaped(line, MOST_LINE)) {
@@ -144,7 +144,7 @@ fn sections(text: &str) -> Vec<String> {
     sections
 }
 
-/// The text with what Slack would read as mentions and links escaped, at most `most` bytes long and cut between characters.
+/// Escapes Slack mentions and links, and truncates to `most` bytes at a character boundary.
 fn escaped(text: &str, most: usize) -> String {
     let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let whole = escape(text);

@@ -1,7 +1,6 @@
-//! Texts of messages: built-in templates, and lines that the configuration has for rules of its choice.
+//! Renders notifications from the built-in templates and custom summary templates.
 //!
-//! A template gets texts of others, such as labels, as values. Values are never read as templates, so what is in them is shown and not
-//! evaluated.
+//! Untrusted text, such as labels, is passed as values and never evaluated as a template.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,11 +12,11 @@ use tollgate_alerts::Delivery;
 use super::context::{TemplateContext, sample};
 use super::printable::one_line;
 
-/// Most characters of a summary: PagerDuty takes no more.
+/// Maximum characters in a summary, which is PagerDuty's limit.
 const MOST_SUMMARY: usize = 1_024;
-/// Most bytes of a template: it makes one line.
+/// Maximum size of a summary template.
 const MOST_TEMPLATE_BYTES: usize = 4_096;
-/// Most steps that a template may take: enough for loops over all alerts of a message, and done in milliseconds.
+/// Maximum evaluation steps: enough to loop over a notification's alerts, and finished within milliseconds.
 const FUEL: u64 = 50_000;
 
 const SUMMARY: &str = "summary.txt";
@@ -67,7 +66,7 @@ impl Templates {
         Rendered { summary: context.summary, details: context.details, page }
     }
 
-    /// The line of the message's rule; the built-in one if it has none, or its own fails or says nothing.
+    /// Renders the rule's custom summary. Falls back to the built-in one if it is missing, fails or is empty.
     fn summary(&self, delivery: &Delivery, context: &TemplateContext) -> String {
         let own = context.alerts.is_some().then(|| delivery.message.content.rule()).flatten();
         let names = own.map(|rule| format!("{OF_RULE}{rule}")).into_iter().chain([SUMMARY.to_owned()]);
@@ -95,10 +94,10 @@ fn environment(undefined: UndefinedBehavior) -> Environment<'static> {
     environment
 }
 
-/// Expects a template for a rule's line to render, whatever the message of that rule may be.
+/// Checks that a summary template renders for every alert status.
 ///
 /// # Errors
-/// The mistake, with the line if the template has several.
+/// Returns a description of the problem, with its line number if known.
 pub fn check_summary(source: &str) -> Result<(), String> {
     if source.len() > MOST_TEMPLATE_BYTES {
         return Err(format!("must be at most {MOST_TEMPLATE_BYTES} bytes long"));
@@ -108,19 +107,19 @@ pub fn check_summary(source: &str) -> Result<(), String> {
     let template = environment.template_from_str(source).map_err(|error| problem(&error))?;
     let samples = sample().map(|delivery| Value::from(Serde(TemplateContext::new(&delivery, None))));
 
-    // Those in branches that a sample does not take, too.
+    // Also check variables in branches that the samples do not reach.
     let mut unknown: Vec<_> = template.undeclared_variables(true).into_iter().collect();
     unknown.retain(|path| !samples.iter().any(|sample| is_there(sample, path)));
     unknown.retain(|path| !environment.globals().any(|(function, _)| function == path));
     unknown.sort();
     if let Some(path) = unknown.first() {
-        return Err(format!("uses `{}`, which no message has", one_line(path, 64)));
+        return Err(format!("uses `{}`, which is undefined", one_line(path, 64)));
     }
 
     samples.into_iter().try_for_each(|sample| template.render(sample).map(drop)).map_err(|error| problem(&error))
 }
 
-/// True if a message has what `path` (`labels.limit`) leads to.
+/// True if the variable at `path`, such as `labels.limit`, is defined.
 fn is_there(message: &Value, path: &str) -> bool {
     let found = path
         .split('.')
@@ -128,19 +127,19 @@ fn is_there(message: &Value, path: &str) -> bool {
     found.is_some()
 }
 
-/// Fault of a template, in a line that says nothing of what is in it.
+/// Describes a template error without quoting the template.
 fn problem(error: &Error) -> String {
     use minijinja::ErrorKind;
     let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
     let problem = match error.kind() {
         ErrorKind::SyntaxError => {
-            "is not a template of Jinja: an expression or a tag is not complete or not known".to_owned()
+            "invalid Jinja syntax: incomplete or unknown expression or tag".to_owned()
         }
-        ErrorKind::UndefinedError => "uses something that no message has".to_owned(),
+        ErrorKind::UndefinedError => "uses an undefined value".to_owned(),
         ErrorKind::UnknownFilter => "uses a filter that does not exist".to_owned(),
         ErrorKind::UnknownTest => "uses a test that does not exist".to_owned(),
         ErrorKind::UnknownFunction => "calls a function that does not exist".to_owned(),
-        ErrorKind::OutOfFuel => "takes too many steps".to_owned(),
+        ErrorKind::OutOfFuel => "exceeds the evaluation step limit".to_owned(),
         kind => format!("cannot be rendered: {kind}"),
     };
 

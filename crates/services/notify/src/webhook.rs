@@ -1,29 +1,29 @@
-//! Any HTTP server.
+//! Posts alerts as JSON to an HTTP endpoint.
 //!
-//! Gets a POST of JSON. These names stay as they are; others may come beside them:
+//! These fields are stable, and more may be added:
 //!
-//! | name | what it is |
+//! | Field | Meaning |
 //! | --- | --- |
 //! | `version` | 1 |
-//! | `id` | tells the message from all others of the cluster; the same at each attempt, as the header `Idempotency-Key` |
+//! | `id` | Unique in the cluster, and the same on every attempt. Also sent as `Idempotency-Key` |
 //! | `receiver` | `webhook` |
 //! | `kind` | `alerts`, `undelivered`, `digest` or `test` |
-//! | `at_ms` | when the message was written, in Unix milliseconds |
-//! | `may_be_repeat` | whether an earlier attempt may have arrived |
+//! | `at_ms` | Creation time, in Unix milliseconds |
+//! | `may_be_repeat` | Whether an earlier attempt may have arrived |
 //! | `severity` | `info`, `warning`, `error` or `critical` |
-//! | `summary` | what happened, on one line for people |
-//! | `rule`, `status`, `episode`, `since_ms`, `alerts`, `more` | of `alerts`: as in the list below |
-//! | `runbook` | of `alerts`: the section of the runbook that says what to do |
-//! | `undelivered` | of `undelivered`: `receiver`, `rule` (null if it was a digest), `reason` |
-//! | `digest` | of `digest`: `day`, `rules` with `rule`, `fired` and `firing` each, `undelivered` |
+//! | `summary` | One human-readable line |
+//! | `rule`, `status`, `episode`, `since_ms`, `alerts`, `more` | For kind `alerts`: see below |
+//! | `runbook` | For kind `alerts`: the runbook section to follow |
+//! | `undelivered` | For kind `undelivered`: `receiver`, `rule` (null for a digest), `reason` |
+//! | `digest` | For kind `digest`: `day`, `rules` (each with `rule`, `fired` and `firing`), `undelivered` |
 //!
-//! `status` is `firing`, `resolved` or `flapping`; `episode` is the same in all that is told from the first alert until all are over;
-//! `since_ms` is when the first fired. Each of `alerts` has `labels`, `signal`, `value` (null if it is no number), `unit`, `since_ms`
-//! and `flaps`; `more` says how many more there are. Labels are whole, as they came from outside.
+//! `status` is `firing`, `resolved` or `flapping`. `episode` stays the same from the first alert, which fired at
+//! `since_ms`, until all are resolved. Each entry of `alerts` has `labels`, `signal`, `value` (null if not finite),
+//! `unit`, `since_ms` and `flaps`. `more` counts the unlisted alerts. Labels are neither truncated nor sanitized.
 //!
-//! With a secret, each request has the headers `Tollgate-Timestamp`, the Unix time in seconds when it was sent, and
-//! `Tollgate-Signature: v1=` with the HMAC-SHA256 of `<timestamp>.<body>` under the secret, in hexadecimal digits. A receiver computes
-//! the same, compares in constant time, and refuses what is older than some minutes.
+//! With a secret, each request has two more headers. `Tollgate-Timestamp` is the send time in Unix seconds.
+//! `Tollgate-Signature` is `v1=` and the hexadecimal HMAC-SHA256 of `<timestamp>.<body>`. A receiver should compare
+//! signatures in constant time, and reject requests older than a few minutes.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ use crate::settings;
 const NAME: &str = "webhook";
 const VERSION: u64 = 1;
 
-/// Any HTTP server.
+/// A generic webhook receiver.
 #[derive(Debug)]
 pub(super) struct Webhook {
     settings: settings::Webhook,
@@ -75,7 +75,7 @@ impl Webhook {
 }
 
 fn signature(secret: &str, timestamp: &str, body: &[u8]) -> String {
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("a key of HMAC can be of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("HMAC accepts keys of any length");
     mac.update(timestamp.as_bytes());
     mac.update(b".");
     mac.update(body);

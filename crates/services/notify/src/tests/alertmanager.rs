@@ -1,4 +1,4 @@
-//! A real Alertmanager.
+//! Tests delivery to a real Alertmanager.
 
 use std::fs;
 use std::process::{Child, Stdio};

@@ -1,4 +1,4 @@
-//! Secrets are nowhere in what is said, however a receiver fails, and even if it says them itself.
+//! Tests that errors and logs contain no secrets, even if a receiver echoes them.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Mail, taken by a real mail server.
+//! Tests delivery to a real SMTP server.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -118,20 +118,20 @@ async fn what_the_server_says_decides_whether_there_is_another_attempt() {
     let hangs_up = acting(Act::HangUp).await.replace("http", "smtp");
     let says_nothing = acting(Act::SayNothing).await.replace("http", "smtp");
     let cases = [
-        (server.email(&["refused@a"]), "never", "email: the server takes none of the addresses: refused@a"),
+        (server.email(&["refused@a"]), "never", "email: the server rejected all recipients: refused@a"),
         (server.email(&["greylisted@a"]), "later", "451"),
-        (server.email(&["refused@a", "ops@a"]), "delivered", "but not to refused@a"),
+        (server.email(&["refused@a", "ops@a"]), "delivered", "rejected recipients: refused@a"),
         (email(&right, &["spam@a"]), "never", "looks like spam to (secret)"),
         (server.email(&["full@a"]), "later", "mailbox full"),
-        (server.email(&["gone@a"]), MAYBE, "was sent and not confirmed"),
-        (server.email(&["silent@a"]), MAYBE, "was sent, and the server did not answer in time"),
+        (server.email(&["gone@a"]), MAYBE, "sent but not confirmed"),
+        (server.email(&["silent@a"]), MAYBE, "sent but not confirmed: the server timed out"),
         (email(&account, &["ops@a"]), "never", "535"),
         (email(&right, &["ops@a"]), "delivered", "queued"),
-        (email("smtp://127.0.0.1:1", &["ops@a"]), "later", "was not sent"),
-        (email("smtp://no-such-host.invalid", &["ops@a"]), "later", "was not sent"),
-        (email("smtps://127.0.0.1:1", &["ops@a"]), "later", "was not sent"),
-        (email(&hangs_up, &["ops@a"]), "later", "was not sent"),
-        (email(&says_nothing, &["ops@a"]), "later", "was not sent: the server did not answer in time"),
+        (email("smtp://127.0.0.1:1", &["ops@a"]), "later", "failed to send"),
+        (email("smtp://no-such-host.invalid", &["ops@a"]), "later", "failed to send"),
+        (email("smtps://127.0.0.1:1", &["ops@a"]), "later", "failed to send"),
+        (email(&hangs_up, &["ops@a"]), "later", "failed to send"),
+        (email(&says_nothing, &["ops@a"]), "later", "failed to send: the server timed out"),
     ];
     let attempts = cases.map(|(settings, ends, says)| async move {
         let attempt = deliver(&settings, firing("email", &[])).await;

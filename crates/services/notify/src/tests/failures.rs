@@ -1,4 +1,4 @@
-//! Outcome of a message when the receiver fails in one way or another: the same of all that speak HTTP.
+//! Tests the failure handling that all HTTP receivers share.
 
 use std::time::Duration;
 
@@ -36,20 +36,20 @@ async fn check_all(claim: &str, url: &str, ends: &str, says: &str) {
 #[tokio::test]
 async fn a_status_says_whether_it_is_worth_another_attempt() {
     for (status, ends, says) in [
-        (301, "never", "a redirect, which is not followed"),
-        (302, "never", "a redirect, which is not followed"),
-        (401, "never", "answered 401 Unauthorized"),
-        (403, "never", "answered 403 Forbidden"),
-        (404, "never", "answered 404 Not Found"),
-        (408, "later", "answered 408"),
-        (410, "never", "answered 410 Gone"),
-        (413, "never", "answered 413"),
-        (425, "later", "answered 425"),
-        (429, "later", "answered 429 Too Many Requests"),
-        (500, "later", "answered 500"),
-        (502, MAYBE, "answered 502"),
-        (503, "later", "answered 503"),
-        (504, MAYBE, "answered 504"),
+        (301, "never", "redirects are not followed"),
+        (302, "never", "redirects are not followed"),
+        (401, "never", "returned 401 Unauthorized"),
+        (403, "never", "returned 403 Forbidden"),
+        (404, "never", "returned 404 Not Found"),
+        (408, "later", "returned 408"),
+        (410, "never", "returned 410 Gone"),
+        (413, "never", "returned 413"),
+        (425, "later", "returned 425"),
+        (429, "later", "returned 429 Too Many Requests"),
+        (500, "later", "returned 500"),
+        (502, MAYBE, "returned 502"),
+        (503, "later", "returned 503"),
+        (504, MAYBE, "returned 504"),
     ] {
         let server = answering(&[(status, "why")]).await;
         check_all(&status.to_string(), &server.url, ends, says).await;
@@ -89,14 +89,14 @@ async fn a_receiver_that_asks_to_be_left_alone_is() {
 async fn whether_it_may_have_arrived_is_told_by_how_far_it_came() {
     let nobody = TcpListener::bind("127.0.0.1:0").await.expect("a free port").local_addr().expect("it is bound");
     let cases = [
-        ("nobody listens", format!("http://{nobody}"), "later", "no connection: Connection refused"),
-        ("no such host", "http://no-such-host.invalid".to_owned(), "later", "no connection"),
-        ("no URL", "http://[".to_owned(), "never", "its settings make no request"),
-        ("no answer", acting(Act::ReadAndHangUp).await, MAYBE, "took the request and gave no answer"),
-        ("hangs up", acting(Act::HangUp).await, MAYBE, "took the request and gave no answer"),
-        ("garbage", acting(Act::Say("\u{1}\u{2}garbage\r\n\r\n")).await, MAYBE, "took the request and gave no answer"),
-        ("silence", acting(Act::SayNothing).await, MAYBE, "took the request and did not answer in time"),
-        ("endless error", acting(Act::Stream("500 E")).await, "later", "answered 500 Internal Server Error: zzz"),
+        ("nobody listens", format!("http://{nobody}"), "later", "failed to connect: Connection refused"),
+        ("no such host", "http://no-such-host.invalid".to_owned(), "later", "failed to connect"),
+        ("no URL", "http://[".to_owned(), "never", "failed to build a request"),
+        ("no answer", acting(Act::ReadAndHangUp).await, MAYBE, "request sent, but no response received"),
+        ("hangs up", acting(Act::HangUp).await, MAYBE, "request sent, but no response received"),
+        ("garbage", acting(Act::Say("\u{1}\u{2}garbage\r\n\r\n")).await, MAYBE, "request sent, but no response received"),
+        ("silence", acting(Act::SayNothing).await, MAYBE, "timed out waiting for a response"),
+        ("endless error", acting(Act::Stream("500 E")).await, "later", "returned 500 Internal Server Error: zzz"),
     ];
     let checks = cases.iter().filter(|(claim, ..)| *claim != "no URL");
     join_all(checks.map(|(claim, url, ends, says)| check_all(claim, url, ends, says))).await;
@@ -110,7 +110,7 @@ async fn a_body_that_does_not_end_is_read_no_further_than_it_matters() {
     for act in [Act::Stream("200 OK"), Act::Stall("200 OK")] {
         let url = acting(act).await;
         let slack = deliver(&super::slack(&url), firing("slack", &[])).await;
-        check(&format!("{act:?}"), &slack, MAYBE, "where Slack says `ok`");
+        check(&format!("{act:?}"), &slack, MAYBE, "expected `ok`");
         let webhook = deliver(&super::webhook(&url, None), firing("webhook", &[])).await;
         check(&format!("{act:?}"), &webhook, "delivered", "200 OK");
     }

@@ -1,4 +1,4 @@
-//! The receivers against real servers on this machine.
+//! Tests the receivers against local servers.
 #![expect(clippy::disallowed_types, reason = "the servers of these tests need sockets")]
 
 mod alertmanager;
@@ -70,7 +70,7 @@ fn firing(receiver: &str, labels: &[(&str, &str)]) -> Delivery {
 
 /// A message of each kind and status.
 fn every_kind(receiver: &str) -> Vec<Delivery> {
-    let (rule, reason) = (Some("error_rate".to_owned()), "answered 404".to_owned());
+    let (rule, reason) = (Some("error_rate".to_owned()), "returned 404".to_owned());
     let rules = vec![DigestedRule { rule: "error_rate".to_owned(), fired: 3, firing: 1 }];
     let contents = [
         Content::Alerts(alerts(Status::Firing, &[("limit", "search")])),

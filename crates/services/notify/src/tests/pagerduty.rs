@@ -1,4 +1,4 @@
-//! PagerDuty.
+//! Tests PagerDuty payloads, deduplication and response handling.
 
 use serde_json::Value;
 use tollgate_alerts::{Alerts, Content, Status};
@@ -81,8 +81,8 @@ async fn what_is_told_of_an_episode_is_one_incident_and_of_others_is_another() {
 async fn only_202_is_taken() {
     for (status, body, ends, says) in [
         (202, "", "delivered", "202 Accepted"),
-        (200, "", "never", "where PagerDuty says 202"),
-        (400, r#"{"errors":["invalid routing key"]}"#, "never", "pagerduty: answered 400 Bad Request: {\"errors\""),
+        (200, "", "never", "expected 202"),
+        (400, r#"{"errors":["invalid routing key"]}"#, "never", "pagerduty: returned 400 Bad Request: {\"errors\""),
         (403, "", "never", "403"),
         (429, "retry-after: 3", "later", "429"),
         (500, "", "later", "500"),

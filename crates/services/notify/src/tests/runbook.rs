@@ -1,4 +1,4 @@
-//! Links to the runbook.
+//! Tests the runbook links in notifications.
 
 use tollgate_alerts::{Content, Signal, Status};
 use tollgate_api::Secret;

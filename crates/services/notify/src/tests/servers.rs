@@ -1,4 +1,4 @@
-//! Servers that answer as a test says.
+//! Mock HTTP servers with scripted responses.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! Slack.
+//! Tests Slack payloads, escaping and response handling.
 
 use serde_json::Value;
 
@@ -68,7 +68,7 @@ async fn what_may_be_a_repeat_says_so() {
     for may_be_repeat in [false, true] {
         deliver(&slack(&server.url), tollgate_alerts::Delivery { may_be_repeat, ..firing("slack", &[]) }).await;
         let said = texts(server.bodies().last().expect("a request")).join("\n");
-        assert_eq!(said.contains("may be a repeat"), may_be_repeat, "{said}");
+        assert_eq!(said.contains("possible duplicate"), may_be_repeat, "{said}");
     }
 }
 
@@ -79,7 +79,7 @@ async fn what_slack_does_not_take_in_blocks_it_gets_as_plain_text() {
         (
             &[(400, "invalid_blocks"), (400, "no_text")],
             "never",
-            "answered 400 Bad Request: no_text, to plain text as well",
+            "returned 400 Bad Request: no_text; the plain text fallback was also rejected",
         ),
         (&[(400, "invalid_blocks"), (429, "retry-after: 3")], "later", "429"),
         (&[(403, "action_prohibited"), (200, "ok")], "never", "403"),
@@ -99,13 +99,13 @@ async fn only_ok_is_delivered() {
     for (status, body, ends, says) in [
         (200, "ok", "delivered", "ok"),
         (200, "ok\n", "delivered", "ok"),
-        (200, "<html>Please log in</html>", "later, may have arrived", "is something between here and Slack?"),
-        (200, "", "later, may have arrived", "where Slack says `ok`"),
-        (200, "no_service", "never", "the webhook is broken"),
-        (201, "ok", "never", "is this its URL?"),
-        (403, "action_prohibited", "never", "slack: answered 403 Forbidden: action_prohibited: the webhook is broken"),
-        (404, "no_service", "never", "the webhook is broken"),
-        (410, "channel_is_archived", "never", "the webhook is broken"),
+        (200, "<html>Please log in</html>", "later, may have arrived", "a proxy may have intercepted the request"),
+        (200, "", "later, may have arrived", "expected `ok`"),
+        (200, "no_service", "never", "the webhook is invalid"),
+        (201, "ok", "never", "check the Slack webhook URL"),
+        (403, "action_prohibited", "never", "slack: returned 403 Forbidden: action_prohibited; the webhook is invalid"),
+        (404, "no_service", "never", "the webhook is invalid"),
+        (410, "channel_is_archived", "never", "the webhook is invalid"),
     ] {
         let server = answering(&[(status, body)]).await;
         check(body, &deliver(&slack(&server.url), firing("slack", &[])).await, ends, says);

@@ -1,4 +1,4 @@
-"""A mail server (aiosmtpd) that does with a message what the address says, and prints what it took as a line of JSON."""
+"""Test SMTP server (aiosmtpd). The address selects its behavior. Prints each accepted message as a JSON line."""
 
 import asyncio
 import json

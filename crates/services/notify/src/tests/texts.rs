@@ -1,4 +1,4 @@
-//! Texts of messages.
+//! Tests the rendering of notification templates.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ fn a_summary_says_in_a_line_what_happened() {
         "[FLAPPING] error_rate: 7.2 % (limit=search)",
         "[RESOLVED] error_rate: 7.2 % +3 more",
         "[FIRING] error_rate +3 more",
-        "[UNDELIVERED] slack could not be told of error_rate: answered 404",
+        "[UNDELIVERED] slack could not be notified of error_rate: returned 404",
         "[DIGEST] 2023-11-13: 1 rule fired, 2 not delivered",
         "[DIGEST] : 0 rules fired",
-        "[TEST] Somebody tests whether the receiver slack is reached: nothing is wrong",
+        "[TEST] Test notification for receiver slack: no action needed",
     ];
     assert_eq!(summaries, expected);
 }

@@ -1,4 +1,4 @@
-//! Any HTTP server.
+//! Tests webhook payloads and signatures.
 
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Value, json};
