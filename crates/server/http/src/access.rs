@@ -1,4 +1,4 @@
-//! Which requests are let in.
+//! Middleware that authenticates and authorizes requests.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -20,22 +20,22 @@ use crate::llm::calls;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
 use crate::respond::ProblemResponse;
 
-/// Headers in which clients send a token: our own, and those of AI providers' clients.
+/// Headers that can carry a token, including those that the providers' SDKs use.
 const CREDENTIAL_HEADERS: [&str; 4] = ["authorization", "x-api-key", "api-key", "x-goog-api-key"];
 
-/// Longest credential that is looked at, in bytes.
+/// Maximum length of a credential, in bytes. Longer ones are ignored.
 const MAX_CREDENTIAL_BYTES: usize = 4_096;
 
-/// The way by which a request came.
+/// The source of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Origin {
-    /// Over the socket in the data directory.
+    /// The admin socket in the data directory.
     Operator,
-    /// From this address.
+    /// A TCP peer with this address.
     Client(IpAddr),
 }
 
-/// The credential in a header, if there may be one. One of ours is told from any other by [`Credential::is_claimed`].
+/// Extracts the credential from a header. Use [`Credential::is_claimed`] to check whether it is a Tollgate token.
 fn credential<'a>(name: &str, value: &'a [u8]) -> Option<&'a str> {
     if !CREDENTIAL_HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header)) || value.len() > MAX_CREDENTIAL_BYTES
     {
@@ -53,7 +53,7 @@ fn credential_of(headers: &HeaderMap) -> Option<&str> {
     credential_among(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))
 }
 
-/// The credential in the headers of a request: one of ours before any other.
+/// Finds the credential in the request headers, preferring a Tollgate token.
 pub(crate) fn credential_among<'a>(headers: impl Iterator<Item = (&'a str, &'a [u8])>) -> Option<&'a str> {
     let mut first = None;
     for text in headers.filter_map(|(name, value)| credential(name, value)) {
@@ -65,7 +65,7 @@ pub(crate) fn credential_among<'a>(headers: impl Iterator<Item = (&'a str, &'a [
     first
 }
 
-/// The part of the API that a request concerns; `None` for what is open to everybody.
+/// Returns the scope that a request requires, or `None` for a public route.
 fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     if let Some(scope) = paths::scope_of(method, path).filter(|_| method != Method::OPTIONS) {
         return Some(scope);
@@ -78,7 +78,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
             | "/v1/renew" | "/v1/settle",
         ) => Some(Scope::Acquire),
         _ if calls::is_call(path) => Some(Scope::Llm),
-        // They tell of people, or are secret.
+        // These routes expose identities or secrets.
         (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
         (&Method::GET | &Method::HEAD, _) => Some(Scope::Read),
         _ => Some(Scope::Admin),
@@ -90,13 +90,13 @@ fn is_limit_definition(path: &str) -> bool {
     path == "/v1/limits" || path.starts_with("/v1/limits/")
 }
 
-/// True if a request of the scope `admin` changes the cluster. The others concern the node alone: whoever looks for a fault asks them of one that
-/// is cut off, too.
+/// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work
+/// during a partition for troubleshooting.
 fn changes_cluster(method: &Method, path: &str) -> bool {
     !matches!((method, path), (&Method::GET | &Method::HEAD, _) | (_, "/v1/alerts/test" | "/v1/drain"))
 }
 
-/// Has a router answer only who may ask. Handlers find the [`Grant`](tollgate_gateway::Grant) of a request in its extensions.
+/// Adds authorization to a router. Handlers find the [`Grant`](tollgate_gateway::Grant) in the request extensions.
 pub(crate) fn guard(router: Router, gateway: Arc<Gateway>, proxies: Arc<TrustedProxies>) -> Router {
     router.layer(from_fn_with_state((gateway, proxies), check))
 }
@@ -121,14 +121,14 @@ async fn check(
     answer(&gateway, (caller, scope), request, next).await.unwrap_or_else(|error| refusal(&error).into_response())
 }
 
-/// Answers a request if its caller may do something of this scope, as long as it takes.
+/// Serves a request if its caller has `scope`, and checks again after steps that may be slow.
 async fn answer(
     gateway: &Arc<Gateway>,
     (caller, scope): (Caller<'_>, Scope),
     request: Request,
     next: Next,
 ) -> Result<Response, AccessError> {
-    // By the head alone, so that nothing is read of those who may not ask.
+    // Authorize from the head, so that the body of an unauthorized request is never read.
     let reads_limits = scope == Scope::Read && is_limit_definition(request.uri().path());
     let (grant, scope) = match gateway.authorize(caller, scope) {
         // A client needs the limits for its local fallback.
@@ -142,7 +142,7 @@ async fn answer(
         gateway.check_contact(caller)?;
     }
 
-    // A token for some prefixes or labels shows what all together do to nobody.
+    // A bound token must not read data that covers other prefixes or labels.
     if scope == Scope::Read && grant.is_bound() && !reads_limits && !request.uri().path().starts_with("/v1/buckets/") {
         return Err(AccessError::Bound);
     }
@@ -151,7 +151,7 @@ async fn answer(
     let is_large = calls::is_call(path) || has_messages(path) || path == "/v1/restore";
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
-    // The body may take seconds to come, and whoever sends it may have lost its token by then.
+    // The body may take seconds to arrive, and the token may be revoked in that time.
     let (mut request, _held) = if is_upload(request.method(), path) {
         let mut request = request;
         request.extensions_mut().insert(Confirmation::new(gateway, &grant, caller, scope));
@@ -167,7 +167,7 @@ async fn answer(
     request.extensions_mut().insert(grant.clone());
     let response = acting_for(grant.author(caller), next.run(request)).await;
 
-    // So may one who has waited for its turn. What it was granted stays spent.
+    // The token may also be revoked while the request is queued. Its units are not refunded.
     if scope == Scope::Acquire {
         gateway.confirm(&grant, caller, scope)?;
     }

@@ -1,4 +1,4 @@
-//! Reads a request's body, up to a size and for a time.
+//! Reads request bodies, with a size limit and a timeout.
 
 use std::time::Duration;
 
@@ -14,26 +14,26 @@ use tollgate_gateway::{ByteBudget, HeldBytes};
 
 use crate::respond::{ProblemResponse, over_budget, problem};
 
-/// The largest body that is read, but for calls to AI providers.
+/// Maximum size of an ordinary request body.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
 
-/// The largest body of a call to an AI provider, or of messages for one: pictures come in it.
+/// Maximum body size for LLM calls and job messages, which may contain images.
 pub(crate) const MAX_CALL_BYTES: usize = 32 << 20;
 
-/// Part of a body that is too large which is read before the answer: a client that only reads once it has written still
-/// sees the answer, and one that never ends does not keep us.
+/// Maximum number of bytes to discard from an oversized body. Discarding lets a client finish writing and read the
+/// error. The bound protects against endless bodies.
 const MAX_DISCARDED_BYTES: usize = 32 << 20;
 
-/// Least share of the budget of a request by HTTP/2: the bound of connections does not bound their number.
+/// Minimum memory charged for an HTTP/2 request, because the connection limit does not bound their number.
 const STREAM_BYTES: usize = 20 << 10;
 
-/// Deadline of a body. A client that is slower holds a connection for nothing.
+/// Timeout for receiving a body, so that slow clients cannot tie up connections.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Deadline for the rest of a body that is too large before it is refused.
+/// Timeout for discarding the rest of an oversized body.
 const DISCARD_DEADLINE: Duration = Duration::from_secs(1);
 
-/// A body that is JSON of type `T`, whatever its content type: `curl -d` sends none that fits.
+/// Extracts a JSON body. Ignores the content type, because `curl -d` sends the wrong one.
 pub(crate) struct Json<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
@@ -45,7 +45,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     }
 }
 
-/// A body as it came.
+/// Extracts the unparsed body.
 pub(crate) struct Raw(pub Bytes);
 
 impl<S: Send + Sync> FromRequest<S> for Raw {
@@ -57,8 +57,7 @@ impl<S: Send + Sync> FromRequest<S> for Raw {
     }
 }
 
-/// Waits for the body of a request, which may have so many bytes. The request has it at hand from then on; its share of the budget is to be
-/// kept until it is answered.
+/// Buffers a request body of up to `max_bytes`. The caller must hold the returned budget until it responds.
 pub(crate) async fn receive(
     request: Request,
     max_bytes: usize,
@@ -67,14 +66,14 @@ pub(crate) async fn receive(
     let (head, body) = request.into_parts();
     let announced = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
     if announced > max_bytes {
-        // A client with `Expect: 100-continue` is refused at once. Any other sends the body anyway, and sees no answer before it is read.
+        // With `Expect: 100-continue`, reject immediately. Other clients send the body before they read the response.
         if !head.headers.contains_key(EXPECT) {
             tokio::time::timeout(DISCARD_DEADLINE, discard(body, 0)).await.ok();
         }
         return Err(too_large(max_bytes));
     }
 
-    // Bytes count as they arrive, so that heads alone cannot use the budget up.
+    // Charge bytes as they arrive, so that a declared length cannot exhaust the budget.
     let mut held = budget.hold(if head.version == Version::HTTP_2 { STREAM_BYTES } else { 0 }).map_err(over_budget)?;
     let make_room =
         |bytes| if bytes > max_bytes { Err(too_large(max_bytes)) } else { held.grow_to(bytes).map_err(over_budget) };
@@ -85,11 +84,11 @@ pub(crate) async fn receive(
 }
 
 fn broken_off(error: &axum::Error) -> Problem {
-    problem(StatusCode::BAD_REQUEST, format!("the body broke off: {error}"))
+    problem(StatusCode::BAD_REQUEST, format!("failed to read the request body: {error}"))
 }
 
 fn too_large(max_bytes: usize) -> Problem {
-    let detail = format!("a body may have {max_bytes} bytes");
+    let detail = format!("the request body exceeds {max_bytes} bytes");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE.as_u16(), "Content Too Large", detail)
 }
 

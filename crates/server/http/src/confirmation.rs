@@ -1,4 +1,4 @@
-//! Refusals of requests that are not let in, and the check of those whose bodies take their time.
+//! Responses to access errors, and reauthorization after slow uploads.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tollgate_gateway::{AccessError, Caller, Gateway, Grant};
 
 use crate::respond::{FullResponse, RETRY_AFTER, problem};
 
-/// Answer to a request that is not let in.
+/// Converts an access error to a response.
 pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     let (status, header) = match error {
         AccessError::Rejected(_) | AccessError::TokenRequired(_) => {
@@ -29,7 +29,7 @@ pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     header.into_iter().fold(response, |response, (name, value)| response.with_header(name, &value))
 }
 
-/// Judges the sender of an upload anew, once it has come.
+/// Reauthorizes the caller after its upload has arrived.
 #[derive(Clone)]
 pub(crate) struct Confirmation {
     gateway: Arc<Gateway>,
@@ -40,7 +40,7 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    /// Notes who has sent a request.
+    /// Records the caller of a request.
     pub(crate) fn new(gateway: &Arc<Gateway>, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Self {
         let client = match caller {
             Caller::Operator => None,
@@ -49,7 +49,7 @@ impl Confirmation {
         Self { gateway: Arc::clone(gateway), grant: grant.clone(), client, scope }
     }
 
-    /// Checks that the sender may still do what it asks for.
+    /// Checks that the caller is still authorized.
     pub(crate) fn confirm(&self) -> Result<(), AccessError> {
         let caller = match &self.client {
             None => Caller::Operator,

@@ -1,4 +1,4 @@
-//! Handlers of one type, so that axum's routing is compiled once and not for each route.
+//! Type-erased handlers, so that axum's routing is compiled once and not for each route.
 //!
 //! axum wraps a handler in some twenty generic types. For each of them the compiler proves again that the handler's
 //! future, and so the whole node, is `Send`. With over a hundred handlers, that took longer than the rest of the crate.

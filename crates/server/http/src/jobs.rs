@@ -1,4 +1,4 @@
-//! The HTTP API of the batch service: queues, batches and messages, and batches by the protocols of others.
+//! The HTTP API for batch jobs: the native routes, and the OpenAI and Anthropic batch APIs.
 
 mod anthropic;
 pub(crate) mod batches;
@@ -26,7 +26,7 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 
 use crate::erased::documented;
 
-/// Results are large, and texts. Errors are put into other forms further out.
+/// Compresses responses, because results are large text. Skips errors, which outer middleware may rewrite.
 pub(crate) fn compression() -> CompressionLayer<impl Predicate> {
     let is_no_error = NotForContentType::const_new(Problem::MEDIA_TYPE);
     CompressionLayer::new().compress_when(DefaultPredicate::new().and(is_no_error))

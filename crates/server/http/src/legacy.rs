@@ -1,4 +1,4 @@
-//! The API of the batch service that this one replaces, with its paths and names of fields: below `/api/v1`, and without that.
+//! Implements the legacy batch service's API, with its paths and field names. The `/api/v1` prefix is optional.
 
 mod forms;
 mod messages;
@@ -20,13 +20,13 @@ use tollgate_gateway::Gateway;
 
 use crate::erased::erased;
 
-/// Root of the paths, which clients may leave out.
+/// The optional path prefix.
 const ROOT: &str = "/api/v1";
 
-/// Largest document of an error.
+/// Maximum size of an error body to translate.
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
-/// The calls.
+/// Returns the routes of the legacy API.
 #[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     let calls = Router::new()
@@ -53,7 +53,7 @@ pub(super) fn router() -> Router<Arc<Gateway>> {
     Router::new().nest(ROOT, calls.clone()).merge(calls)
 }
 
-/// Has errors be as clients of this API read them.
+/// Rewrites problem responses in the legacy error format.
 async fn translate_errors(request: Request, next: Next) -> Response {
     let (head, body) = next.run(request).await.into_parts();
     if head.headers.get(CONTENT_TYPE).is_none_or(|media_type| media_type != Problem::MEDIA_TYPE) {

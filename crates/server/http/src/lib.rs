@@ -41,20 +41,20 @@ pub use conn::tls::Tls;
 pub use pages::Pages;
 pub use proxies::TrustedProxies;
 
-/// Everything that a node answers.
+/// A node's HTTP API: its routes and middleware.
 #[derive(Clone)]
 pub struct Api {
     router: Router,
-    /// It and its gateway serve the fast path; `None` until the node has joined its cluster.
+    /// The LLM proxy and its gateway, for the fast path. `None` until the node has joined its cluster.
     llm: Option<Arc<LlmProxy>>,
     pages: Arc<Pages>,
     proxies: Arc<TrustedProxies>,
 }
 
 impl Api {
-    /// All calls, and their OpenAPI document, with the calls to AI providers that `llm` makes, and the queues of `jobs`; for browsers by the rules of `pages`, and for clients
-    /// behind `proxies`.
-    // Inline for the build time: see the module `routes`.
+    /// Builds the full API. `llm` serves LLM calls and `jobs` serves batch jobs. `pages` restricts browser requests,
+    /// and `proxies` determines client addresses.
+    // Inlined to reduce build time: see the `routes` module.
     #[inline]
     pub fn new(llm: Arc<LlmProxy>, jobs: JobDesk, pages: Pages, proxies: TrustedProxies) -> Self {
         Self::guarding(routes::router(Arc::clone(llm.gateway())), llm, jobs, pages, proxies)
@@ -71,7 +71,7 @@ impl Api {
         Self { router, llm: Some(llm), pages, proxies }
     }
 
-    /// The answers of a node that takes part in no cluster yet: that it does not.
+    /// Builds the startup API, which returns 503 until the node has joined its cluster.
     pub fn starting() -> Self {
         let router = Router::new().route("/health", axum::routing::get(observe::health_at_start)).fallback(starting);
         Self { router: protocol::guard(router), llm: None, pages: Arc::default(), proxies: Arc::default() }
@@ -79,8 +79,8 @@ impl Api {
 }
 
 async fn starting() -> Response {
-    let detail = "the node is starting: it waits for the other nodes of its cluster";
+    let detail = "the node is starting: waiting for the other cluster nodes";
     let problem = respond::problem(StatusCode::SERVICE_UNAVAILABLE, detail);
-    // The next request is to come over a connection that knows the node when it has started.
+    // Close the connection, because only new connections see the full API after startup.
     ([(CONNECTION, "close"), (RETRY_AFTER, "1")], ProblemResponse(problem)).into_response()
 }

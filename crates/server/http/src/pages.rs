@@ -1,8 +1,8 @@
-//! Requests that a browser sends for a web page, which may be anybody's.
+//! Protects against cross-site request forgery and DNS rebinding.
 //!
-//! A page can have a browser send requests to any address that the browser reaches. It cannot read the answer, but what the request does is done. So
-//! requests that do something are taken from pages of this address only (`Sec-Fetch-Site`, or else `Origin`: RFC 6454). And a page whose own name leads
-//! here is of this address for the browser (DNS rebinding), so the name by which a request comes must be known (`Host`).
+//! Any web page can make a browser send a request. The page cannot read the response, but the request takes effect.
+//! Unsafe methods therefore require the same origin or a configured one, according to `Sec-Fetch-Site` or else `Origin`
+//! (RFC 6454). DNS rebinding makes a foreign page appear same-origin, so `Host` must also be a known name.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use tower_http::cors::{AllowHeaders, AllowMethods, CorsLayer};
 
 use crate::respond::{ProblemResponse, problem};
 
-/// Header by which browsers tell how the page is related to the address.
+/// The header in which a browser reports whether a request is cross-site.
 const FETCH_SITE: &str = "sec-fetch-site";
 
-/// Nothing of an answer is to be run or shown as a page.
+/// Headers that prevent browsers from executing or framing a response.
 const POLICY: HeaderValue = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'");
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// Names of this node, and pages of others that may use it.
+/// The allowed host names and CORS origins.
 #[derive(Clone, Debug, Default)]
 pub struct Pages {
     hosts: Vec<String>,
@@ -34,7 +34,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Takes names of this node such as `tollgate.internal`, and origins such as `https://console.example`.
+    /// Allows host names such as `tollgate.internal`, and origins such as `https://console.example`.
     pub fn new(hosts: impl IntoIterator<Item = String>, origins: &[String]) -> Self {
         let origins = origins.iter().filter_map(|origin| HeaderValue::from_str(origin).ok());
         Self { hosts: hosts.into_iter().collect(), origins: origins.collect() }
@@ -52,13 +52,14 @@ impl Pages {
         address.parse::<IpAddr>().is_ok() || is_name("localhost") || self.hosts.iter().any(|other| is_name(other))
     }
 
-    /// Why a request is refused, if it is. Where nothing is open without a token, which no page has, its host does not matter.
+    /// Returns the error if the request must be rejected. Checks `Host` only if anonymous access is enabled, because a
+    /// foreign page has no token.
     fn refusal(&self, method: &Method, uri: &Uri, headers: &HeaderMap, is_open: bool) -> Option<Problem> {
         let host = uri.authority().map(|authority| authority.as_str().as_bytes());
         let host = host.or_else(|| headers.get(HOST).map(HeaderValue::as_bytes));
         if let Some(host) = host.filter(|host| is_open && !self.know_host(host)) {
             let detail = format!(
-                "this node is not known as {}: `hosts` has its names",
+                "unknown host {}; add it to `hosts` to allow it",
                 String::from_utf8_lossy(host).escape_debug()
             );
             return Some(problem(StatusCode::MISDIRECTED_REQUEST, detail));
@@ -67,11 +68,11 @@ impl Pages {
         if method.is_safe() || !self.is_foreign(host, headers) {
             return None;
         }
-        let detail = "a page of another site asks for this: `cors` has the sites that may";
+        let detail = "cross-origin request rejected; add the origin to `cors` to allow it";
         Some(problem(StatusCode::FORBIDDEN, detail))
     }
 
-    /// True if a browser sends a request for a page of another site. Whoever is no browser says nothing of a page.
+    /// Returns whether a request comes from a disallowed origin. Clients other than browsers send neither header.
     fn is_foreign(&self, host: Option<&[u8]>, headers: &HeaderMap) -> bool {
         let origin = headers.get(ORIGIN);
         if origin.is_some_and(|origin| self.origins.contains(origin)) {
@@ -88,7 +89,7 @@ impl Pages {
     }
 }
 
-/// Has a router answer browsers by these rules.
+/// Adds the host and origin checks, and CORS, to a router.
 pub(crate) fn guard(router: Router, pages: Arc<Pages>, gateway: Arc<Gateway>) -> Router {
     let origins = pages.origins.clone();
     let router = router.layer(from_fn_with_state((pages, gateway), check));

@@ -1,4 +1,4 @@
-//! Names in a request's path and query.
+//! Extractors for path and query parameters.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::respond::{ProblemResponse, bad_field, bad_request};
 
-/// The name at the end of a path.
+/// A route's single path parameter.
 pub(crate) struct Name(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Name {
@@ -16,11 +16,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Name {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
         let name = Path::<String>::from_request_parts(parts, state).await;
-        name.map(|Path(name)| Self(name)).map_err(|error| bad_request(format!("the path: {}", error.body_text())))
+        name.map(|Path(name)| Self(name)).map_err(|error| bad_request(format!("invalid path: {}", error.body_text())))
     }
 }
 
-/// Parameters of a query, each given once.
+/// The query parameters. Duplicates are rejected.
 pub(crate) struct Parameters(pub BTreeMap<String, String>);
 
 impl Parameters {
@@ -35,14 +35,14 @@ impl Parameters {
         Ok(Self(parameters))
     }
 
-    /// Values of these parameters; an error if there are others.
+    /// Returns the values of the named parameters. Fails if the query has any other.
     pub(crate) fn only<const N: usize>(mut self, names: [&str; N]) -> Result<[Option<String>; N], ProblemResponse> {
         let values = names.map(|name| self.0.remove(name));
         match self.0.first_key_value() {
             None => Ok(values),
             Some((other, _)) => {
                 let known = names.map(|name| format!("`{name}`")).join(" and ");
-                Err(bad_field(other, format!("is no parameter of this call, which takes {known}")))
+                Err(bad_field(other, format!("is not a parameter of this route, which accepts {known}")))
             }
         }
     }
@@ -52,15 +52,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
-        // Decoding would replace such bytes, and make one label value of many.
+        // Lossy decoding would map different label values to the same string.
         let mut encoded = parts.uri.query().unwrap_or_default().split('&');
         if let Some(pair) = encoded.find(|pair| percent_decode_str(pair).decode_utf8().is_err()) {
             let name = pair.split_once('=').map_or(pair, |(name, _)| name);
-            return Err(bad_request(format!("the query: {name:?} is not UTF-8")));
+            return Err(bad_request(format!("invalid query: {name:?} is not UTF-8")));
         }
 
         let pairs = Query::<Vec<(String, String)>>::from_request_parts(parts, state).await;
-        let Query(pairs) = pairs.map_err(|error| bad_request(format!("the query: {}", error.body_text())))?;
+        let Query(pairs) = pairs.map_err(|error| bad_request(format!("invalid query: {}", error.body_text())))?;
         Self::new(pairs)
     }
 }
@@ -77,7 +77,7 @@ mod tests {
             (&[("b", "1")], Ok([None, Some("1".to_owned())])),
             (&[("b", "1"), ("a", "")], Ok([Some(String::new()), Some("1".to_owned())])),
             (&[("a", "1"), ("a", "1")], Err("is given twice")),
-            (&[("a", "1"), ("c", "1")], Err("is no parameter of this call, which takes `a` and `b`")),
+            (&[("a", "1"), ("c", "1")], Err("is not a parameter of this route, which accepts `a` and `b`")),
         ] {
             let pairs = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let found = Parameters::new(pairs).and_then(|parameters| parameters.only(["a", "b"]));

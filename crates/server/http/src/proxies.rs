@@ -1,18 +1,18 @@
-//! Proxies that are believed where a request comes from (`X-Forwarded-For`).
+//! Determines the client address behind trusted proxies from `X-Forwarded-For`.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// Header in which each proxy adds the address that it was reached from.
+/// The header to which each proxy appends its peer's address.
 pub(crate) const FORWARDED_FOR: &str = "x-forwarded-for";
 
-/// Networks of proxies that are believed. Anybody else could name whatever address he likes.
+/// The networks of trusted proxies. Any other peer could forge the header.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedProxies(Vec<IpNet>);
 
 impl TrustedProxies {
-    /// Believes whoever is in one of these networks.
+    /// Trusts all peers in these networks.
     pub fn new(networks: Vec<IpNet>) -> Self {
         Self(networks)
     }
@@ -21,7 +21,8 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// Address of a client that comes from `peer`, where `forwarded` is the last value of the header: the last address that no trusted proxy has.
+    /// Returns the client address: the last one in the chain that is not a trusted proxy. `forwarded` is the last value
+    /// of the header.
     pub(crate) fn client(&self, peer: IpAddr, forwarded: Option<&str>) -> IpAddr {
         let mut client = peer;
         for address in forwarded.unwrap_or_default().rsplit(',') {

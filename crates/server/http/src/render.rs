@@ -1,4 +1,4 @@
-//! From verdicts to bytes. The buffers are reused, so a warm connection allocates nothing.
+//! Renders verdicts as HTTP responses. Buffers are reused, so a warm connection does not allocate.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use tollgate_node::{Verdict, VerdictView};
 
 use crate::respond::{FullResponse, JSON, RETRY_AFTER, millis};
 
-/// Units that draft-ietf-httpapi-ratelimit-headers registers beside requests. A header names no other.
+/// The units other than requests that draft-ietf-httpapi-ratelimit-headers registers. Headers omit any other unit.
 const REGISTERED_UNITS: [&str; 2] = ["content-bytes", "concurrent-requests"];
 
-/// Sizes of the usual response to one request.
+/// Typical body and header sizes of one response, used for preallocation.
 pub(crate) const ANSWER_BYTES: usize = 320;
 const HEADER_BYTES: usize = 128;
 
 type LimitVerdict<'a> = tollgate_node::LimitVerdict<&'a Arc<Limit>>;
 
-/// A response, and the document of the verdict that is being written to it.
+/// Reusable buffers for a response and for the document of the current verdict.
 pub(crate) struct Renderer {
     pub(crate) response: FullResponse,
     pub(crate) document: AcquireAnswer,
@@ -45,7 +45,7 @@ impl Default for Renderer {
 }
 
 impl Renderer {
-    /// Sets the document to a verdict without a reservation or slice.
+    /// Fills the document from a verdict, without a reservation or slice.
     pub(crate) fn describe(&mut self, verdict: VerdictView<'_>) {
         let (document, status) = (&mut self.document, most_restrictive(verdict).map(|limit| limit.status));
         (document.allowed, document.degraded) = (verdict.allowed, verdict.degraded);
@@ -57,7 +57,7 @@ impl Renderer {
         document.limits.truncate(verdict.limits.len());
         for (index, decided) in verdict.limits.iter().enumerate() {
             match document.limits.get_mut(index) {
-                // All threads share the reference count of a name, so the name of the last verdict is kept.
+                // Reuse the previous name, to avoid contention on its reference count.
                 Some(last) if std::ptr::eq(&*last.name, decided.limit.name.as_str()) => update(last, decided),
                 Some(last) => *last = limit_answer(decided),
                 None => document.limits.push(limit_answer(decided)),
@@ -72,7 +72,7 @@ impl Renderer {
         self.document.reservation = reservation;
     }
 
-    /// Makes the document of this verdict the whole response.
+    /// Writes the status, headers and body for a single verdict.
     pub(crate) fn respond(&mut self, verdict: VerdictView<'_>) {
         let Self { response, document } = self;
         response.reset(StatusCode::OK, JSON);
@@ -108,8 +108,8 @@ pub(crate) fn wait_ms(status: &BucketStatus) -> Option<u64> {
     (status.retry_after_ns != BucketStatus::NEVER).then(|| millis(status.retry_after_ns))
 }
 
-/// Of the limits that are enforced, the one that a client should heed: of those that deny the one that denies longest, else the one
-/// with the least left. A limit in shadow only where there is no other.
+/// Returns the denying limit with the longest wait, or else the limit with the fewest remaining units. Returns a shadow
+/// limit only if no enforced limit applies.
 fn most_restrictive(verdict: VerdictView<'_>) -> Option<&LimitVerdict<'_>> {
     let rank = |limit: &&LimitVerdict<'_>| {
         let denies = !limit.allowed && !limit.limit.shadow;
@@ -146,7 +146,7 @@ fn update(shown: &mut LimitAnswer, verdict: &LimitVerdict<'_>) {
     (shown.retry_after_ms, shown.reset_after_ms) = (retry_after_ms(allowed, &status), millis(status.reset_after_ns));
 }
 
-/// The fields of draft-ietf-httpapi-ratelimit-headers; none where no limit was asked.
+/// Writes the headers of draft-ietf-httpapi-ratelimit-headers, if any limit was evaluated.
 fn write_rate_limits(response: &mut FullResponse, verdict: VerdictView<'_>) {
     let limits = || verdict.limits.iter().filter(|limit| !limit.is_undecided);
     if limits().next().is_none() {
@@ -175,7 +175,7 @@ fn more_quota_after_ms(decided: &LimitVerdict<'_>) -> Option<u64> {
     let BucketStatus { limit, remaining, reset_after_ns, .. } = decided.status;
     match decided.limit.algorithm {
         _ if !decided.allowed => wait_ms(&decided.status),
-        // Units return one by one. The later ones take a known time.
+        // Units refill one at a time. Subtract the refill time of all but the next unit.
         Algorithm::TokenBucket(pace) if remaining < limit => {
             let later_ns = i128::from(limit - remaining - 1) * i128::from(pace.per_ns()) / i128::from(pace.rate());
             Some(millis(reset_after_ns.saturating_sub(later_ns.try_into().unwrap_or(i64::MAX)).max(1)))

@@ -1,4 +1,4 @@
-//! Responses, and the problems that errors become.
+//! Response types, and conversions from errors to problem documents (RFC 9457).
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
@@ -8,21 +8,21 @@ use tollgate_gateway::{BudgetExhausted, NotDecided};
 use tollgate_limiter::Unit;
 use tollgate_node::{AcquireError, ChangeError, SettleReservationError};
 
-/// Name of the header that tells when to ask again.
+/// Name of the `Retry-After` header.
 pub(crate) const RETRY_AFTER: &str = "retry-after";
 
-/// The `Retry-After` of every 503, in seconds: nobody knows when the cause ends, and sooner would be more load on a node that has enough.
+/// Default `Retry-After` of a 503, in seconds. The recovery time is unknown, and faster retries would add load.
 const UNAVAILABLE_RETRY_AFTER: &str = "1";
 
-/// The media type of answers that are no problems.
+/// The media type of successful responses.
 pub(crate) const JSON: &str = "application/json";
 
-/// A response of which the whole body is known.
+/// A response with a fully buffered body.
 #[derive(Default)]
 pub(crate) struct FullResponse {
     pub status: StatusCode,
     pub media_type: &'static str,
-    /// The headers that say nothing of the body, each preceded by CRLF. They are printable ASCII.
+    /// Headers other than content type and length, in printable ASCII. Each is preceded by CRLF.
     pub headers: String,
     pub body: Vec<u8>,
 }
@@ -33,14 +33,14 @@ impl FullResponse {
         Self { status: StatusCode::OK, media_type: JSON, headers: String::new(), body }
     }
 
-    /// The response with this header in place of its others.
+    /// Replaces all of `headers` with this one header.
     pub(crate) fn with_header(mut self, name: &str, value: &str) -> Self {
         self.headers.clear();
         self.header(name).push_str(value);
         self
     }
 
-    /// Begins a header, whose value is appended to the result.
+    /// Starts a header. The caller appends the value to the returned string.
     #[inline]
     pub(crate) fn header(&mut self, name: &str) -> &mut String {
         self.headers.push_str("\r\n");
@@ -61,7 +61,7 @@ impl From<Problem> for FullResponse {
     fn from(problem: Problem) -> Self {
         let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
 
-        let body = serde_json::to_vec(&problem).expect("a problem has texts and numbers only");
+        let body = serde_json::to_vec(&problem).expect("a problem serializes to JSON");
         let response = Self { status, media_type: Problem::MEDIA_TYPE, headers: String::new(), body };
         if status == StatusCode::SERVICE_UNAVAILABLE {
             response.with_header(RETRY_AFTER, UNAVAILABLE_RETRY_AFTER)
@@ -77,7 +77,7 @@ impl IntoResponse for FullResponse {
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.media_type));
         for (name, value) in self.headers.lines().filter_map(|line| line.split_once(": ")) {
-            // Names of limits are ASCII without quotes, so every value is one that a header takes.
+            // Limit names are ASCII without quotes, so every header value is valid.
             if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_str(value)) {
                 headers.insert(name, value);
             }
@@ -107,22 +107,22 @@ pub(crate) fn problem(status: StatusCode, detail: impl Into<String>) -> Problem 
     Problem::new(status.as_u16(), status.canonical_reason().unwrap_or("Error"), detail)
 }
 
-/// The problem of an unknown limit, bucket or call.
+/// Builds a 404 response.
 pub(crate) fn not_found(detail: impl Into<String>) -> ProblemResponse {
     ProblemResponse(problem(StatusCode::NOT_FOUND, detail))
 }
 
-/// A request that is invalid.
+/// Builds a 400 response.
 pub(crate) fn bad_request(detail: impl Into<String>) -> ProblemResponse {
     ProblemResponse(problem(StatusCode::BAD_REQUEST, detail))
 }
 
-/// A mistake in `field` of the request.
+/// Builds a 400 response that names the invalid field.
 pub(crate) fn bad_field(field: &str, detail: impl Into<String>) -> ProblemResponse {
     ProblemResponse(problem(StatusCode::BAD_REQUEST, detail).with_field(field))
 }
 
-/// The problem of a request that was not decided.
+/// Converts a failed acquire to a problem.
 pub(crate) fn acquire_problem(error: NotDecided) -> Problem {
     match error {
         NotDecided::Invalid(error) => error.into(),
@@ -131,12 +131,12 @@ pub(crate) fn acquire_problem(error: NotDecided) -> Problem {
     }
 }
 
-/// The problem of a request for which there is no memory.
+/// Builds the 503 for an exhausted memory budget.
 pub(crate) fn over_budget(error: BudgetExhausted) -> Problem {
     problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-/// The problem of a request that the node refused.
+/// Converts the node's rejection of a request to a problem.
 pub(crate) fn refusal(error: &AcquireError) -> Problem {
     let detail = error.to_string();
     match error {
@@ -153,12 +153,12 @@ pub(crate) fn refusal(error: &AcquireError) -> Problem {
     }
 }
 
-/// The field of a request that holds the figure for a unit: `cost` for requests, and `costs.tokens` for tokens.
+/// Returns the request field for a unit, such as `cost` for requests or `costs.tokens` for tokens.
 fn field_of_unit(field: &str, unit: &Unit) -> String {
     if *unit == Unit::default() { field.to_owned() } else { format!("{field}s.{unit}") }
 }
 
-/// Why a reservation was not settled.
+/// Converts a failed settlement to a problem.
 pub(crate) fn settle_problem(error: &SettleReservationError) -> Problem {
     let (status, field) = match error {
         SettleReservationError::Unknown => (StatusCode::NOT_FOUND, "reservation".to_owned()),
@@ -172,7 +172,7 @@ pub(crate) fn settle_problem(error: &SettleReservationError) -> Problem {
     problem(status, error.to_string()).with_field(field)
 }
 
-/// Why a limit or a node was not changed.
+/// Converts a failed metadata change to a problem.
 pub(crate) fn change_problem(error: &ChangeError) -> Problem {
     let status = match error {
         ChangeError::UnknownLimit

@@ -1,4 +1,4 @@
-//! The tables of routes.
+//! The route tables of the HTTP API.
 //!
 //! A handler is compiled in the crate that compiles the function that routes it, and an `#[inline]` function is compiled
 //! in its caller's crate. So the routes of [`Decisions`] get this crate's optimization. All others are routed by
@@ -107,12 +107,12 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
 }
 
 async fn not_found(uri: Uri) -> Response {
-    let detail = format!("there is no {}; /openapi.json lists what there is", uri.path());
+    let detail = format!("no such route: {}; see /openapi.json", uri.path());
     respond::not_found(detail).into_response()
 }
 
 async fn method_not_allowed(method: Method, uri: Uri) -> Response {
-    let detail = format!("{} does not take {method}", uri.path());
+    let detail = format!("{} does not support {method}", uri.path());
     let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED.as_u16(), "Method not allowed", detail);
     ProblemResponse(problem).into_response()
 }

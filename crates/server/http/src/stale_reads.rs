@@ -22,7 +22,7 @@ const REJECTED: [&str; 7] = ["alerts", "audit", "mode", "providers", "routes", "
 /// Routes that describe only the node itself.
 const ALWAYS_CURRENT: [&str; 4] = ["/health", "/ready", "/metrics", "/openapi.json"];
 
-/// Applies the rule to every route of `router`.
+/// Adds the stale read check to a router.
 pub(crate) fn guard(router: Router, gateway: Arc<Gateway>) -> Router {
     router.layer(from_fn_with_state(gateway, check))
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/alerts`, `POST /v1/alerts/test`, `GET /v1/alerts/explain`.
+//! Handlers that list, test and explain alerts under `/v1/alerts`.
 
 use std::sync::Arc;
 
@@ -18,17 +18,19 @@ use crate::body::Json;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, not_found, problem};
 
-/// Most entries of each list.
+/// Maximum number of entries in each list.
 const MOST_CURRENT: usize = 1_000;
 const MOST_PAST: usize = 100;
 
-/// The parameter of a query that names a rule; all others are labels.
+/// The query parameter that names a rule. All other parameters are labels.
 const RULE: &str = "rule";
 
-/// The alerts that fire and those that did lately, and what could not be told, or not yet.
+/// Lists alerts.
+///
+/// Includes firing and recently resolved alerts, and pending and undelivered notifications.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/alerts",
-    responses((status = 200, description = "How the alerts of the cluster stand, as far as this node knows", body = AlertsAnswer))
+    responses((status = 200, description = "The cluster's alerts, as known to this node", body = AlertsAnswer))
 ))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<AlertsAnswer> {
     let options = gateway.node().alert_options();
@@ -68,7 +70,7 @@ fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_m
         reason: undelivered.reason.clone(),
     });
 
-    // Lists are cut to a bound, with the number of what is left out where that can be large.
+    // Truncate the lists. For those that can be long, report how many entries were omitted.
     AlertsAnswer {
         evaluator,
         firing: ledger.standing().take(MOST_CURRENT).map(firing).collect(),
@@ -118,16 +120,18 @@ fn alert_severity(severity: Severity) -> AlertSeverity {
     }
 }
 
-/// Has a receiver get a real message, marked as a test, at once and from the node that is asked.
+/// Sends a test notification.
+///
+/// This node immediately sends the receiver a real notification that is marked as a test.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/alerts/test", request_body = TestAlertRequest,
     responses(
-        (status = 200, description = "It arrived", body = TestAlertAnswer),
+        (status = 200, description = "The notification was delivered", body = TestAlertAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 404, description = "There is no such receiver"),
-        (status = 413, description = "The body is too large"),
-        (status = 429, description = "The receiver is being tested already"),
-        (status = 502, description = "The receiver did not take it"),
+        (status = 404, description = "The receiver does not exist"),
+        (status = 413, description = "The request body is too large"),
+        (status = 429, description = "A test of this receiver is in progress or ran within the last second"),
+        (status = 502, description = "The notification could not be delivered to the receiver"),
     )
 ))]
 pub(crate) async fn test(
@@ -138,10 +142,10 @@ pub(crate) async fn test(
     let AlertOptions { policy, .. } = gateway.node().alert_options();
     if !policy.receivers.contains(&receiver) {
         let known = if policy.receivers.is_empty() { "none".to_owned() } else { policy.receivers.join(", ") };
-        return Err(not_found(format!("there is no receiver {receiver:?}; configured: {known}")));
+        return Err(not_found(format!("receiver {receiver:?} not found; configured: {known}")));
     }
 
-    // The receiver's refusal is not an error of this node: 502, with its words.
+    // A failed delivery is an upstream error, so return 502 with the receiver's reason.
     let tested = gateway.node().test_receiver(&receiver).await;
     let tested = tested.map_err(|error| problem(StatusCode::TOO_MANY_REQUESTS, format!("{receiver} {error}")));
     match tested.map_err(ProblemResponse)? {
@@ -152,15 +156,17 @@ pub(crate) async fn test(
     }
 }
 
-/// When an alert of a rule fires and who is told: which thresholds, timers, route and silences. `rule` names the rule, and all other
-/// parameters are labels that the alert has.
+/// Explains when an alert fires and who is notified.
+///
+/// Returns the thresholds, timers, route and silences that apply. All query parameters other than `rule` are labels of
+/// the alert.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/alerts/explain",
-    params(("rule" = String, Query, description = "The rule's name")),
+    params(("rule" = String, Query, description = "Name of the rule")),
     responses(
-        (status = 200, description = "What becomes of such an alert", body = ExplainAnswer),
-        (status = 400, description = "The query is invalid"),
-        (status = 404, description = "There is no such rule"),
+        (status = 200, description = "The settings that apply to the alert", body = ExplainAnswer),
+        (status = 400, description = "A query parameter is invalid"),
+        (status = 404, description = "The rule does not exist"),
     )
 ))]
 pub(crate) async fn explain(
@@ -173,12 +179,12 @@ pub(crate) async fn explain(
     if of_name.is_empty() {
         let mut known: Vec<&str> = options.rules.iter().map(|rule| rule.name.as_str()).collect();
         known.dedup();
-        return Err(not_found(format!("there is no rule {:?}; there are {}", subject.rule, known.join(", "))));
+        return Err(not_found(format!("rule {:?} not found; available rules: {}", subject.rule, known.join(", "))));
     }
 
     let now_ms = gateway.node().alert_time_ms();
 
-    // The whole explanation is of one moment: the ledger is read once.
+    // Read the ledger once, so that the explanation is consistent.
     let metrics = gateway.node().read_alerts(|ledger| {
         let hidden = ledger.suppressions_at(now_ms);
         let is_one_of_several = of_name.len() > 1;
@@ -188,11 +194,11 @@ pub(crate) async fn explain(
     Ok(axum::Json(ExplainAnswer { rule: subject.rule, labels: subject.labels, metrics }))
 }
 
-/// Subject of a query.
+/// Parses the rule and labels of an alert from the query parameters.
 fn subject(mut labels: Labels) -> Result<Subject, ProblemResponse> {
     let rule = labels.remove(RULE);
     validate_labels(&labels).map_err(Problem::from)?;
-    let rule = rule.ok_or_else(|| bad_field(RULE, "is missing: say which rule"))?;
+    let rule = rule.ok_or_else(|| bad_field(RULE, "is missing: specify an alert rule"))?;
     Ok(Subject { rule, labels })
 }
 
@@ -203,7 +209,7 @@ fn explained(
     options: &AlertOptions,
     hidden: &Suppressions<'_>,
 ) -> ExplainedMetric {
-    // A rule with several metrics tells its alerts apart by a label, which silences and routes may match.
+    // A rule with several metrics distinguishes its alerts by a label, which silences and routes can match.
     let signal = is_one_of_several.then(|| (Signal::LABEL.to_owned(), rule.signal.name().to_owned()));
     let labels: Labels = subject.labels.clone().into_iter().chain(signal).collect();
     let subject = Subject { rule: rule.name.clone(), labels };

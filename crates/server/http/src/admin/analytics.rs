@@ -1,4 +1,4 @@
-//! `GET /v1/analytics`.
+//! Handler for `GET /v1/analytics`, the node's historical statistics.
 
 use std::sync::Arc;
 
@@ -10,17 +10,19 @@ use tollgate_gateway::Gateway;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 
-/// Measurements of this node over days, in intervals of five minutes.
+/// Returns this node's historical statistics.
+///
+/// The history covers several days in five-minute intervals.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/analytics",
     params(
-        ("from_ms" = Option<i64>, Query, description = "Begin of the time, in Unix milliseconds; all that is kept if it is left out"),
-        ("until_ms" = Option<i64>, Query, description = "End of the time, in Unix milliseconds; now if it is left out"),
+        ("from_ms" = Option<i64>, Query, description = "Start of the range, in Unix milliseconds. Defaults to the oldest stored interval"),
+        ("until_ms" = Option<i64>, Query, description = "End of the range, in Unix milliseconds. Defaults to now"),
     ),
     responses(
-        (status = 200, description = "The intervals", body = AnalyticsAnswer),
-        (status = 400, description = "The query is invalid"),
-        (status = 500, description = "The files cannot be read"),
+        (status = 200, description = "The statistics of each interval in the range", body = AnalyticsAnswer),
+        (status = 400, description = "A query parameter is invalid"),
+        (status = 500, description = "The analytics files could not be read"),
     )
 ))]
 pub(crate) async fn get(
@@ -31,12 +33,12 @@ pub(crate) async fn get(
     let (from_ms, until_ms) = (time("from_ms", from_ms, 0)?, time("until_ms", until_ms, i64::MAX)?);
     let read = gateway.analytics().read(from_ms, until_ms).await;
     let (intervals, next_ms) = read
-        .map_err(|error| problem(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the analytics: {error}")))?;
+        .map_err(|error| problem(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to read analytics: {error}")))?;
     let node = gateway.node().number();
     Ok(axum::Json(AnalyticsAnswer { schema_version: ANALYTICS_SCHEMA, node, intervals, next_ms }))
 }
 
-/// Time in a parameter, in Unix milliseconds.
+/// Parses a query parameter as Unix milliseconds.
 fn time(name: &str, value: Option<String>, default: i64) -> Result<i64, ProblemResponse> {
     let is_wrong = |_| bad_field(name, "must be a time in Unix milliseconds");
     value.map_or(Ok(default), |value| value.parse().map_err(is_wrong))

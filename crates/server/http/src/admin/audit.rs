@@ -1,4 +1,4 @@
-//! `GET /v1/audit`.
+//! Handler for `GET /v1/audit`, and the JSON format of audit entries.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use tollgate_node::{AuditEntry, AuditEvent, BucketName};
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field};
 
-/// The most entries of an answer, and how many there are if none is asked for.
+/// Maximum and default page size.
 const MAX_ENTRIES: usize = 1_000;
 const DEFAULT_ENTRIES: usize = 100;
 
-/// An entry as it is shown, and as it stands in a file.
+/// Converts an audit entry to the format of the API and the audit file.
 #[inline]
 pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
     let (action, subject, before, after) = event(&entry.event);
@@ -92,16 +92,18 @@ fn limit(limit: Option<&Limit>) -> Option<Value> {
     limit.and_then(|limit| serde_json::to_value(document_from_limit(limit)).ok())
 }
 
-/// The audit trail, the latest entry first. The cluster keeps 10,000 entries.
+/// Lists audit log entries, newest first.
+///
+/// The cluster retains 10,000 entries.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/audit",
     params(
-        ("before" = Option<u64>, Query, description = "Only entries with a smaller number: for the next page"),
-        ("limit" = Option<u64>, Query, description = "The most entries, 1 to 1000; default 100", minimum = 1, maximum = 1000),
+        ("before" = Option<u64>, Query, description = "Pagination cursor: return only entries with a lower number"),
+        ("limit" = Option<u64>, Query, description = "Maximum number of entries, from 1 to 1000. Defaults to 100", minimum = 1, maximum = 1000),
     ),
     responses(
-        (status = 200, description = "The changes", body = AuditList),
-        (status = 400, description = "The query is invalid"),
+        (status = 200, description = "A page of audit log entries", body = AuditList),
+        (status = 400, description = "A query parameter is invalid"),
     )
 ))]
 pub(crate) async fn get(

@@ -1,4 +1,4 @@
-//! `GET /v1/backup`.
+//! Handler for `GET /v1/backup`, which exports the cluster's definitions.
 
 use std::sync::Arc;
 
@@ -13,19 +13,21 @@ use tollgate_node::Definitions;
 use crate::admin::tokens;
 use crate::respond::{ProblemResponse, problem};
 
-/// A consistent backup of the limits, providers, routes and tokens, with every change that was answered before. It holds no buckets and no jobs.
+/// Exports a backup of limits, providers, routes and tokens.
+///
+/// The backup is consistent and includes every change acknowledged before the request. It contains no buckets or jobs.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/backup",
     responses(
         (status = 200, description = "The backup", body = Backup),
-        (status = 422, description = "This node cannot read the key of a provider"),
-        (status = 503, description = "This node is cut off, so its copy may be stale"),
+        (status = 422, description = "This node cannot decrypt a provider's API key"),
+        (status = 503, description = "This node has no quorum, so its state may be stale"),
     )
 ))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Json<Backup>, ProblemResponse> {
     let Definitions { at_ms, limits, tokens, catalog } = definitions(&gateway)?;
 
-    // A provider brings its own limits back, and a route that has lost all providers cannot be put again.
+    // Restoring a provider recreates its limits. A route without providers is invalid and could not be restored.
     let limits = limits.iter().filter(|(_, limit)| limit.name.provider().is_none());
     let routes = catalog.routes().iter().filter(|(_, route)| !route.providers.is_empty());
     let providers = catalog.providers().iter().map(|(id, provider)| backup_provider(&gateway, id, provider));
@@ -42,13 +44,13 @@ pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> Result<axum::Jso
 
 /// The cluster's current definitions.
 pub(crate) fn definitions(gateway: &Gateway) -> Result<Definitions, Problem> {
-    let stale = |reason| problem(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}: ask a node that is ready"));
+    let stale = |reason| problem(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}; use a node that is ready"));
     gateway.node().definitions().map_err(stale)
 }
 
 fn backup_provider(gateway: &Gateway, id: &str, provider: &Provider) -> Result<BackupProvider, Problem> {
     let key = gateway.export_key(id, provider).map_err(|error| {
-        let detail = format!("cannot read the key of provider {id}: {error}; ask another node, or set the key again");
+        let detail = format!("cannot read the key of provider {id}: {error}; use another node, or set the key again");
         problem(StatusCode::UNPROCESSABLE_ENTITY, detail)
     })?;
     let sealed_key = key.map(|key| serde_json::to_string(&key).expect("a sealed key is JSON"));

@@ -1,4 +1,4 @@
-//! `GET /v1/cluster` and the calls below it, which change the nodes.
+//! Handlers for cluster status, membership and draining.
 
 use std::sync::Arc;
 
@@ -38,45 +38,47 @@ fn shard_answer(shard: ShardStatus) -> ShardAnswer {
     ShardAnswer { id: shard.id, leader: shard.leader, replicas: shard.replicas, term: shard.term }
 }
 
-/// State of the cluster now, as far as this node knows.
+/// Returns this node's current view of the cluster.
 fn now(gateway: &Gateway) -> axum::Json<ClusterAnswer> {
     axum::Json(cluster_answer(gateway.node().cluster_status()))
 }
 
 fn node_id(Name(text): &Name) -> Result<NodeId, ProblemResponse> {
     let id = text.parse().ok().filter(|id| *id > 0);
-    id.ok_or_else(|| bad_field("id", format!("must be the number of a node, 1 or more, and is {text:?}")))
+    id.ok_or_else(|| bad_field("id", format!("must be a node ID of 1 or more, got {text:?}")))
 }
 
 fn refused(id: NodeId, error: &ChangeError) -> ProblemResponse {
     if *error == ChangeError::UnknownNode {
-        not_found(format!("there is no node {id}"))
+        not_found(format!("node {id} not found"))
     } else {
         change_problem(error).into()
     }
 }
 
-/// The nodes and the shards of the cluster, as far as this node knows.
+/// Returns the cluster's nodes and shards.
+///
+/// The response reflects this node's view of the cluster.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/cluster",
-    responses((status = 200, description = "The cluster", body = ClusterAnswer))
+    responses((status = 200, description = "The cluster status", body = ClusterAnswer))
 ))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
     now(&gateway)
 }
 
-/// Expects a node at an address. It takes part when it has been started and has introduced itself.
+/// Registers a node.
 ///
-/// A node that is started with `--join` introduces itself and need not be expected.
+/// The node becomes a member once it starts and contacts the cluster. A node started with `--join` registers itself.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/nodes", request_body = AddNodeRequest,
     responses(
-        (status = 200, description = "It was known", body = ClusterAnswer),
-        (status = 201, description = "It is expected", body = ClusterAnswer),
+        (status = 200, description = "The node was already registered", body = ClusterAnswer),
+        (status = 201, description = "The node was registered", body = ClusterAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 409, description = "There are too many nodes, or one of them has this number or address"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "The cluster has too many nodes, or the ID or address is in use"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn add(
@@ -90,15 +92,17 @@ pub(crate) async fn add(
     Ok((status, now(&gateway)).into_response())
 }
 
-/// Has a node leave. Its shards move to other nodes, and when they have, it is forgotten and its process ends.
+/// Removes a node.
+///
+/// Its shards move to other nodes first. The node then leaves the cluster and its process exits.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/cluster/nodes/{id}", params(("id" = u64, Path, description = "The node's number", minimum = 1)),
+    delete, path = "/v1/cluster/nodes/{id}", params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
     responses(
-        (status = 202, description = "It leaves", body = ClusterAnswer),
-        (status = 400, description = "The number is none"),
-        (status = 404, description = "There is no such node"),
-        (status = 409, description = "No other node serves"),
-        (status = 503, description = "It could not be committed"),
+        (status = 202, description = "The removal has started", body = ClusterAnswer),
+        (status = 400, description = "The node ID is invalid"),
+        (status = 404, description = "The node does not exist"),
+        (status = 409, description = "The node is the last serving node"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<Response, ProblemResponse> {
@@ -107,16 +111,18 @@ pub(crate) async fn remove(State(gateway): State<Arc<Gateway>>, name: Name) -> R
     Ok((StatusCode::ACCEPTED, now(&gateway)).into_response())
 }
 
-/// Has a node lead nothing, so that it can be stopped or looked at without anybody noticing. It goes on keeping shards and
-/// answering.
+/// Drains a node.
+///
+/// The node transfers all leadership, so that you can stop or inspect it without disruption. It still hosts replicas
+/// and serves requests.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/nodes/{id}/drain",
-    params(("id" = u64, Path, description = "The node's number", minimum = 1)),
+    params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
     responses(
-        (status = 200, description = "It will lead nothing", body = ClusterAnswer),
-        (status = 400, description = "The number is none"),
-        (status = 404, description = "There is no such node"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The node is draining", body = ClusterAnswer),
+        (status = 400, description = "The node ID is invalid"),
+        (status = 404, description = "The node does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn drain(
@@ -126,15 +132,17 @@ pub(crate) async fn drain(
     set_draining(&gateway, &name, true).await
 }
 
-/// Ends a drain: the node leads its share again. One that leaves goes on leaving.
+/// Stops draining a node.
+///
+/// The node leads its share of the shards again. This does not cancel a removal.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/cluster/nodes/{id}/drain",
-    params(("id" = u64, Path, description = "The node's number", minimum = 1)),
+    params(("id" = u64, Path, description = "ID of the node", minimum = 1)),
     responses(
-        (status = 200, description = "It may lead again", body = ClusterAnswer),
-        (status = 400, description = "The number is none"),
-        (status = 404, description = "There is no such node"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The node can lead shards again", body = ClusterAnswer),
+        (status = 400, description = "The node ID is invalid"),
+        (status = 404, description = "The node does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn undrain(
@@ -144,10 +152,12 @@ pub(crate) async fn undrain(
     set_draining(&gateway, &name, false).await
 }
 
-/// Has the node that is asked hand over its leaderships, and take none until its process ends. Nothing is stored: after a restart it leads again.
+/// Drains this node until its process exits.
+///
+/// The node transfers all leadership and accepts none. The drain is not persisted, so a restart ends it.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/drain",
-    responses((status = 200, description = "It has handed over what other nodes can lead", body = ClusterAnswer))
+    responses((status = 200, description = "The node has transferred all leadership that other nodes can take", body = ClusterAnswer))
 ))]
 pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::Json<ClusterAnswer> {
     tracing::info!("draining until the process ends");
@@ -155,13 +165,15 @@ pub(crate) async fn drain_process(State(gateway): State<Arc<Gateway>>) -> axum::
     now(&gateway)
 }
 
-/// Makes a token by which one node can join within an hour. A node that was alone until now listens for others from then on.
+/// Creates a join token.
+///
+/// The token lets one node join within an hour. A standalone node starts to listen for peers.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/cluster/tokens",
     responses(
-        (status = 201, description = "The token", body = tollgate_api::JoinTokenAnswer),
-        (status = 409, description = "Nodes join this cluster without a token"),
-        (status = 503, description = "The node cannot listen for others"),
+        (status = 201, description = "The join token", body = tollgate_api::JoinTokenAnswer),
+        (status = 409, description = "This cluster does not use join tokens"),
+        (status = 503, description = "The node cannot listen for peers, or the token could not be committed"),
     )
 ))]
 pub(crate) async fn make_token(State(gateway): State<Arc<Gateway>>) -> Result<Response, ProblemResponse> {

@@ -1,4 +1,4 @@
-//! Endpoints for operators and machines: health, readiness and metrics.
+//! Handlers for health checks, readiness checks and Prometheus metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use tollgate_telemetry::Figures;
 
 use crate::respond::ProblemResponse;
 
-/// True if the node can serve, and how each part of it stands.
+/// Returns the health of the node and its components.
 #[cfg_attr(test, utoipa::path(
     get, path = "/health",
     responses(
-        (status = 200, description = "It can serve", body = Health),
-        (status = 503, description = "It cannot", body = Health),
+        (status = 200, description = "The node can serve requests", body = Health),
+        (status = 503, description = "The node cannot serve requests", body = Health),
     )
 ))]
 pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
@@ -33,9 +33,9 @@ pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
     (status, axum::Json(health)).into_response()
 }
 
-/// Health of a node that takes part in no cluster yet.
+/// Returns the health of a node that has not joined a cluster yet.
 pub(crate) async fn health_at_start() -> Response {
-    let waiting = component(Some("the node is starting: it waits for the other nodes of its cluster".to_owned()));
+    let waiting = component(Some("the node is starting: waiting for the other cluster nodes".to_owned()));
     let components = BTreeMap::from([("raft".to_owned(), waiting)]);
     let health = Health { status: HealthStatus::Unavailable, components };
     (StatusCode::SERVICE_UNAVAILABLE, [(CONNECTION, "close")], axum::Json(health)).into_response()
@@ -47,11 +47,11 @@ fn node_health(gateway: &Gateway) -> Health {
     let needed = [("raft", raft_health(node)), ("store", store_health(node))];
     let can_serve = needed.iter().all(|(_, component)| component.status == HealthStatus::Ok);
 
-    // No decision waits for Redis, so without it the node serves on.
+    // The node can serve requests without Redis.
     let redis = gateway.telemetry().parts().redis.map(|redis| ("redis", redis_health(redis)));
-    // Nor does any for a queue of the batch service.
+    // Decisions do not depend on job queues either.
     let jobs = (node.job_groups() > 0).then(|| ("jobs", job_health(gateway)));
-    // A full node serves the buckets that it has.
+    // A full node still serves its existing buckets.
     let memory = node.is_full().then(|| ("memory", no_room(node)));
     let beside: Vec<_> = redis.into_iter().chain(jobs).chain(memory).collect();
     let misses_one = beside.iter().any(|(_, component)| component.status != HealthStatus::Ok);
@@ -73,7 +73,7 @@ fn no_room(node: &Node) -> ComponentHealth {
 
 fn redis_health(redis: Redis) -> ComponentHealth {
     let seconds = redis.unavailable_ms / 1_000;
-    component((redis.unavailable_ms > 0).then(|| format!("not reached for {seconds} s; decisions go on without it")))
+    component((redis.unavailable_ms > 0).then(|| format!("unreachable for {seconds} s; deciding without Redis")))
 }
 
 fn component(wrong: Option<String>) -> ComponentHealth {
@@ -81,7 +81,7 @@ fn component(wrong: Option<String>) -> ComponentHealth {
     ComponentHealth { status, detail: wrong }
 }
 
-/// Groups that can commit nothing, as far as this node knows.
+/// Returns the Raft groups that have stopped or have no known leader.
 fn silent(groups: &[ShardStatus]) -> Vec<u32> {
     groups.iter().filter(|group| group.leader.is_none() || !group.running).map(|group| group.id).collect()
 }
@@ -89,10 +89,10 @@ fn silent(groups: &[ShardStatus]) -> Vec<u32> {
 fn job_health(gateway: &Gateway) -> ComponentHealth {
     let silent = silent(&gateway.node().job_status()).len();
     let wrong = if silent > 0 {
-        Some(format!("{silent} groups of queues have no leader that can commit"))
+        Some(format!("{silent} job groups have no leader that can commit"))
     } else {
         let queue = gateway.telemetry().queue_without_workers();
-        queue.map(|queue| format!("messages of the queue {queue} wait, and none of its workers is alive"))
+        queue.map(|queue| format!("queue {queue} has waiting messages but no live workers"))
     };
     component(wrong)
 }
@@ -100,11 +100,11 @@ fn job_health(gateway: &Gateway) -> ComponentHealth {
 fn raft_health(node: &Node) -> ComponentHealth {
     let silent = silent(&node.shard_status());
     if !node.holds_limits() {
-        return component(Some("group 0, which holds the limits, has stopped".to_owned()));
+        return component(Some("the metadata group, which stores the limits, has stopped".to_owned()));
     }
     if !node.has_lease() {
         return component(Some(
-            "cut off: no leader of group 0 confirms that the limits here are the latest".to_owned(),
+            "no lease from the metadata group's leader: this node's limits may be stale".to_owned(),
         ));
     }
     component((!silent.is_empty()).then(|| format!("shards without a leader that can commit: {silent:?}")))
@@ -118,12 +118,14 @@ fn store_health(node: &Node) -> ComponentHealth {
     }
 }
 
-/// True if every shard has a leader, the limits are loaded, and the disk has not failed.
+/// Checks whether the node is ready.
+///
+/// A node is ready when every shard has a leader, the limits are loaded, and the disk has not failed.
 #[cfg_attr(test, utoipa::path(
     get, path = "/ready",
     responses(
-        (status = 200, description = "It is ready"),
-        (status = 503, description = "Not yet"),
+        (status = 200, description = "The node is ready"),
+        (status = 503, description = "The node is not ready"),
     )
 ))]
 pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str, ProblemResponse> {
@@ -132,10 +134,12 @@ pub(crate) async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'stati
     Ok(gateway.node().readiness().map(|()| "ready\n").map_err(not_ready)?)
 }
 
-/// The metrics, as Prometheus reads them. As long with ten million buckets as with ten.
+/// Returns Prometheus metrics.
+///
+/// The size of the response does not depend on the number of buckets.
 #[cfg_attr(test, utoipa::path(
     get, path = "/metrics",
-    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"))
+    responses((status = 200, description = "The metrics in Prometheus text format", body = String, content_type = "text/plain"))
 ))]
 pub(crate) async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     let figures = Figures {

@@ -1,4 +1,4 @@
-//! `POST /v1/redis/import`.
+//! Handler for `POST /v1/redis/import`, which imports usage from legacy rate limiters.
 
 use std::sync::Arc;
 
@@ -10,14 +10,16 @@ use tollgate_gateway::{Gateway, ImportError};
 use crate::body::Json;
 use crate::respond::{ProblemResponse, problem};
 
-/// Charges what older limiters have counted in Redis to the buckets of the same requests. Whatever is charged already is not charged again.
+/// Imports usage from legacy Redis rate limiters.
+///
+/// Charges the usage to the matching buckets. Usage that is already charged is not charged again.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/redis/import", request_body = RedisImportRequest,
     responses(
         (status = 200, description = "Keys that were read, and the limits that were charged", body = RedisImportAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 409, description = "The node has no Redis, or another import is under way"),
-        (status = 503, description = "Redis does not answer as it should"),
+        (status = 409, description = "Redis is not configured, or another import is in progress"),
+        (status = 503, description = "Redis is unreachable, timed out or returned an error"),
     )
 ))]
 pub(crate) async fn import(

@@ -1,6 +1,7 @@
-//! `POST /v1/restore`.
+//! Handler for `POST /v1/restore`, which restores definitions from a backup.
 //!
-//! A restore is a series of ordinary changes, each committed and audited like the call that would make it. It writes no bucket and no Raft state.
+//! A restore is a series of ordinary changes, each committed and audited like the equivalent API request. It does not
+//! restore buckets or Raft state.
 
 use std::sync::Arc;
 
@@ -21,18 +22,20 @@ use crate::body::Raw;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem};
 
-/// Adds the definitions of a backup that the cluster lacks, and deletes nothing. Tokens are issued again, with new secrets.
+/// Restores a backup.
 ///
-/// The whole backup is validated before the first change. A restore that was interrupted can be repeated.
+/// Adds the definitions that the cluster lacks, and deletes nothing. Tokens are reissued with new secrets.
+///
+/// The whole backup is validated before the first change. It is safe to retry an interrupted restore.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/restore", request_body = Backup,
     params(("replace" = Option<bool>, Query, description = "Also replace definitions that differ from the backup")),
     responses(
-        (status = 200, description = "It is restored", body = RestoreAnswer),
-        (status = 400, description = "The backup is invalid, or has a key that this node cannot read; nothing was changed"),
-        (status = 409, description = "There would be too many limits, providers or tokens"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "The key of a provider cannot be stored"),
+        (status = 200, description = "The backup was restored", body = RestoreAnswer),
+        (status = 400, description = "The backup is invalid, or this node cannot decrypt one of its keys; nothing was changed"),
+        (status = 409, description = "The restore would exceed the maximum number of limits, providers or tokens"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "A provider's API key could not be stored"),
         (status = 503, description = "A change could not be committed"),
     )
 ))]
@@ -72,7 +75,7 @@ fn each<D, T>(field: &str, entries: &[D], read: impl Fn(&D) -> Result<T, FieldEr
 fn read_provider(gateway: &Gateway, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
     let (id, provider) = provider_from_document(&entry.provider).map_err(|error| error.within("provider"))?;
     let open = |text: &String| {
-        let sealed = serde_json::from_str(text).map_err(|_| "it is damaged".to_owned())?;
+        let sealed = serde_json::from_str(text).map_err(|_| "the encrypted key is damaged".to_owned())?;
         gateway.import_key(&id, &provider, &sealed).map_err(|error| error.to_string())
     };
     let api_key = entry.sealed_key.as_ref().map(open).transpose().map_err(|reason| {
@@ -89,7 +92,7 @@ fn validate_token(token: &TokenAnswer) -> Result<(), FieldError> {
 /// A restore in progress.
 struct Restore<'a> {
     gateway: &'a Gateway,
-    /// The cluster's definitions before it.
+    /// The cluster's definitions before the restore.
     present: Definitions,
     /// True if definitions that differ are replaced.
     replaces: bool,
@@ -97,7 +100,8 @@ struct Restore<'a> {
 }
 
 impl Restore<'_> {
-    /// True if a definition is to be written, which the answer then lists. `is_equal` is `None` if the cluster lacks it.
+    /// Returns whether to write a definition, and records the choice in the response. `is_equal` is `None` if the
+    /// cluster lacks the definition.
     fn writes(&mut self, name: String, is_equal: Option<bool>) -> bool {
         if is_equal == Some(true) {
             return false;
@@ -122,7 +126,7 @@ impl Restore<'_> {
 
     async fn providers(&mut self, providers: Vec<ConfiguredProvider>) -> Result<(), ProblemResponse> {
         for ConfiguredProvider { id, provider, api_key } in providers {
-            // A configuration file may have brought the provider back without the key that a call had given it.
+            // A configuration file may have recreated the provider without the key that was set through the API.
             let is_equal = self.present.catalog.provider(&id).map(|present| {
                 let lacks_key = api_key.is_some() && present.api_key.is_none();
                 !lacks_key && document_from_provider(&id, present) == document_from_provider(&id, &provider)
@@ -145,7 +149,7 @@ impl Restore<'_> {
     }
 
     async fn tokens(&mut self, mut wanted: Vec<TokenAnswer>) -> Result<(), Problem> {
-        // A token keeps its name and its time of creation, by which a second restore recognises it.
+        // A restored token keeps its name and creation time, so a second restore can recognize it.
         let Definitions { tokens: present, at_ms, .. } = &self.present;
         wanted.retain(|token| {
             let exists =
@@ -153,7 +157,7 @@ impl Restore<'_> {
             !exists && token.expires_ms.is_none_or(|end| end > *at_ms)
         });
 
-        // The first admin token closes the cluster, also to a repeat of this call.
+        // Restore admin tokens last: the first one disables anonymous access, which would block a retry.
         wanted.sort_by_key(|token| token.scopes.contains(&TokenScope::Admin));
         for TokenAnswer { name, scopes, prefixes, labels, created_ms, expires_ms, .. } in wanted {
             let made = self.gateway.make_token(name, scopes.into_iter().map(tokens::scope).collect(), |token| {

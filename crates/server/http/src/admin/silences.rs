@@ -1,4 +1,4 @@
-//! `POST/GET /v1/silences`, `GET/DELETE /v1/silences/{id}`.
+//! Handlers that manage alert silences under `/v1/silences`.
 
 use std::sync::Arc;
 
@@ -15,18 +15,21 @@ use crate::place::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 use tollgate_gateway::Gateway;
 
-/// The longest that a silence may last from now, in milliseconds: a year. What is never to be told is a matter of routes.
+/// Maximum time until a silence ends, in milliseconds. Use an alert route to mute alerts permanently.
 const LONGEST_MS: i64 = 366 * 24 * 60 * 60 * 1_000;
 
-/// Has nobody be told of some alerts for a while. They are evaluated all the same, and told when it ends if they still fire.
+/// Creates a silence.
+///
+/// Matching alerts are still evaluated, but send no notifications. If they still fire when the silence ends, their
+/// receivers are notified.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/silences", request_body = SilenceRequest,
     responses(
-        (status = 201, description = "It holds on every node, and survives restarts", body = SilenceAnswer),
+        (status = 201, description = "The silence was persisted and applies on every node", body = SilenceAnswer),
         (status = 400, description = "The silence is invalid"),
-        (status = 409, description = "There are too many silences"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "The maximum number of silences is reached"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn add(
@@ -48,14 +51,14 @@ fn silence(request: SilenceRequest, now_ms: i64) -> Result<Silence, ProblemRespo
     let lasts_until_ms = duration_ms.map(|lasts_ms| from_ms.saturating_add(signed(lasts_ms)));
     let until_ms = until_ms.map(signed).or(lasts_until_ms).unwrap_or(now_ms);
 
-    // An error names the field by which the end was given.
+    // Report errors on the field that specified the end.
     let said = if duration_ms.is_some() { "duration_ms" } else { "until_ms" };
     if until_ms <= now_ms.max(from_ms) {
-        return Err(bad_field(said, format!("ends at {until_ms}, which is over: it is {now_ms}")));
+        return Err(bad_field(said, format!("must end in the future and after its start: ends at {until_ms}, now is {now_ms}")));
     }
 
     if until_ms.saturating_sub(now_ms) > LONGEST_MS {
-        return Err(bad_field(said, "ends more than 366 days from now: have a route tell nobody instead"));
+        return Err(bad_field(said, "must end within 366 days; to mute alerts permanently, use a route without receivers"));
     }
 
     let matcher = |(label, patterns): (String, LabelPatterns)| Matcher { label, any_of: patterns.as_slice().to_vec() };
@@ -69,7 +72,7 @@ fn silence_answer(id: u64, silence: Silence, now_ms: i64) -> SilenceAnswer {
     SilenceAnswer { id, matchers, from_ms, until_ms, author, comment, active: from_ms <= now_ms }
 }
 
-/// The silences that last, or begin later.
+/// Lists active and scheduled silences.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/silences", responses((status = 200, description = "The silences", body = SilenceList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<SilenceList> {
     axum::Json(SilenceList { silences: all(&gateway) })
@@ -81,13 +84,13 @@ fn all(gateway: &Gateway) -> Vec<SilenceAnswer> {
     gateway.node().read_alerts(|ledger| ledger.silences(now_ms).map(answer).collect())
 }
 
-/// One silence that lasts, or begins later.
+/// Returns an active or scheduled silence.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "The silence's number")),
+    get, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "ID of the silence")),
     responses(
         (status = 200, description = "The silence", body = SilenceAnswer),
-        (status = 400, description = "The number is none"),
-        (status = 404, description = "There is no such silence, or it is over"),
+        (status = 400, description = "The silence ID is invalid"),
+        (status = 404, description = "The silence does not exist or has ended"),
     )
 ))]
 pub(crate) async fn get(
@@ -101,12 +104,12 @@ pub(crate) async fn get(
 
 /// Ends a silence.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "The silence's number")),
+    delete, path = "/v1/silences/{id}", params(("id" = u64, Path, description = "ID of the silence")),
     responses(
-        (status = 204, description = "It is over"),
-        (status = 400, description = "The number is none"),
-        (status = 404, description = "There is no such silence, or it was over"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The silence was ended"),
+        (status = 400, description = "The silence ID is invalid"),
+        (status = 404, description = "The silence does not exist or has already ended"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, name: Name) -> Result<StatusCode, ProblemResponse> {
@@ -120,9 +123,9 @@ pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, name: Name) -> R
 }
 
 fn number(Name(text): &Name) -> Result<u64, ProblemResponse> {
-    text.parse().map_err(|_| bad_field("id", format!("must be the number of a silence, and is {text:?}")))
+    text.parse().map_err(|_| bad_field("id", format!("must be a numeric silence ID, got {text:?}")))
 }
 
 fn unknown(id: u64) -> ProblemResponse {
-    not_found(format!("there is no silence {id}, or it is over"))
+    not_found(format!("silence {id} does not exist or has ended"))
 }

@@ -1,4 +1,4 @@
-//! `POST/GET /v1/tokens` and `DELETE /v1/tokens/{id}`.
+//! Handlers that create, list and revoke API tokens under `/v1/tokens`.
 
 use std::sync::Arc;
 
@@ -47,15 +47,17 @@ pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
     }
 }
 
-/// Makes a token. The answer is the only place where it is ever shown.
+/// Creates an API token.
+///
+/// The token's secret appears only in this response.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/tokens", request_body = TokenRequest,
     responses(
-        (status = 201, description = "It is made, and good at every node", body = TokenAnswer),
+        (status = 201, description = "The token was created and is valid on every node", body = TokenAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 409, description = "There are too many tokens"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "The maximum number of tokens is reached"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn create(
@@ -75,20 +77,22 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, axum::Json(answer)).into_response())
 }
 
-/// All tokens, without their secrets.
+/// Lists API tokens, without their secrets.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/tokens", responses((status = 200, description = "All tokens", body = TokenList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<TokenList> {
     let tokens = gateway.node().tokens();
     axum::Json(TokenList { tokens: tokens.iter().map(|(id, token)| answer(id, token)).collect() })
 }
 
-/// Revokes a token: from the answer on, no node lets anybody in who has it.
+/// Revokes an API token.
+///
+/// Once this request succeeds, no node accepts the token.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/tokens/{id}", params(("id" = String, Path, description = "The token's id")),
+    delete, path = "/v1/tokens/{id}", params(("id" = String, Path, description = "ID of the token")),
     responses(
-        (status = 204, description = "It is revoked"),
-        (status = 404, description = "There is no such token"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The token was revoked"),
+        (status = 404, description = "The token does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn revoke(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {

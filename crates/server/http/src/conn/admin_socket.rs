@@ -1,5 +1,6 @@
-//! A Unix socket in the data directory, over which whoever owns the directory may do everything: so the first token can be made, and the next if
-//! all are lost.
+//! A Unix socket in the data directory that gives the directory's owner full API access.
+//!
+//! Operators use it to create the first token, or to recover after losing all tokens.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -18,20 +19,20 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::Api;
 use crate::access::Origin;
 
-/// The pause after an error that concerns more than one connection.
+/// Backoff after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The socket, until it is dropped.
+/// The admin socket's listener. Dropping it removes the socket file.
 pub struct AdminSocket {
     listener: UnixListener,
     path: PathBuf,
 }
 
 impl AdminSocket {
-    /// Listens at `path`, in place of what a node left there that was killed.
+    /// Listens at `path`, replacing any stale socket file.
     ///
     /// # Errors
-    /// A path that is too long for a socket (107 bytes), or cannot be written to.
+    /// Fails if the path is longer than 107 bytes or is not writable.
     pub fn bind(path: PathBuf) -> io::Result<Self> {
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -42,8 +43,8 @@ impl AdminSocket {
         Ok(Self { listener, path })
     }
 
-    /// Answers everything that comes, until it is aborted.
-    // Inline for the build time: see the module `routes`.
+    /// Serves requests until the future is dropped.
+    // Inlined to reduce build time: see the `routes` module.
     #[inline]
     pub fn serve(self, api: Api) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -52,7 +53,7 @@ impl AdminSocket {
                 match self.listener.accept().await {
                     Ok((stream, _)) => drop(tokio::spawn(answer(stream, router.clone()))),
                     Err(error) => {
-                        tracing::warn!(%error, "no connection to the admin socket could be taken");
+                        tracing::warn!(%error, "failed to accept admin socket connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 }
@@ -72,6 +73,6 @@ async fn answer(stream: UnixStream, router: Router) {
     let mut connection = http1::Builder::new();
     let served = connection.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).await;
     if let Err(error) = served {
-        tracing::debug!(%error, "a connection to the admin socket broke off");
+        tracing::debug!(%error, "admin socket connection failed");
     }
 }

@@ -1,4 +1,4 @@
-//! The service of one connection: ends a request whose client has gone.
+//! A per-connection hyper service that cancels a request when its client disconnects.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,11 +23,11 @@ use crate::conn::protocol::HSTS;
 use crate::conn::shared_stream::SharedStream;
 use crate::respond::{ProblemResponse, problem};
 
-/// Grace period of a request whose client has closed its side: a client may do so and still read an answer that is nearly there. One
-/// that waits for its turn is given up then, and is noticed to have gone within 100 ms.
+/// Grace period after a client half-closes its connection, in which it can still receive a response. The request is
+/// then cancelled, so a queued request notices a disconnect within 100 ms.
 pub(super) const GRACE: Duration = Duration::from_millis(50);
 
-/// The router, and the connection whose requests it answers.
+/// Routes the requests of one connection and watches for a disconnect.
 pub(crate) struct Attended {
     router: TowerToHyperService<RouterIntoService<Incoming>>,
     stream: SharedStream,
@@ -64,7 +64,8 @@ impl Service<Request<Incoming>> for Attended {
     }
 }
 
-/// Ends a stream whose client has gone, which hyper notices only when it writes: the next part may be long in coming.
+/// Ends a streamed response when the client disconnects. Hyper would notice only at the next write, which may be much
+/// later.
 fn until_gone(response: Response, stream: SharedStream) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
@@ -78,7 +79,7 @@ fn until_gone(response: Response, stream: SharedStream) -> Response {
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(gone)))
 }
 
-/// Waits for the answer to a request of this connection; `None` if the client has gone before.
+/// Waits for a response. Returns `None` if the client disconnects first.
 pub(crate) async fn attend<T>(stream: &SharedStream, answer: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
@@ -87,15 +88,15 @@ pub(crate) async fn attend<T>(stream: &SharedStream, answer: impl Future<Output 
     }
 }
 
-/// Waits until the client has gone, and a moment longer.
+/// Waits for the client to disconnect, and then for the grace period.
 async fn gone(stream: &SharedStream) {
     stream.closed().await;
     tokio::time::sleep(GRACE).await;
 }
 
-/// For a client that has only closed its side, and reads on.
+/// The error for a cancelled request. Only a client that half-closed its connection can read it.
 pub(crate) fn given_up() -> Problem {
-    let detail = "given up: the client closed its side of the connection while the request waited";
+    let detail = "request cancelled: the client closed its side of the connection while the request was waiting";
     problem(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
@@ -114,10 +115,10 @@ mod tests {
     use super::*;
     use crate::{Api, Listener};
 
-    /// Deadline of whatever these tests wait for, on a busy machine.
+    /// Timeout for every wait in these tests, long enough for a busy machine.
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    /// Requests that are never answered, within half of the grace, and at once.
+    /// Requests that complete never, after half the grace period, and immediately.
     const WAIT: &str = "GET /wait HTTP/1.1\r\nhost: a\r\n\r\n";
     const SOON: &str = "GET /soon HTTP/1.1\r\nhost: a\r\n\r\n";
     const QUICK: &str = "GET /quick HTTP/1.1\r\nhost: a\r\n\r\n";
@@ -150,7 +151,7 @@ mod tests {
         }
     }
 
-    /// A server, until the sender is dropped, that counts who waits; and a connection to it.
+    /// Connects to a new server that counts waiting requests. Dropping the sender stops the server.
     async fn connected() -> (Waiting, TcpStream, oneshot::Sender<()>) {
         let waiting = Waiting::default();
         let counted = waiting.clone();
@@ -176,7 +177,7 @@ mod tests {
         (waiting, TcpStream::connect(address).await.expect("it listens"), stop)
     }
 
-    /// Answers to a client that sends these requests and closes its side while one of them waits, or none.
+    /// Sends requests, half-closes the connection and returns the responses. `waits` means that one request blocks.
     async fn read_after_half_close(requests: &[&str], waits: bool) -> String {
         let (waiting, mut client, _stop) = connected().await;
         client.write_all(requests.concat().as_bytes()).await.expect("it takes a few bytes");
@@ -217,7 +218,7 @@ mod tests {
         }
     }
 
-    /// On a clock that runs ahead whenever nothing else is to be done.
+    /// Uses a paused clock, which advances whenever the runtime is idle.
     #[tokio::test(start_paused = true)]
     async fn a_client_that_asks_nothing_or_does_not_end_its_head_is_cut_off_and_one_that_pauses_stays() {
         let (_waiting, mut client, _stop) = connected().await;

@@ -1,7 +1,8 @@
-//! Checks each head of an HTTP/1 connection before hyper reads it.
+//! Validates each HTTP/1 request head before hyper reads it.
 //!
-//! Hyper answers a malformed head by itself, without a body, and takes a bare LF for the end of a line, which a proxy in front may not (RFC 9112,
-//! 2.2). So such a head is replaced by a request that names its defect, and that is answered with a problem, in its turn.
+//! Hyper rejects a malformed head without a response body. It also accepts a bare LF as a line ending, which a reverse
+//! proxy may not (RFC 9112, 2.2). This module replaces such a head with a synthetic request that names the defect. The
+//! router then returns a problem document, in request order.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -17,17 +18,17 @@ use tollgate_gateway::HeldBytes;
 
 use crate::respond::problem;
 
-/// Most bytes that hyper buffers for a connection, and so of a request's head. Its default, 400 KiB, adds up to gigabytes.
+/// Maximum size of hyper's connection buffer, and thus of a request head. The default of 400 KiB adds up to gigabytes.
 pub(crate) const BUFFER_BYTES: usize = 80 << 10;
 
 /// Hyper's bounds.
 const MAX_HEADERS: usize = 100;
 const MAX_TARGET_OR_NAME_BYTES: usize = u16::MAX as usize - 1;
 
-/// Room for what a read may bring.
+/// Buffer capacity to reserve for each read.
 const READ_BYTES: usize = 4 << 10;
 
-/// The header that names a defect. A client that sends it gains a refusal.
+/// The header that names a defect. A client that forges it only gets its own request rejected.
 const DEFECT_HEADER: &str = "tollgate-malformed";
 
 /// The way in which a head is malformed.
@@ -42,7 +43,7 @@ enum Defect {
 
 const DEFECTS: [(Defect, StatusCode, &str); 5] = [
     (Defect::Syntax, StatusCode::BAD_REQUEST, "the request line or a header is malformed"),
-    (Defect::BareLineFeed, StatusCode::BAD_REQUEST, "a line of the head ends with LF, and not with CRLF"),
+    (Defect::BareLineFeed, StatusCode::BAD_REQUEST, "the request line or a header ends with LF instead of CRLF"),
     (
         Defect::Length,
         StatusCode::BAD_REQUEST,
@@ -52,11 +53,11 @@ const DEFECTS: [(Defect, StatusCode, &str); 5] = [
     (
         Defect::LargeHead,
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        "the head has more than 100 headers, or more than 80 KiB",
+        "the request head exceeds 100 headers or 80 KiB",
     ),
 ];
 
-/// The problem of a request that stands for a malformed one.
+/// Returns the error for a synthetic request that replaced a malformed one.
 pub(crate) fn defect(headers: &HeaderMap) -> Option<Problem> {
     let number: u8 = headers.get(DEFECT_HEADER)?.to_str().ok()?.parse().ok()?;
     DEFECTS.iter().find(|(defect, ..)| *defect as u8 == number).map(|(_, status, detail)| problem(*status, *detail))
@@ -70,23 +71,23 @@ enum Part {
     Trailers,
 }
 
-/// A number of bytes that hyper may read, and the part behind them.
+/// The number of bytes that hyper may read, and the part that follows them.
 type Cleared = (u64, Part);
 
-/// All that is still to come: hyper will end the connection.
+/// Passes all remaining input through, because hyper will close the connection.
 const THE_REST: Cleared = (u64::MAX, Part::Head);
 
 /// Recognizes a head that hyper does not serve.
 type HeadFilter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
-/// A connection as hyper sees it.
+/// A stream wrapper that passes only validated request heads to hyper.
 pub(crate) struct CheckedHeads<'a, R> {
     wire: R,
     received: BytesMut,
-    /// The budget of what was received before hyper took over, until hyper has read that.
+    /// Memory budget for the bytes received before the handover. Released once hyper has read them.
     held: Option<HeldBytes<'a>>,
     cleared: Cleared,
-    /// Bytes of the next part that were found to be incomplete.
+    /// Length of the incomplete next part at the last check.
     seen: usize,
     ends_at: HeadFilter<'a>,
     has_begun: bool,
@@ -95,7 +96,7 @@ pub(crate) struct CheckedHeads<'a, R> {
 }
 
 impl<'a, R> CheckedHeads<'a, R> {
-    /// Continues a connection of which the beginning of a request was `received`.
+    /// Wraps a connection. `received` holds the bytes already read of the next request.
     pub(crate) fn new(received: BytesMut, held: Option<HeldBytes<'a>>, wire: R) -> Self {
         Self {
             wire,
@@ -109,19 +110,19 @@ impl<'a, R> CheckedHeads<'a, R> {
         }
     }
 
-    /// Ends before any head but the first that `ends_at` recognizes. To hyper, the client has then closed the connection.
+    /// Reports EOF to hyper before the next head that matches `ends_at`. The first head is exempt.
     pub(crate) fn until(self, ends_at: HeadFilter<'a>) -> Self {
         Self { ends_at, ..self }
     }
 
-    /// What was received from such a head on.
+    /// Returns the unread bytes, if the stream ended at a matching head.
     pub(crate) fn into_rest(self) -> Option<BytesMut> {
         self.has_ended.then_some(self.received)
     }
 
-    /// Checks the next part; `None` if it has not all come.
+    /// Validates the next part. Returns `None` if it is incomplete.
     fn check(&mut self) -> io::Result<Option<Cleared>> {
-        // Each part ends with a line. A long one that trickles in is not parsed again for each byte.
+        // Every part ends with a newline. Wait for one, to avoid reparsing slow input after each byte.
         let is_too_long = self.received.len() >= BUFFER_BYTES;
         let seen = std::mem::replace(&mut self.seen, self.received.len());
         if seen > 0 && !is_too_long && !self.received[seen..].contains(&b'\n') {
@@ -179,7 +180,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for CheckedHeads<'_, R> {
                 this.received.advance(bytes);
                 this.cleared.0 -= bytes as u64;
 
-                // A large body leaves no large buffer behind.
+                // Free the buffer, which a large body may have grown.
                 if this.received.is_empty() {
                     (this.received, this.held) = (BytesMut::new(), None);
                 }
@@ -215,13 +216,13 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for CheckedHeads<'_, W> {
         Pin::new(&mut self.wire).poll_flush(cx)
     }
 
-    /// Only flushes: the connection may go on without hyper.
+    /// Only flushes, because the fast path may continue to use the connection.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_flush(cx)
     }
 }
 
-/// True if a line ends otherwise than with CRLF.
+/// Returns whether any line ends with LF instead of CRLF.
 pub(crate) fn has_bare_line_feed(head: &[u8]) -> bool {
     memchr::memchr_iter(b'\n', head).any(|at| !head[..at].ends_with(b"\r"))
 }
@@ -251,7 +252,7 @@ fn check_head(bytes: &[u8]) -> Result<Option<Cleared>, Defect> {
     Ok(Some((head_bytes as u64 + body_bytes, next)))
 }
 
-/// The bytes of a body as far as its head tells; `None` if they could be counted in more than one way.
+/// Determines the body's framing from the head. Returns `None` if it is ambiguous or invalid.
 fn body(request: &Request<'_, '_>) -> Option<Cleared> {
     let values = |name| {
         request.headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)

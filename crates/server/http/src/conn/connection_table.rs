@@ -1,6 +1,6 @@
-//! The open connections, bounded in all and for each address.
+//! Limits the number of open connections, in total and per client address.
 //!
-//! At a bound, a new connection takes the place of an idle one. If none is idle, it joins a small reserve in which only probes are answered.
+//! At a limit, a new connection evicts an idle one. If none is idle, it joins a small reserve that serves only probes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,16 +14,16 @@ use tollgate_config::Connections;
 use crate::conn::open_files::room_for_connections;
 use crate::conn::shared_stream::SharedStream;
 
-/// Most connections of the reserve. One more closes the oldest.
+/// Maximum number of reserve connections. An additional one evicts the oldest.
 const RESERVE: usize = 32;
 
-/// Idle time after which a connection may be closed for another. One that is in steady use never is.
+/// Minimum idle time before a connection can be evicted, which protects connections in steady use.
 const MIN_IDLE: Duration = Duration::from_secs(1);
 
-/// Least time between two log lines that say that a bound is reached.
+/// Minimum interval between warnings about a connection limit.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// Connections by their numbers, the oldest first.
+/// Connections by sequence number, oldest first.
 type Streams = BTreeMap<u64, SharedStream>;
 
 /// The open connections of a listener.
@@ -43,16 +43,16 @@ struct Open {
     reserve: Streams,
 }
 
-/// The kind of place that a connection has.
+/// The pool to which a connection was admitted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Admission {
-    /// Within the bounds.
+    /// Within the connection limits.
     Regular,
-    /// Beyond them: for one request, which is answered only if it is a probe.
+    /// Over the limits. The connection serves one request, which must be a probe.
     Reserve,
 }
 
-/// The place of a connection, until it is dropped.
+/// A connection's entry in the table, removed on drop.
 pub(crate) struct Slot {
     pub(crate) admission: Admission,
     number: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Slot {
 }
 
 impl ConnectionTable {
-    /// A table for as many of the wanted connections as files may be open.
+    /// Creates a table with the configured capacity, reduced if the open file limit requires it.
     pub(crate) fn new(bounds: &Connections) -> Self {
         let room = room_for_connections(bounds.max + RESERVE);
         let max = bounds.max.min(room - RESERVE.min(room / 4));
@@ -68,18 +68,18 @@ impl ConnectionTable {
         Self { max, max_per_address, max_reserve: room - max, open: Arc::default(), next: 0, warned: None }
     }
 
-    /// Number of sockets that may be open: all places, and a new one that takes the place of another.
+    /// Maximum number of open sockets: all slots, plus one for a connection that is about to evict another.
     pub(crate) fn sockets(&self) -> usize {
         self.max + self.max_reserve + 1
     }
 
-    /// Finds a place for a new connection.
+    /// Assigns a slot to a new connection.
     pub(crate) fn admit(&mut self, stream: &SharedStream) -> Slot {
         self.next += 1;
         let (number, address, now) = (self.next, stream.client_address(), Instant::now());
         let mut open = self.open.lock();
 
-        // An address at its own bound displaces only its own connections.
+        // An address at its own limit evicts only its own connections.
         let own = open.by_address.get(&address).filter(|own| own.len() >= self.max_per_address);
         let rivals = own.or((open.all.len() >= self.max).then_some(&open.all));
         if rivals.is_some() && self.warned.is_none_or(|warned| now - warned > WARN_EVERY) {
@@ -131,7 +131,7 @@ impl Open {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        // Dropped after the lock, for that closes the socket.
+        // Dropping the stream closes the socket, so release the lock first.
         let _stream = self.open.lock().remove(self.number);
     }
 }

@@ -1,4 +1,4 @@
-//! Passes an authorized call of the fast path to the handler that the router has for it.
+//! Dispatches authorized fast path requests to the same handlers that the router uses.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(super) struct FastCall<'a> {
 }
 
 impl FastCall<'_> {
-    /// Leaves the response in the renderer.
+    /// Runs the handler and writes its response to `renderer`.
     pub(super) async fn respond(&self, renderer: &mut Renderer) -> OtherBody {
         let (gateway, grant, body) = (self.llm.gateway(), self.grant, &self.received[self.head.body.clone()]);
         let (state, extension, raw) =

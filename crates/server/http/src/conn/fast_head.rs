@@ -15,7 +15,7 @@ use crate::llm::calls::OPERATIONS;
 use crate::pages::Pages;
 use crate::proxies::FORWARDED_FOR;
 
-/// The most headers and bytes that a head has here. Hyper takes longer ones.
+/// Maximum header count and head size on the fast path. Hyper serves larger requests.
 pub(super) const MAX_HEADERS: usize = 32;
 const MAX_HEAD_BYTES: usize = 8 << 10;
 
@@ -49,34 +49,34 @@ impl Call {
     }
 }
 
-/// The kind of the bytes that a connection has received.
+/// The result of parsing a connection's buffered input.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Received {
-    /// A part of a head, or nothing.
+    /// An empty or incomplete head.
     Partial,
-    /// A call.
+    /// A request that the fast path can serve.
     Call(Head),
     /// Any other request.
     Other,
 }
 
-/// Head of a call.
+/// The parsed head of a fast path request.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Head {
     pub(super) call: Call,
-    /// The body is at these places, and may not all have come.
+    /// Byte range of the body, which may not have arrived completely.
     pub(super) body: Range<usize>,
-    /// The place of the credential.
+    /// Byte range of the credential.
     pub(super) credential: Option<Range<usize>>,
-    /// The place of the forwarded addresses.
+    /// Byte range of the `X-Forwarded-For` value.
     pub(super) forwarded: Option<Range<usize>>,
 }
 
-/// Rules by which a head is read.
+/// Settings that affect which heads the fast path accepts.
 #[derive(Clone, Copy)]
 pub(super) struct Rules<'a> {
     pub(super) pages: &'a Pages,
-    /// Something is open without a token, so the host matters.
+    /// Whether anonymous access is enabled, which requires a check of `Host`.
     pub(super) is_open: bool,
 }
 
@@ -116,11 +116,11 @@ pub(super) fn may_wait(head: &[u8]) -> bool {
         .is_some_and(|path| path == "/v1/llm/call" || Call::of(path).is_some())
 }
 
-/// The last head of a connection. Most clients repeat theirs, byte for byte.
+/// Caches a connection's last parsed head. Most clients send identical heads.
 #[derive(Default)]
 pub(super) struct HeadCache {
     bytes: Vec<u8>,
-    /// With [`Rules::is_open`] at the time.
+    /// The head, and the value of [`Rules::is_open`] when it was parsed.
     parsed: Option<(Head, bool)>,
 }
 
@@ -152,13 +152,13 @@ impl HeadCache {
     }
 }
 
-/// Where a part of these bytes is in them.
+/// Returns the range of the subslice `part` within `bytes`.
 fn place_of(bytes: &[u8], part: &[u8]) -> Range<usize> {
     let start = part.as_ptr().addr() - bytes.as_ptr().addr();
     start..start + part.len()
 }
 
-/// The length of a body that comes as it is; `None` where the headers ask for more than to read it and to answer.
+/// Returns the body length, or `None` if the headers need handling that the fast path lacks.
 fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Option<usize> {
     let (mut length, mut hosts) = (None, 0);
     for Header { name, value } in headers {

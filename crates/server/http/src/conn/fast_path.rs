@@ -1,6 +1,6 @@
-//! Serves the calls that a service makes for each of its own requests, without hyper and axum, which take longer than a decision.
+//! Serves the most frequent requests without hyper and axum, whose overhead exceeds the cost of a decision.
 //!
-//! The responses to the requests of one read go out in one write.
+//! Requests that arrive in one read get their responses in one write.
 
 use std::io;
 use std::ops::Range;
@@ -29,22 +29,22 @@ use crate::pages::Pages;
 use crate::proxies::TrustedProxies;
 use crate::render::Renderer;
 
-/// Room for what a read may bring.
+/// Buffer capacity to reserve for each read.
 const READ_BYTES: usize = 4 << 10;
 
 /// The largest buffer that a connection keeps between two requests, in bytes.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// Time for a body to arrive. Of a client that is slower, hyper reads the rest.
+/// Timeout for a body on the fast path. After that, hyper takes over the request.
 const BODY_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Interval at which a connection with a request is checked while the node stops.
+/// Interval at which a busy connection is polled during shutdown.
 const STOP_PAUSE: Duration = Duration::from_millis(5);
 
-/// What was read of the first request for hyper. It still counts against the budget.
+/// The buffered input to hand over to hyper, and the memory budget that it holds.
 pub(crate) type Unserved<'a> = (BytesMut, HeldBytes<'a>);
 
-/// The surroundings of a connection.
+/// The state that the fast path needs to serve one connection.
 pub(crate) struct FastPath<'a> {
     pub(crate) gateway: &'a Arc<Gateway>,
     pub(crate) llm: &'a LlmProxy,
@@ -57,10 +57,10 @@ pub(crate) struct FastPath<'a> {
 }
 
 impl<'a> FastPath<'a> {
-    /// Serves calls until another request comes; `None` if the client leaves or the node stops first.
+    /// Serves requests until one needs hyper. Returns `None` if the client disconnects or the node stops first.
     ///
     /// # Errors
-    /// The connection broke off.
+    /// Fails on an I/O error.
     pub(crate) async fn serve(&self, wire: &mut dyn Wire, received: BytesMut) -> io::Result<Option<Unserved<'a>>> {
         unless(pin!(self.serve_calls(Output::new(wire, self.is_secure), received)), pin!(self.idle_at_stop()))
             .await
@@ -115,7 +115,7 @@ impl<'a> FastPath<'a> {
                 continue;
             }
 
-            // A request is in flight until its response is written: a node that stops waits for that.
+            // A request is in flight until its response is written, and shutdown waits for it.
             if std::mem::take(&mut is_answering) {
                 output.flush().await?;
                 self.socket.end_answer();
@@ -123,7 +123,8 @@ impl<'a> FastPath<'a> {
             let missing_bytes = match next {
                 Received::Partial => None,
                 Received::Call(Head { call, body, credential, .. }) if body.end > received.len() => {
-                    // Hyper rejects by the head, so nothing more is read without a valid token or without memory.
+                    // Without a valid token or enough memory, stop reading and hand over to hyper, which rejects the
+                    // request.
                     in_use.get_or_insert_with(|| self.socket.in_use());
                     if held.grow_to(received.len()).is_err()
                         || !self.gateway.may_open(text(&received, credential), call.scope())
@@ -135,7 +136,7 @@ impl<'a> FastPath<'a> {
                 Received::Call(_) | Received::Other => return Ok(Some((received, held))),
             };
 
-            // A head has the timeout of all connections, and a body a short one.
+            // The connection's timeout covers the head. The body has a shorter one.
             received.reserve(missing_bytes.unwrap_or(READ_BYTES).min(received.len().max(KEPT_BYTES)));
             let read = output.wire.read_buf(&mut received);
             let read = match missing_bytes {
@@ -152,7 +153,7 @@ impl<'a> FastPath<'a> {
         Rules { pages: self.pages, is_open: !self.gateway.open_scopes().is_empty() }
     }
 
-    /// Leaves the response to a complete call in the renderer.
+    /// Authorizes and handles a complete request, and writes the response to `renderer`.
     async fn decide(
         &self,
         head: &Head,
@@ -172,14 +173,16 @@ impl<'a> FastPath<'a> {
                     return Ok(body);
                 }
 
-                // Earlier responses do not wait for it, and its holds do not wait for a client that reads slowly.
+                // Flush concurrently: this request must not delay earlier responses, and a slow reader must not prolong
+                // its holds.
                 let awaited = tokio::select! {
                     biased;
                     awaited = attend(self.socket, deciding) => awaited,
                     closed = output.flush_and_watch() => closed.map(|()| None)?,
                 };
 
-                // Its token may have been revoked meanwhile. An LLM call is paid for by now.
+                // The token may have been revoked during the wait. An LLM call is already paid for, so return its
+                // response.
                 let confirmed = if scope == Scope::Llm { Ok(()) } else { self.gateway.confirm(&grant, caller, scope) };
                 match (confirmed, awaited) {
                     (Ok(()), Some(body)) => return Ok(body),

@@ -1,4 +1,4 @@
-//! An HTTP/1 connection, with or without TLS. It passes between the fast path and hyper from request to request.
+//! Serves an HTTP/1 connection, with or without TLS, and chooses the fast path or hyper for each request.
 
 use std::io;
 use std::pin::pin;

@@ -1,7 +1,7 @@
-//! Accepts connections, and closes those that time out.
+//! Accepts connections and closes those that time out.
 //!
-//! hyper is driven directly, because `axum::serve` leaves Nagle's algorithm on, which costs 40 ms stalls, and sets no time for
-//! a request's head to arrive.
+//! This module drives hyper directly. `axum::serve` leaves Nagle's algorithm on, which causes 40 ms stalls, and has no
+//! timeout for request heads.
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its listener")]
 
 use std::io;
@@ -21,16 +21,16 @@ use crate::conn::interrupt::unless;
 use crate::conn::shared_stream::SharedStream;
 use crate::{Api, Tls};
 
-/// Length of the kernel's queue of new connections. With the default, 128, a burst makes clients wait a second for their next try.
+/// Length of the kernel's accept queue. With the default of 128, a burst makes clients wait a second to retry.
 const BACKLOG: i32 = 4_096;
 
-/// Lifetime of a connection of the reserve.
+/// Maximum lifetime of a reserve connection.
 const RESERVE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The pause after an error that concerns more than one connection, such as too many open files.
+/// Backoff after an `accept` error that affects all connections, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A bound address.
+/// The TCP listener of the HTTP API.
 pub struct Listener {
     listener: TcpListener,
     tls: Option<Tls>,
@@ -38,23 +38,23 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens on `address`; with `tls`, only clients that speak TLS are answered.
+    /// Listens on `address`. If `tls` is set, clients must use TLS.
     ///
     /// # Errors
-    /// An address that is taken, or is not this machine's.
+    /// Fails if the address is in use or is not local.
     pub async fn bind(address: SocketAddr, tls: Option<Tls>, bounds: Connections) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         socket2::SockRef::from(&listener).listen(BACKLOG)?;
         Ok(Self { listener, tls, bounds })
     }
 
-    /// Where it listens: the port that was picked, if it was asked to pick one.
+    /// Returns the local address, including the assigned port if port 0 was requested.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
-    /// Serves until `stop` resolves, then takes no more connections, and lets those that are under way finish for at most `grace`. Each
-    /// connection is answered by the API that there is when it begins.
+    /// Accepts connections until `stop` resolves, then waits up to `grace` for requests in flight. Each connection uses
+    /// the value of `api` that is current when it opens.
     pub fn serve(
         self,
         api: watch::Receiver<Api>,
@@ -67,11 +67,11 @@ impl Listener {
             let permits = Arc::new(Semaphore::new(table.sockets()));
             loop {
                 let accepted = async {
-                    let permit = Arc::clone(&permits).acquire_owned().await.expect("nobody closes the semaphore");
+                    let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
                     (self.listener.accept().await, permit)
                 };
 
-                // A connection that was displaced holds its socket for a moment longer.
+                // An evicted connection briefly keeps its socket open.
                 let (accepted, permit) = tokio::select! {
                     () = &mut stop => break,
                     accepted = accepted => accepted,
@@ -97,17 +97,17 @@ impl Listener {
                     }
                     Err(error) if is_of_one_connection(&error) => {}
                     Err(error) => {
-                        tracing::warn!(%error, "no connection could be taken");
+                        tracing::warn!(%error, "failed to accept connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 }
             }
 
-            // From here on clients are refused, and go to another node.
+            // Close the port, so that new clients fail over to another node.
             drop(self.listener);
             stopping.send_replace(true);
             if tokio::time::timeout(grace, stopping.closed()).await.is_err() {
-                tracing::warn!("some requests did not finish in time and are cut off");
+                tracing::warn!("shutdown grace period expired; aborting requests in flight");
             }
         })
     }
@@ -120,14 +120,14 @@ struct Connection {
     bounds: Connections,
     tls: Option<Tls>,
     api: Api,
-    /// Of the API that there will be.
+    /// Receives the full API once the node has started.
     apis: watch::Receiver<Api>,
-    /// True once the node stops: then a connection ends with the request that is under way.
+    /// Becomes true at shutdown. The connection then closes after its current request.
     stopping: watch::Receiver<bool>,
 }
 
 impl Connection {
-    /// Answers requests until the connection ends or times out.
+    /// Serves requests until the connection closes or times out.
     async fn serve(self) {
         let (stream, admission, bounds) = (self.stream.clone(), self.admission, self.bounds);
         let timed_out = async {
@@ -158,7 +158,7 @@ impl Connection {
 
 fn shared(stream: TcpStream) -> SharedStream {
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "Nagle's algorithm stays on for a connection");
+        tracing::debug!(%error, "failed to set TCP_NODELAY");
     }
     SharedStream::new(stream)
 }

@@ -1,13 +1,14 @@
-//! Bounds connections by the files that the process may have open: storage and the other nodes must never lack one, for a log that cannot
-//! be written counts as a failed disk.
+//! Derives the connection limit from the open file limit.
+//!
+//! Storage and peer connections must never run out of file descriptors, because a failed log write counts as a disk
+//! failure.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Files kept for storage, the other nodes and alerts.
+/// File descriptors reserved for storage, peers and alerts.
 const RESERVED: u64 = 256;
 
-/// Raises the number of files that the process may have open as far as it may itself. Returns how many of `most` connections leave
-/// enough for all else.
+/// Raises the soft open file limit to the hard limit. Returns how many connections fit, up to `most`.
 pub(crate) fn room_for_connections(most: usize) -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
@@ -17,13 +18,14 @@ pub(crate) fn room_for_connections(most: usize) -> usize {
         tracing::warn!(
             files,
             connections = room,
-            "takes fewer connections than it could: few files may be open (ulimit -n, LimitNOFILE)"
+            "connection limit reduced; raise the open file limit (ulimit -n, LimitNOFILE)"
         );
     }
     room
 }
 
-/// The part of `most` connections that fits into so many open `files` (`None`: any number): all but those that are kept, at least half.
+/// Returns how many connections fit in `files` descriptors (`None` is unlimited), up to `most`. At most half of the
+/// descriptors are reserved for other uses.
 fn connections_within(files: Option<u64>, most: usize) -> usize {
     let room = files.map_or(u64::MAX, |files| files.saturating_sub(RESERVED).max(files / 2));
     usize::try_from(room).unwrap_or(usize::MAX).min(most).max(1)

@@ -16,13 +16,13 @@ use crate::conn::protocol::HSTS;
 use crate::render::Renderer;
 use crate::respond::FullResponse;
 
-/// Responses are collected up to this size. A longer body is not copied, and its buffer is not kept.
+/// Maximum size of the write buffer. A larger body is written directly, and its buffer is freed.
 const MAX_COPIED_BYTES: usize = 8 << 10;
 
 /// Time for a client to close its connection after the last response.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The plain text of a connection.
+/// A connection's byte stream, after any TLS decryption.
 pub(crate) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
@@ -30,12 +30,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 /// The body of a response, if it is not the one in the renderer.
 pub(super) type OtherBody = Option<AnswerBody>;
 
-/// A connection, and the responses that wait for its next write.
+/// A buffered response writer for one connection.
 pub(super) struct Output<'a> {
     is_secure: bool,
     pub(super) wire: &'a mut dyn Wire,
     unsent: Vec<u8>,
-    /// What [`Output::flush_and_watch`] has read of later requests.
+    /// Bytes of later requests that [`Output::flush_and_watch`] has read.
     pub(super) read_ahead: Vec<u8>,
     date: Date,
 }
@@ -131,7 +131,7 @@ impl<'a> Output<'a> {
         std::future::pending().await
     }
 
-    /// It is cancel-safe.
+    /// Writes all buffered responses. This method is cancel-safe.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         while !self.unsent.is_empty() {
             match self.wire.write(&self.unsent).await? {
@@ -142,7 +142,8 @@ impl<'a> Output<'a> {
         self.wire.flush().await
     }
 
-    /// Closing with unread requests resets the connection, which drops what is not sent yet (RFC 9112, 9.6).
+    /// Flushes, then discards input until the client closes. Closing with unread input would reset the connection and
+    /// lose unsent responses (RFC 9112, 9.6).
     pub(super) async fn linger(&mut self) -> io::Result<()> {
         self.flush().await?;
         drop(timeout(LINGER, tokio::io::copy(self.wire, &mut tokio::io::sink())).await);
@@ -150,7 +151,7 @@ impl<'a> Output<'a> {
     }
 }
 
-/// The text of the header `date`, which changes once a second.
+/// Caches the value of the `Date` header, which changes once a second.
 #[derive(Default)]
 struct Date {
     second: u64,

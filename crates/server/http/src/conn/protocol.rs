@@ -1,4 +1,4 @@
-//! Rules of HTTP that hyper leaves to the application, and the answers on connections of the reserve.
+//! Middleware that enforces the HTTP rules that hyper does not, and restricts reserve connections to probes.
 #![expect(clippy::disallowed_types, reason = "a response bears the date of the wall clock")]
 
 use std::time::SystemTime;
@@ -15,13 +15,13 @@ use crate::conn::checked_heads::defect;
 use crate::conn::connection_table::Admission;
 use crate::respond::{ProblemResponse, problem};
 
-/// Paths that are answered however many connections there are.
+/// Paths that are served even at the connection limit.
 const PROBES: [&str; 3] = ["/health", "/ready", "/metrics"];
 
-/// `Strict-Transport-Security` of TLS connections: browsers keep to TLS for a year (RFC 6797).
+/// The `Strict-Transport-Security` value, which makes browsers require TLS for a year (RFC 6797).
 pub(super) const HSTS: &str = "max-age=31536000";
 
-/// Has a router follow these rules.
+/// Adds the protocol checks to a router.
 pub(crate) fn guard(router: Router) -> Router {
     router.layer(from_fn(check))
 }
@@ -42,7 +42,7 @@ async fn check(request: Request, next: Next) -> Response {
         None => next.run(request).await,
     };
 
-    // The date that hyper would add stands still after the wall clock was set back.
+    // Hyper's cached date stops advancing when the wall clock is set back.
     let headers = response.headers_mut();
     headers.insert(DATE, HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())).expect("a date is ASCII"));
     if is_last {
@@ -51,17 +51,17 @@ async fn check(request: Request, next: Next) -> Response {
     response
 }
 
-/// The problem of a head that a proxy in front may have read otherwise (RFC 9112, 3.2 and 6.1).
+/// Rejects a head that a reverse proxy may have interpreted differently (RFC 9112, 3.2 and 6.1).
 fn malformed(request: &Request) -> Option<Problem> {
     let hosts = request.headers().get_all(HOST).iter().count();
     if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
         return Some(problem(
             StatusCode::BAD_REQUEST,
-            format!("a request needs one Host header, and this has {hosts}"),
+            format!("a request needs exactly one Host header, got {hosts}"),
         ));
     }
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
     let is_known = codings.next().is_none_or(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
     (!is_known || codings.next().is_some())
-        .then(|| problem(StatusCode::NOT_IMPLEMENTED, "the only Transfer-Encoding is `chunked`, once"))
+        .then(|| problem(StatusCode::NOT_IMPLEMENTED, "unsupported Transfer-Encoding: only a single `chunked` is supported"))
 }

@@ -1,4 +1,4 @@
-//! A TCP stream that is read and written while the server watches whether the client has gone.
+//! A shareable TCP stream, which lets the server watch for disconnects and timeouts while it reads and writes.
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its connections")]
 
 use std::io::{self, IoSlice};
@@ -15,10 +15,10 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tollgate_config::Connections;
 
-/// Deadline of a request's head, from its first byte on. It is noticed after at most twice that time.
+/// Timeout for a request head, from its first byte. Detection takes up to twice as long.
 const HEAD_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A TCP stream. Clones are the same; only one of them may read, and one write.
+/// A handle to a TCP stream. Only one clone may read, and only one may write.
 #[derive(Clone)]
 pub(crate) struct SharedStream(Arc<Shared>);
 
@@ -26,13 +26,13 @@ struct Shared {
     stream: TcpStream,
     client_address: IpAddr,
     phase: AtomicU32,
-    /// Number of [`InUse`].
+    /// Number of live [`InUse`] guards.
     uses: AtomicU32,
     /// Origin of the times below, which are in microseconds.
     opened: Instant,
-    /// End of the last answer; 0 before the first.
+    /// Time at which the last response ended, or 0 before the first.
     used_us: AtomicU64,
-    /// Start of a write that waits for the client; 0 if none does.
+    /// Time at which the current write blocked, or 0 if none is blocked.
     blocked_us: AtomicU64,
 }
 
@@ -55,7 +55,7 @@ const PHASE: u32 = 3;
 
 impl SharedStream {
     pub(crate) fn new(stream: TcpStream) -> Self {
-        // A client that has gone already is nowhere.
+        // The address is unavailable if the client has already disconnected.
         let client_address = stream.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
         Self(Arc::new(Shared {
             stream,
@@ -68,31 +68,31 @@ impl SharedStream {
         }))
     }
 
-    /// Where the other side is.
+    /// Returns the peer's IP address.
     pub(crate) fn client_address(&self) -> IpAddr {
         self.0.client_address
     }
 
-    /// What was read so far was a TLS handshake, and no part of a head.
+    /// Marks the end of the TLS handshake, so that its bytes do not count as a partial head.
     pub(crate) fn end_handshake(&self) {
         self.0.phase.store(IDLE, Ordering::Relaxed);
     }
 
-    /// A request's head is complete.
+    /// Marks the request head as complete.
     pub(crate) fn begin_answer(&self) {
         let requests = self.0.phase.load(Ordering::Relaxed) & !PHASE;
         self.0.phase.store(requests.wrapping_add(PHASE + 1) | ANSWERING, Ordering::Relaxed);
     }
 
-    /// The request is answered.
+    /// Marks the response as complete.
     pub(crate) fn end_answer(&self) {
         self.stamp(&self.0.used_us);
         let requests = self.0.phase.load(Ordering::Relaxed) & !PHASE;
         self.0.phase.store(requests | IDLE, Ordering::Relaxed);
     }
 
-    /// Waits until a request's head takes too long, or the first has not begun. A client that sends nothing between two requests may stay, and
-    /// one that never asks anything keeps others out.
+    /// Resolves when a request head times out, or the first request does not start in time. Idling between requests is
+    /// allowed, but a connection that is never used wastes a slot.
     pub(crate) async fn stalled_head(&self) {
         let mut before = IDLE;
         loop {
@@ -110,7 +110,7 @@ impl SharedStream {
         self.0.phase.load(Ordering::Relaxed) & PHASE == IDLE
     }
 
-    /// Counts the connection as in use until what this returns is dropped: for streamed responses, and requests that share it by HTTP/2.
+    /// Marks the connection as busy until the guard is dropped. Used for streamed responses and HTTP/2 requests.
     pub(crate) fn in_use(&self) -> InUse {
         self.0.uses.fetch_add(1, Ordering::Relaxed);
         InUse(self.clone())
@@ -121,7 +121,7 @@ impl SharedStream {
         !self.is_busy() && self.0.used_us.load(Ordering::Relaxed) == 0
     }
 
-    /// Time since the last answer; zero while a request is under way.
+    /// Returns the time since the last response, or zero while a request is in flight.
     pub(crate) fn idle_time(&self, now: Instant) -> Duration {
         if self.is_busy() { Duration::ZERO } else { self.since(self.0.used_us.load(Ordering::Relaxed), now) }
     }
@@ -130,7 +130,7 @@ impl SharedStream {
         self.0.phase.load(Ordering::Relaxed) & PHASE == ANSWERING || self.0.uses.load(Ordering::Relaxed) > 0
     }
 
-    /// Waits until the connection has been idle, or its client has taken nothing, for too long.
+    /// Resolves when the idle timeout or the write timeout expires.
     pub(crate) async fn timed_out(&self, bounds: Connections) {
         loop {
             tokio::time::sleep(bounds.idle_timeout.min(bounds.write_timeout) / 4).await;
@@ -144,9 +144,9 @@ impl SharedStream {
         }
     }
 
-    /// Ends the connection, whoever reads or writes it.
+    /// Shuts down the connection for all clones.
     pub(crate) fn close(&self) {
-        // It fails only if the client has gone already.
+        // This fails only if the client has already disconnected.
         drop(SockRef::from(&self.0.stream).shutdown(Shutdown::Both));
     }
 
@@ -158,7 +158,7 @@ impl SharedStream {
         now.saturating_duration_since(self.0.opened + Duration::from_micros(time_us))
     }
 
-    /// Notes since when writes have been waiting for the client.
+    /// Records when writes block and resume.
     fn note_write<T>(&self, written: Poll<T>) -> Poll<T> {
         match (written.is_ready(), self.0.blocked_us.load(Ordering::Relaxed)) {
             (false, 0) => self.stamp(&self.0.blocked_us),
@@ -171,9 +171,9 @@ impl SharedStream {
         written
     }
 
-    /// Waits until the other side has closed its side, or the connection is broken; whatever is there to be read before that.
+    /// Waits until the peer closes its side or the connection fails, even if unread data remains.
     pub(crate) async fn closed(&self) {
-        // Of what this interest covers, a stream only ever shows that it is closed: data is of another interest.
+        // `PRIORITY` interest wakes on a close, but not on ordinary data.
         while let Ok(ready) = self.0.stream.ready(Interest::PRIORITY).await
             && !ready.is_read_closed()
         {
@@ -181,7 +181,7 @@ impl SharedStream {
         }
     }
 
-    /// Does something with the stream when it is ready, and waits again where it was not.
+    /// Runs `io` when the stream is ready, and retries on `WouldBlock`.
     fn poll_io<T>(
         &self,
         cx: &mut Context<'_>,
@@ -198,12 +198,12 @@ impl SharedStream {
     }
 }
 
-/// Reads what there is. Where that does not fill the buffer, there is no more, and the next read waits without asking the kernel again:
-/// the stream counts as not ready until something else has come.
+/// Reads the available bytes. A short read means that the socket is drained, so it clears readiness and saves the next
+/// read a system call.
 fn read_some(stream: &TcpStream, buffer: &mut ReadBuf<'_>) -> io::Result<usize> {
     let mut read_bytes = None;
     let read = stream.try_io(Interest::READABLE, || {
-        // Into memory that is not cleared first: hyper's buffer is many times as large as a request.
+        // Avoid zeroing the buffer, which is much larger than a typical request.
         let bytes = stream.try_read_buf(buffer)?;
         read_bytes = Some(bytes);
         if bytes > 0 && buffer.remaining() > 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(bytes) }
@@ -240,12 +240,12 @@ impl AsyncWrite for SharedStream {
         true
     }
 
-    /// Nothing: what is written is with the kernel.
+    /// Does nothing, because writes are unbuffered.
     fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
-    /// Nothing: dropping the stream closes it.
+    /// Does nothing. Dropping the stream closes it.
     fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

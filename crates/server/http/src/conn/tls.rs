@@ -1,4 +1,4 @@
-//! Connections by TLS, with HTTP/1.1 or HTTP/2 as the client likes (ALPN, RFC 7301).
+//! Serves TLS connections, and negotiates HTTP/1.1 or HTTP/2 with ALPN (RFC 7301).
 
 use std::convert::Infallible;
 use std::io;
@@ -34,38 +34,38 @@ use crate::conn::http1::Http1;
 use crate::conn::protocol::HSTS;
 use crate::conn::shared_stream::SharedStream;
 
-/// Deadline of a handshake, and then of the first request.
+/// Timeout for the handshake, and again for the first request.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The most requests at once on a connection by HTTP/2.
+/// Maximum number of concurrent requests on an HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
 
-/// The certificate that clients are shown. Clones are the same.
+/// The server's reloadable TLS configuration, shared by all clones.
 #[derive(Clone, Debug)]
 pub struct Tls(Arc<ArcSwap<ServerConfig>>);
 
 impl Tls {
-    /// Shows `own`. With `clients`, takes only clients whose certificate one of these authorities vouches for.
+    /// Uses `own` as the server certificate. If `clients` is set, requires a client certificate from one of those CAs.
     ///
     /// # Errors
-    /// No authorities.
+    /// Fails if `clients` is an empty store.
     pub fn new(own: CertifiedKey, clients: Option<RootCertStore>) -> Result<Self, Error> {
         Ok(Self(Arc::new(ArcSwap::from_pointee(settings(own, clients)?))))
     }
 
-    /// The same, from the next connection on. Those that there are stay.
+    /// Replaces the certificates for new connections. Existing connections stay open.
     ///
     /// # Errors
-    /// As [`Tls::new`].
+    /// See [`Tls::new`].
     pub fn renew(&self, own: CertifiedKey, clients: Option<RootCertStore>) -> Result<(), Error> {
         self.0.store(Arc::new(settings(own, clients)?));
         Ok(())
     }
 
-    /// Answers requests until the connection ends. Once the node stops, or has started, it ends with the requests that are under way.
+    /// Serves requests until the connection closes. Closes it gracefully when the node stops or finishes starting.
     ///
     /// # Errors
-    /// The handshake failed, or the connection broke off.
+    /// Fails on a handshake or I/O error.
     pub(crate) async fn serve(
         &self,
         socket: SharedStream,
@@ -101,7 +101,7 @@ impl Tls {
             ended = &mut connection => return ended.map_err(io::Error::other),
             () = never_used(&socket) => return Ok(()),
             _ = stopping.wait_for(|stopping| *stopping) => {}
-            // By HTTP/2 a client would go on asking the answers of a node that starts.
+            // An HTTP/2 client would otherwise keep using the startup API.
             _ = apis.changed(), if api.llm.is_none() => {}
         }
         connection.as_mut().graceful_shutdown();
@@ -138,7 +138,8 @@ fn in_use_while_streaming(response: Response, stream: SharedStream) -> Response 
         return response;
     }
 
-    // Only the wait for the next part counts. By HTTP/2 a client can take nothing without blocking the socket, and then it is idle.
+    // Only waiting for the next chunk counts as use. An HTTP/2 client can stop reading without blocking the socket, and
+    // must then count as idle.
     let next_part = async |(mut parts, stream): (BodyDataStream, SharedStream)| {
         let _in_use = stream.in_use();
         Some((parts.next().await?, (parts, stream)))

@@ -1,4 +1,4 @@
-//! Anthropic's Message Batches API, for its own clients.
+//! Implements Anthropic's Message Batches API.
 
 use std::sync::Arc;
 
@@ -27,17 +27,17 @@ use super::problems::{parsed, refused};
 use super::protocol::{DAY_S, page, queue_of};
 use super::upload::{finish, idempotency_key, take_document};
 
-/// Path of the requests of all batches.
+/// The endpoint that every request in a batch calls.
 const ENDPOINT: &str = "/v1/messages";
 
-/// Marks batches that came by this protocol.
+/// Marks batches submitted through this API.
 const PROTOCOL: &str = "anthropic";
 
-/// The most batches in a list, and how many there are if a request does not say.
+/// Maximum and default page size.
 const MAX_LISTED: usize = 1_000;
 const USUAL_LIMIT: usize = 20;
 
-/// The calls.
+/// Returns the routes of the Message Batches API.
 #[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
     Router::new()
@@ -60,7 +60,7 @@ impl From<NewRequest> for JobMessage {
     }
 }
 
-/// The batch as Anthropic's clients know it.
+/// Renders a batch in Anthropic's format.
 fn shown(batch: &Batch, progress: &Progress) -> Value {
     let (id, is_over) = (batch.submitted.id.to_string(), progress.phase == BatchPhase::Ended);
     let status = match (is_over, progress.closed) {
@@ -68,7 +68,7 @@ fn shown(batch: &Batch, progress: &Progress) -> Value {
         (false, Some(Closed::Cancelled)) => "canceling",
         (false, _) => "in_progress",
     };
-    // Until all have ended, all are being processed.
+    // All requests count as `processing` until the batch ends.
     let (ended, count) = (progress.ended, |count: u32| if is_over { count } else { 0 });
     let expires_ms = batch.created_unix_ms + batch.submitted.expires_in_ms.unwrap_or(DAY_S as i64 * 1_000);
     let is_cancelled = progress.closed == Some(Closed::Cancelled);
@@ -89,7 +89,7 @@ fn shown(batch: &Batch, progress: &Progress) -> Value {
         "expires_at": time(Some(expires_ms)),
         "cancel_initiated_at": time(progress.closed_unix_ms.filter(|_| is_cancelled)),
         "archived_at": null,
-        // Below the address that the client has for this API.
+        // Relative to the client's base URL.
         "results_url": is_over.then(|| format!("/v1/messages/batches/{id}/results")),
     })
 }
@@ -99,7 +99,7 @@ async fn answer(desk: &JobDesk, id: &str) -> Result<Json<Value>, ProblemResponse
     Ok(Json(shown(&batch, &progress)))
 }
 
-/// Makes a batch.
+/// Creates a batch.
 async fn create(
     Desk(desk): Desk,
     Extension(confirmation): Extension<Confirmation>,
@@ -109,7 +109,7 @@ async fn create(
     let queue = queue_of(&desk, &headers).await?;
     desk.check_queue(&queue).await.map_err(refused)?;
     let mut document = Document::receive(&desk, request, "requests").await?;
-    // What else clients say concerns their provider.
+    // Ignore the other fields, which are specific to the provider.
     document.read_frame::<Map<String, Value>>().await?;
     let submitted = Submitted {
         queue,
@@ -127,14 +127,14 @@ async fn create(
     Ok(answer(&desk, &id.to_string()).await?.into_response())
 }
 
-/// Batches that came by this protocol, the latest first.
+/// Lists the batches submitted through this API, newest first.
 async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
-    // The package's beta says so in each query.
+    // The SDK's beta client adds `beta` to every query.
     let [after, before, limit, _] = parameters.only(["after_id", "before_id", "limit", "beta"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT).clamp(1, MAX_LISTED);
     let is_ours = |batch: &Batch| batch.submitted.protocol == PROTOCOL;
     let (batches, has_more) = match (after, before) {
-        (Some(_), Some(_)) => return Err(bad_field("before_id", "stands beside `after_id`: keep one of them")),
+        (Some(_), Some(_)) => return Err(bad_field("before_id", "cannot be combined with `after_id`")),
         (after, None) => {
             let batches = desk.stored_batches(after.as_deref(), limit + 1, is_ours).await.map_err(refused)?;
             let has_more = batches.len() > limit;
@@ -146,7 +146,7 @@ async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, P
     Ok(Json(page(&entries, has_more)))
 }
 
-/// The page of batches that ends before this one, and whether there are later ones still.
+/// Returns the page that precedes the batch `before`, and whether even newer batches exist.
 async fn later_than(
     desk: &JobDesk,
     before: &str,
@@ -165,12 +165,12 @@ async fn later_than(
             return Ok((later, has_more));
         }
         if after.is_none() {
-            return Err(bad_field("before_id", "is the id of no batch"));
+            return Err(bad_field("before_id", "must be the ID of an existing batch"));
         }
     }
 }
 
-/// A batch.
+/// Returns a batch.
 async fn find(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
     answer(&desk, &batch).await
 }
@@ -181,17 +181,17 @@ async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, Prob
     answer(&desk, &batch).await
 }
 
-/// Removes a batch that is over.
+/// Deletes a batch that has ended.
 async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
     desk.delete_batch(&batch).await.map_err(refused)?;
     Ok(Json(json!({"id": batch, "message_batch_id": batch, "type": "message_batch_deleted"})))
 }
 
-/// The results of a batch, a line each.
+/// Streams the results of a batch as JSON Lines.
 async fn results(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
     let (_, progress) = desk.stored_batch(&batch).await.map_err(refused)?;
     if progress.phase != BatchPhase::Ended {
-        return Err(bad_request("the batch has not ended: its results are there when `processing_status` is `ended`"));
+        return Err(bad_request("the batch has not ended: results are available when `processing_status` is `ended`"));
     }
     let results = desk.encoded_messages(&batch, encode).await.map_err(refused)?;
     Ok(([(CONTENT_TYPE, "application/x-jsonl")], Body::from_stream(results)).into_response())
@@ -205,7 +205,7 @@ fn encode(found: &FoundMessage) -> Option<Vec<u8>> {
         Outcome::Cancelled => json!({"type": "canceled"}),
         Outcome::Expired => json!({"type": "expired"}),
         Outcome::Failed => {
-            // In the provider's words, if it answered.
+            // Prefer the provider's own error response.
             let told = answer().filter(|answer| answer["type"] == "error");
             let ours = || {
                 let kind = if end.call.class == "invalid" { "invalid_request_error" } else { "api_error" };

@@ -1,4 +1,4 @@
-//! `/v1/batches`.
+//! Handlers that read and manage job batches under `/v1/batches`.
 
 use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field};
@@ -14,21 +14,21 @@ use tollgate_job_service::{JobDesk, ResultFormat};
 use super::desk::Desk;
 use super::problems::{parsed, refused};
 
-/// The most batches or messages in a list that does not say how many.
+/// Default page size for batches and messages.
 pub(super) const USUAL_LIMIT: usize = 100;
 
-/// Batches of all queues, the latest first.
+/// Lists the batches of all queues, newest first.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches",
     params(
-        ("after" = Option<String>, Query, description = "Id of the batch behind which to begin"),
-        ("limit" = Option<u32>, Query, description = "The most batches, up to 1000; 100 if it is left out"),
+        ("after" = Option<String>, Query, description = "Pagination cursor: start after the batch with this ID"),
+        ("limit" = Option<u32>, Query, description = "Maximum number of batches, up to 1000. Defaults to 100"),
     ),
     responses(
         (status = 200, description = "The batches", body = BatchList),
         (status = 400, description = "A parameter is invalid"),
-        (status = 404, description = "There is no batch `after`"),
-        (status = 503, description = "A group of queues has no leader"),
+        (status = 404, description = "The batch named by `after` does not exist"),
+        (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
 pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<axum::Json<BatchList>, ProblemResponse> {
@@ -38,26 +38,28 @@ pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<axu
     Ok(axum::Json(BatchList { batches }))
 }
 
-/// A batch, and how far it is.
+/// Returns a batch and its progress.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "Its id")),
+    get, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "ID of the batch")),
     responses(
         (status = 200, description = "The batch", body = BatchAnswer),
-        (status = 404, description = "There is no such batch"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 404, description = "The batch does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
     desk.batch(&batch).await.map(axum::Json).map_err(refused)
 }
 
-/// Progress of a batch as server-sent events: `progress` each second until it is over.
+/// Streams the progress of a batch.
+///
+/// Sends a server-sent event named `progress` every second until the batch ends.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/batches/{batch}/events", params(("batch" = String, Path, description = "Its id")),
+    get, path = "/v1/batches/{batch}/events", params(("batch" = String, Path, description = "ID of the batch")),
     responses(
-        (status = 200, description = "The events", body = tollgate_api::BatchProgress, content_type = "text/event-stream"),
-        (status = 404, description = "There is no such batch"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 200, description = "A stream of progress events", body = tollgate_api::BatchProgress, content_type = "text/event-stream"),
+        (status = 404, description = "The batch does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Response, ProblemResponse> {
@@ -66,41 +68,43 @@ pub(super) async fn events(Desk(desk): Desk, Name(batch): Name) -> Result<Respon
     Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response())
 }
 
-/// Removes a batch that is over, with its results.
+/// Deletes a finished batch and its results.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "Its id")),
+    delete, path = "/v1/batches/{batch}", params(("batch" = String, Path, description = "ID of the batch")),
     responses(
-        (status = 204, description = "It is gone"),
-        (status = 404, description = "There is no such batch"),
-        (status = 409, description = "It is not over"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The batch was deleted"),
+        (status = 404, description = "The batch does not exist"),
+        (status = 409, description = "The batch has not finished"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn delete(Desk(desk): Desk, Name(batch): Name) -> Result<StatusCode, ProblemResponse> {
     desk.delete_batch(&batch).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
-/// Cancels a batch: messages that wait are not run, and those that workers have may end.
+/// Cancels a batch.
+///
+/// Waiting messages do not run. Messages that are already running may finish.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/batches/{batch}/cancel", params(("batch" = String, Path, description = "Its id")),
+    post, path = "/v1/batches/{batch}/cancel", params(("batch" = String, Path, description = "ID of the batch")),
     responses(
-        (status = 200, description = "The batch as it is now", body = BatchAnswer),
-        (status = 404, description = "There is no such batch"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated batch", body = BatchAnswer),
+        (status = 404, description = "The batch does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn cancel(Desk(desk): Desk, Name(batch): Name) -> Result<axum::Json<BatchAnswer>, ProblemResponse> {
     desk.cancel(&batch).await.map(axum::Json).map_err(refused)
 }
 
-/// Runs the failed messages of a batch again.
+/// Retries the failed messages of a batch.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/batches/{batch}/retry_failed", params(("batch" = String, Path, description = "Its id")),
+    post, path = "/v1/batches/{batch}/retry_failed", params(("batch" = String, Path, description = "ID of the batch")),
     responses(
-        (status = 200, description = "The batch as it is now", body = BatchAnswer),
-        (status = 404, description = "There is no such batch"),
-        (status = 409, description = "It was cancelled, or has expired"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated batch", body = BatchAnswer),
+        (status = 404, description = "The batch does not exist"),
+        (status = 409, description = "The batch was cancelled or has expired"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn retry_failed(
@@ -113,20 +117,22 @@ pub(super) async fn retry_failed(
 /// Statuses of messages.
 const STATUSES: [&str; 6] = ["waiting", "running", "succeeded", "failed", "cancelled", "expired"];
 
-/// Messages of a batch in its order, with their results.
+/// Lists the messages of a batch.
+///
+/// Messages are in submission order and include their results.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}/messages",
     params(
-        ("batch" = String, Path, description = "Its id"),
-        ("state" = Option<String>, Query, description = "Only those of this status, such as `failed`"),
-        ("after" = Option<String>, Query, description = "Id of the message behind which to begin"),
-        ("limit" = Option<u32>, Query, description = "The most messages, up to 1000; 100 if it is left out"),
+        ("batch" = String, Path, description = "ID of the batch"),
+        ("state" = Option<String>, Query, description = "Return only messages with this status, such as `failed`"),
+        ("after" = Option<String>, Query, description = "Pagination cursor: start after the message with this ID"),
+        ("limit" = Option<u32>, Query, description = "Maximum number of messages, up to 1000. Defaults to 100"),
     ),
     responses(
         (status = 200, description = "The messages", body = MessageList),
         (status = 400, description = "A parameter is invalid"),
-        (status = 404, description = "There is no such batch, or no message `after`"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 404, description = "The batch, or the message named by `after`, does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn messages(
@@ -143,18 +149,20 @@ pub(super) async fn messages(
     Ok(axum::Json(MessageList { messages }))
 }
 
-/// The results of a batch in its order, as far as there are any.
+/// Downloads the results of a batch.
+///
+/// Returns the results that are available so far, in submission order.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/batches/{batch}/results",
     params(
-        ("batch" = String, Path, description = "Its id"),
-        ("format" = Option<String>, Query, description = "`json` (default), `jsonl` or `csv`"),
+        ("batch" = String, Path, description = "ID of the batch"),
+        ("format" = Option<String>, Query, description = "Output format: `json` (default), `jsonl` or `csv`"),
     ),
     responses(
         (status = 200, description = "The results", body = tollgate_api::ResultList),
         (status = 400, description = "A parameter is invalid"),
-        (status = 404, description = "There is no such batch"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 404, description = "The batch does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn results(

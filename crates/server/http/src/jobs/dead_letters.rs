@@ -1,4 +1,4 @@
-//! `/v1/queues/{queue}/dead`: messages that no attempt has answered.
+//! Handlers that list and retry a queue's failed messages (dead letters).
 
 use crate::body;
 use crate::place::{Name, Parameters};
@@ -10,19 +10,19 @@ use super::batches::USUAL_LIMIT;
 use super::desk::Desk;
 use super::problems::{parsed, refused};
 
-/// Failed messages of a queue, in the order of their batches.
+/// Lists the failed messages of a queue, in batch order.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/queues/{queue}/dead",
     params(
         ("queue" = String, Path, description = "Name of the queue"),
-        ("after" = Option<String>, Query, description = "Id of the message behind which to begin"),
-        ("limit" = Option<u32>, Query, description = "The most messages, up to 1000; 100 if it is left out"),
+        ("after" = Option<String>, Query, description = "Pagination cursor: start after the message with this ID"),
+        ("limit" = Option<u32>, Query, description = "Maximum number of messages, up to 1000. Defaults to 100"),
     ),
     responses(
         (status = 200, description = "The messages", body = MessageList),
         (status = 400, description = "A parameter is invalid"),
-        (status = 404, description = "There is no such queue, or no message `after`"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 404, description = "The queue, or the message named by `after`, does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn list(
@@ -36,17 +36,19 @@ pub(super) async fn list(
     Ok(Json(MessageList { messages }))
 }
 
-/// Runs failed messages of a queue again: all of them, or those that the body selects.
+/// Retries the failed messages of a queue.
+///
+/// Retries all of them, unless the request body selects a subset.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/dead/redrive", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = RedriveRequest,
     responses(
-        (status = 200, description = "They wait", body = RedriveAnswer),
-        (status = 400, description = "The body is invalid"),
-        (status = 404, description = "There is no such queue or batch"),
+        (status = 200, description = "The messages were requeued", body = RedriveAnswer),
+        (status = 400, description = "The request body is invalid"),
+        (status = 404, description = "The queue or batch does not exist"),
         (status = 409, description = "The batch was cancelled, or has expired"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn redrive(

@@ -1,4 +1,4 @@
-//! The batch service, as handlers find it in a request.
+//! An extractor that gives handlers access to the batch service.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use tollgate_gateway::Grant;
 use tollgate_job_service::JobDesk;
 
-/// The batch service, as whoever asks may use it.
+/// The batch service, restricted to the caller's permissions.
 pub(crate) struct Desk(pub(crate) JobDesk);
 
 impl<S: Send + Sync> FromRequestParts<S> for Desk {

@@ -25,19 +25,19 @@ use super::lines::MAX_LINE_BYTES;
 use super::problems::refused;
 use super::upload::{Digest, checked_part, within, within_time};
 
-/// Bytes of a document that are kept in memory. A larger one is in a file.
+/// Maximum size of a document in memory. Larger documents are spooled to a file.
 const IN_MEMORY: usize = 1 << 20;
 
-/// Size limit of the settings beside the messages. Parsed, they may take many times as much memory.
+/// Maximum size of the batch settings. Parsing can multiply their memory use.
 const MAX_FRAME: usize = 1 << 20;
 
 /// Size limit of a message.
 const MAX_MESSAGE: usize = MAX_LINE_BYTES;
 
-/// Messages that are read ahead of those that are taken.
+/// Number of messages that the parser may read ahead of the upload.
 const READ_AHEAD: usize = 2;
 
-/// Free bytes that uploads leave on the disk, for the log above all.
+/// Disk space that uploads must leave free, mainly for the Raft log.
 const RESERVED_BYTES: u64 = 256 << 20;
 
 /// A document that was received.
@@ -49,7 +49,7 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// Waits for the body of a request, whose field `list` has the messages.
+    /// Receives a request body. `list` names the field that contains the messages.
     pub(super) async fn receive(desk: &JobDesk, request: Request, list: &'static str) -> Result<Self, ProblemResponse> {
         let mut parts = request.into_body().into_data_stream();
         let mut file = SpooledTempFile::new_in(IN_MEMORY, desk.folder());
@@ -66,7 +66,7 @@ impl Document {
         Ok(Self { file, digest: *hasher.finalize().as_bytes(), list })
     }
 
-    /// Parses the settings beside the messages.
+    /// Parses the batch settings, skipping the messages.
     pub(super) async fn read_frame<T: DeserializeOwned>(&mut self) -> Result<T, ProblemResponse> {
         let (mut file, list) = (std::mem::replace(&mut self.file, SpooledTempFile::new(0)), self.list);
         let (file, frame) = blocking(move || {
@@ -79,7 +79,7 @@ impl Document {
         parse_json(Value::Object(frame).to_string().as_bytes()).map_err(|error| Problem::from(error).into())
     }
 
-    /// Has `upload` take the messages. Returns the hash of the document.
+    /// Adds the messages to `upload`. Returns the hash of the document.
     pub(super) async fn upload<T>(self, upload: &mut Upload) -> Result<Digest, ProblemResponse>
     where
         T: DeserializeOwned + Into<JobMessage> + Send + 'static,
@@ -87,7 +87,7 @@ impl Document {
         let Self { mut file, digest, list } = self;
         let (sender, mut messages) = mpsc::channel(READ_AHEAD);
         let reading = blocking(move || read(&mut file, list, &mut forward::<T>(list, sender)));
-        // Owns the receiver: once a message is refused, nobody waits for the others, and reading breaks off.
+        // This future owns the receiver, so a rejected message closes the channel and stops the parser.
         let taking = async move {
             let mut index = 0;
             while let Some(message) = messages.recv().await {
@@ -125,7 +125,7 @@ async fn written(desk: &JobDesk, mut file: SpooledTempFile, bytes: Bytes) -> Res
     written.map_err(|error: io::Error| {
         let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         let status = if is_full { StatusCode::INSUFFICIENT_STORAGE } else { StatusCode::SERVICE_UNAVAILABLE };
-        problem(status, format!("the upload could not be kept, and nothing was taken: {error}")).into()
+        problem(status, format!("failed to store the upload, so nothing was submitted: {error}")).into()
     })
 }
 
@@ -146,7 +146,7 @@ impl From<ReadError> for ProblemResponse {
             ReadError::Wrong(error) => Problem::from(error).into(),
             ReadError::TooLarge => {
                 let (message, frame) = (MAX_MESSAGE >> 20, MAX_FRAME >> 20);
-                let detail = format!("a message is larger than {message} MiB, or all else than {frame} MiB");
+                let detail = format!("a message exceeds {message} MiB, or the batch settings exceed {frame} MiB");
                 Problem::new(413, "Content Too Large", detail).into()
             }
             ReadError::File(error) => problem(StatusCode::SERVICE_UNAVAILABLE, error).into(),
@@ -154,7 +154,7 @@ impl From<ReadError> for ProblemResponse {
     }
 }
 
-/// Bytes that may still be read of a part of a document.
+/// The remaining byte budget for the current part of a document.
 #[derive(Clone)]
 struct Budget(Rc<Cell<usize>>);
 
@@ -164,7 +164,7 @@ impl Budget {
     }
 }
 
-/// Reads up to the end of a budget.
+/// A reader that fails when its budget is exhausted.
 struct Budgeted<R> {
     reader: R,
     budget: Budget,
@@ -179,7 +179,7 @@ impl<R: Read> Read for Budgeted<R> {
     }
 }
 
-/// Consumer of the messages of a document, which may end the reading.
+/// A callback for each message. Returning an error stops the parser.
 type TakeMessage<'a> = dyn FnMut(Box<RawValue>) -> Result<(), &'static str> + 'a;
 
 /// Parses a document from its beginning, and passes each message of the field `list` on. Returns the other fields; `None` if there is no list.
@@ -211,7 +211,7 @@ fn forward<T: DeserializeOwned>(
     move |message| {
         let parsed = parse_value(message.get().as_bytes(), &format!("{list}[{index}]"));
         index += 1;
-        sender.blocking_send(parsed).map_err(|_| "the messages are not wanted any more")
+        sender.blocking_send(parsed).map_err(|_| "the upload was aborted")
     }
 }
 

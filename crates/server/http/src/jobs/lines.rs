@@ -1,4 +1,4 @@
-//! Lines of an upload, as its parts come.
+//! Splits a streamed JSON Lines upload into lines.
 
 use crate::respond::ProblemResponse;
 use bytes::BytesMut;
@@ -7,10 +7,10 @@ use tollgate_job_service::{Upload, UploadLine};
 
 use super::problems::refused;
 
-/// The longest line: a message of 1 MiB, whose text may be escaped.
+/// Maximum line length, enough for a 1 MiB message with JSON escapes.
 pub(super) const MAX_LINE_BYTES: usize = 8 << 20;
 
-/// Splits an upload into lines, of which no more than one is kept.
+/// Splits an upload into lines, buffering at most one.
 #[derive(Default)]
 pub(super) struct Lines {
     rest: BytesMut,
@@ -19,7 +19,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Takes the next part, and has `upload` take the lines that it ends.
+    /// Consumes a chunk and adds each completed line to `upload`.
     pub(super) async fn push(&mut self, upload: &mut Upload, part: &[u8]) -> Result<(), ProblemResponse> {
         self.hasher.update(part);
         let mut begins = part;
@@ -39,7 +39,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Takes the last line, which may have no end. Returns the hash of all.
+    /// Adds the last line, which may lack a newline. Returns the hash of the whole upload.
     pub(super) async fn finish(self, upload: &mut Upload) -> Result<[u8; 32], ProblemResponse> {
         let last = UploadLine { number: self.number + 1, text: &self.rest };
         upload.push_line(last).await.map_err(refused)?;

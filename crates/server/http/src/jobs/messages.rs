@@ -1,4 +1,4 @@
-//! `/v1/messages`.
+//! Handlers that submit, read and cancel individual job messages.
 
 use std::time::Duration;
 
@@ -16,19 +16,21 @@ use super::desk::Desk;
 use super::problems::refused;
 use super::upload::idempotency_key;
 
-/// Submits one message, which survives any crash from the answer on, and waits for its result if that is asked for.
+/// Submits a message.
+///
+/// The message is durable once this request succeeds. Set `wait_ms` to wait for its result.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/messages", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = MessageRequest,
     responses(
-        (status = 201, description = "The message, with its result if it came in time", body = MessageAnswer),
+        (status = 201, description = "The message, with its result if it finished within `wait_ms`", body = MessageAnswer),
         (status = 400, description = "The message is invalid"),
-        (status = 404, description = "There is no such queue"),
+        (status = 404, description = "The queue does not exist"),
         (status = 409, description = "The queue is draining, or the idempotency key was used for another submission"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "It is larger than the tenant's quota"),
-        (status = 429, description = "The tenant's quota is used up"),
-        (status = 503, description = "It could not be committed"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The message is larger than the tenant's entire quota"),
+        (status = 429, description = "The tenant's quota is exhausted"),
+        (status = 503, description = "The change could not be committed"),
         (status = 507, description = "The disk is full"),
     )
 ))]
@@ -55,26 +57,28 @@ pub(super) async fn submit(
     Ok((StatusCode::CREATED, [(LOCATION, place)], Json(answer)).into_response())
 }
 
-/// A message, and its result as soon as there is one.
+/// Returns a message, with its result if available.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
+    get, path = "/v1/messages/{message}", params(("message" = String, Path, description = "ID of the message")),
     responses(
         (status = 200, description = "The message", body = MessageAnswer),
-        (status = 404, description = "There is no such message"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 404, description = "The message does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn get(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {
     desk.message(&message).await.map(Json).map_err(refused)
 }
 
-/// Cancels a message, also one that a worker has: its answer will not count.
+/// Cancels a message.
+///
+/// If the message is already running, its result is discarded.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/messages/{message}", params(("message" = String, Path, description = "Its id")),
+    delete, path = "/v1/messages/{message}", params(("message" = String, Path, description = "ID of the message")),
     responses(
-        (status = 200, description = "The message as it is now", body = MessageAnswer),
-        (status = 404, description = "There is no such message"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated message", body = MessageAnswer),
+        (status = 404, description = "The message does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn cancel(Desk(desk): Desk, Name(message): Name) -> Result<Json<MessageAnswer>, ProblemResponse> {

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use tollgate_auth::Scope;
 
-/// Roots of paths that are of the batch service alone.
+/// Path prefixes that belong to the batch service.
 const ROOTS: [&str; 7] = [
     "/v1/queues",
     "/v1/batches",
@@ -14,13 +14,13 @@ const ROOTS: [&str; 7] = [
     "/anthropic/v1/messages/batches",
 ];
 
-/// The scope that a request to the batch service needs; `None` if the path is of something else.
+/// Returns the scope that a batch service request requires, or `None` for other paths.
 pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     if ROOTS.iter().any(|root| path.starts_with(root)) {
         return Some(Scope::Jobs);
     }
 
-    // Paths of the service that this one replaces.
+    // Paths of the legacy API.
     let path = path.strip_prefix("/api/v1").unwrap_or(path);
     let is_below = |root: &str| path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     let makes_providers = is_below("/queue/create") || is_below("/queue/delete") || is_below("/provider");
@@ -34,7 +34,7 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     roots.into_iter().any(is_below).then_some(Scope::Jobs)
 }
 
-/// True if a request uploads more than is kept at once.
+/// Returns whether the request body is streamed instead of buffered.
 pub(crate) fn is_upload(method: &Method, path: &str) -> bool {
     let is_batch = path.starts_with("/v1/queues/") && path.ends_with("/batches");
     method == Method::POST && (is_batch || matches!(path, "/openai/v1/files" | "/anthropic/v1/messages/batches"))

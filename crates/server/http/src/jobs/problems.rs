@@ -1,4 +1,4 @@
-//! From refusals to problems.
+//! Converts batch service errors to problem responses.
 
 use std::str::FromStr;
 
@@ -10,10 +10,10 @@ use tollgate_node::JobError;
 
 use crate::respond::{ProblemResponse, bad_field, problem};
 
-/// Lines that are no messages, as far as a problem names them.
+/// Maximum number of invalid lines that an error lists.
 const TOLD_LINES: usize = 10;
 
-/// The value of a parameter, if it is given.
+/// Parses an optional query parameter.
 pub(super) fn parsed<T: FromStr>(
     name: &str,
     value: Option<String>,
@@ -22,7 +22,7 @@ pub(super) fn parsed<T: FromStr>(
     value.map(|value| value.parse().map_err(|_| bad_field(name, format!("must be {expected}")))).transpose()
 }
 
-/// Why a request is refused, for its client.
+/// Converts a batch service error to a problem response.
 pub(crate) fn refused(error: JobRequestError) -> ProblemResponse {
     let detail = error.to_string();
     let status = match error {
@@ -68,7 +68,7 @@ fn invalid_lines(lines: &[InvalidLine], count: u64) -> ProblemResponse {
         lines.iter().take(TOLD_LINES).map(|line| format!("line {}: {}", line.line, line.error)).collect();
     let more = if count as usize > told.len() { "; …" } else { "" };
     let detail = format!(
-        "{count} of the lines are no messages, and nothing was taken: {}{more}. With ?skip_invalid=true they are left out.",
+        "nothing was submitted because {count} of the lines failed validation: {}{more}; use ?skip_invalid=true to skip them",
         told.join("; ")
     );
     problem(StatusCode::BAD_REQUEST, detail).with_field("messages").into()

@@ -1,4 +1,4 @@
-//! Shared parts of foreign protocols: queue selection, and pages of lists.
+//! Queue selection and pagination for the OpenAI and Anthropic batch APIs.
 
 use crate::respond::{ProblemResponse, bad_field};
 use axum::http::HeaderMap;
@@ -7,7 +7,7 @@ use tollgate_job_service::JobDesk;
 
 use super::problems::refused;
 
-/// The header that names a queue, and the one where there is none.
+/// The header that selects a queue, and the default queue.
 const QUEUE: &str = "x-tollgate-queue";
 const DEFAULT_QUEUE: &str = "default";
 
@@ -21,7 +21,7 @@ pub(super) fn page(entries: &[Value], has_more: bool) -> Value {
     json!({"data": entries, "first_id": first_id, "last_id": last_id, "has_more": has_more})
 }
 
-/// The queue of a request. The default one is made when it is needed.
+/// Returns the queue that a request selects. Creates the default queue on first use.
 pub(super) async fn queue_of(desk: &JobDesk, headers: &HeaderMap) -> Result<String, ProblemResponse> {
     match headers.get(QUEUE) {
         Some(queue) => {

@@ -1,4 +1,4 @@
-//! `/v1/queues`.
+//! Handlers that manage job queues under `/v1/queues`.
 
 use crate::body::Json;
 use crate::place::Name;
@@ -14,15 +14,17 @@ use tollgate_jobs::QueuePhase;
 use super::desk::Desk;
 use super::problems::refused;
 
-/// Makes a queue, whose workers start within a second.
+/// Creates a queue.
+///
+/// Its workers start within a second.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues", request_body = QueueChange,
     responses(
-        (status = 201, description = "The queue", body = QueueAnswer),
+        (status = 201, description = "The queue was created", body = QueueAnswer),
         (status = 400, description = "The settings are invalid"),
-        (status = 409, description = "A queue has this name already"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "A queue with this name already exists"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn create(Desk(desk): Desk, Json(change): Json<QueueChange>) -> Result<Response, ProblemResponse> {
@@ -31,42 +33,44 @@ pub(super) async fn create(Desk(desk): Desk, Json(change): Json<QueueChange>) ->
     Ok((StatusCode::CREATED, [(LOCATION, place)], axum::Json(queue)).into_response())
 }
 
-/// All queues, in the order of their names.
+/// Lists queues, sorted by name.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/queues",
     responses(
         (status = 200, description = "The queues", body = QueueList),
-        (status = 503, description = "A group of queues has no leader"),
+        (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
 pub(super) async fn list(Desk(desk): Desk) -> Result<axum::Json<QueueList>, ProblemResponse> {
     Ok(axum::Json(QueueList { queues: desk.queues().await.map_err(refused)? }))
 }
 
-/// A queue.
+/// Returns a queue.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Its name")),
+    get, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
         (status = 200, description = "The queue", body = QueueAnswer),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn get(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
     desk.queue(&queue).await.map(axum::Json).map_err(refused)
 }
 
-/// Changes settings of a queue. Those that are left out stay as they are.
+/// Updates the settings of a queue.
+///
+/// Omitted settings keep their values.
 #[cfg_attr(test, utoipa::path(
-    patch, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Its name")),
+    patch, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = QueueChange,
     responses(
-        (status = 200, description = "The queue as it is now", body = QueueAnswer),
+        (status = 200, description = "The updated queue", body = QueueAnswer),
         (status = 400, description = "The settings are invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn change(
@@ -77,15 +81,17 @@ pub(super) async fn change(
     desk.change_queue(&queue, &change).await.map(axum::Json).map_err(refused)
 }
 
-/// Removes a queue that has nothing to run. Its batches can still be read, and calls of cancelled ones may end.
+/// Deletes an empty queue.
+///
+/// Its batches remain readable. In-flight calls of cancelled batches may finish.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Its name")),
+    delete, path = "/v1/queues/{queue}", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
-        (status = 204, description = "It is gone"),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 409, description = "It has messages to run: cancel them first"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The queue was deleted"),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 409, description = "The queue has unfinished messages; cancel them first"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn delete(Desk(desk): Desk, Name(queue): Name) -> Result<StatusCode, ProblemResponse> {
@@ -96,63 +102,68 @@ async fn set(desk: &JobDesk, queue: &str, phase: QueuePhase) -> Result<axum::Jso
     desk.set_phase(queue, phase).await.map(axum::Json).map_err(refused)
 }
 
-/// Pauses a queue: it takes messages, and runs none.
+/// Pauses a queue.
+///
+/// A paused queue accepts messages but does not run them.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/queues/{queue}/pause", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/v1/queues/{queue}/pause", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
-        (status = 200, description = "The queue as it is now", body = QueueAnswer),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated queue", body = QueueAnswer),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn pause(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
     set(&desk, &queue, QueuePhase::Paused).await
 }
 
-/// Has a queue run again that was paused or drained.
+/// Resumes a paused or draining queue.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/queues/{queue}/resume", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/v1/queues/{queue}/resume", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
-        (status = 200, description = "The queue as it is now", body = QueueAnswer),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated queue", body = QueueAnswer),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn resume(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
     set(&desk, &queue, QueuePhase::Running).await
 }
 
-/// Drains a queue: it takes no messages, and runs those that it has.
+/// Drains a queue.
+///
+/// A draining queue rejects new messages and runs the remaining ones.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/queues/{queue}/drain", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/v1/queues/{queue}/drain", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
-        (status = 200, description = "The queue as it is now", body = QueueAnswer),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The updated queue", body = QueueAnswer),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn drain(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<QueueAnswer>, ProblemResponse> {
     set(&desk, &queue, QueuePhase::Draining).await
 }
 
-/// Number of batches that were cancelled.
+/// The result of clearing a queue.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct Cleared {
+    /// Number of batches that were cancelled.
     cancelled_batches: u32,
 }
 
-/// Cancels all batches of a queue that have not ended.
+/// Cancels all unfinished batches of a queue.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/queues/{queue}/clear", params(("queue" = String, Path, description = "Its name")),
+    post, path = "/v1/queues/{queue}/clear", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
-        (status = 200, description = "Nothing waits any more", body = Cleared),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The batches were cancelled", body = Cleared),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn clear(Desk(desk): Desk, Name(queue): Name) -> Result<axum::Json<Cleared>, ProblemResponse> {

@@ -1,4 +1,4 @@
-//! Uploads of batches: JSON, or lines of it that are taken as they come.
+//! Receives batch uploads, as one JSON document or as streamed JSON Lines.
 
 use std::time::Duration;
 
@@ -23,47 +23,49 @@ use super::document::Document;
 use super::lines::Lines;
 use super::problems::{parsed, refused};
 
-/// Media types of lines of JSON.
+/// Media types that select JSON Lines.
 const JSON_LINES: [&str; 4] = ["application/jsonl", "application/x-ndjson", "application/x-jsonlines", "text/jsonl"];
 
-/// Key by which a repeated submission is recognised.
+/// The header that identifies a retried submission.
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// The largest upload: 200 MiB of messages, whose texts may be escaped.
+/// Maximum upload size, enough for 200 MiB of messages with JSON escapes.
 const MAX_UPLOAD_BYTES: u64 = 1 << 30;
 
 /// Hash of an upload.
 pub(super) type Digest = [u8; 32];
 
-/// Deadline of the next part of an upload.
+/// Timeout for each chunk of an upload.
 const NEXT_PART: Duration = Duration::from_secs(30);
 
-/// Submits a batch of up to 50,000 messages and 200 MiB, which survives any crash from the answer on.
+/// Submits a batch.
 ///
-/// With a content type of `application/jsonl` the body has a message a line, and the settings are parameters.
+/// A batch can contain up to 50,000 messages and 200 MiB. It is durable once this request succeeds.
+///
+/// With the content type `application/jsonl`, send one message per line and pass the settings as query parameters.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/queues/{queue}/batches",
     params(
         ("queue" = String, Path, description = "Name of the queue"),
-        ("skip_invalid" = Option<bool>, Query, description = "Leave lines out that are no messages, and list them"),
-        ("priority" = Option<u8>, Query, description = "Of lines: as in the body"),
-        ("expires_in" = Option<u64>, Query, description = "Of lines: as in the body"),
-        ("not_before" = Option<String>, Query, description = "Of lines: as in the body"),
-        ("webhook" = Option<String>, Query, description = "Of lines: address of a webhook, which the cluster's secret signs"),
-        ("metadata" = Option<String>, Query, description = "Of lines: any object, as JSON"),
+        ("skip_invalid" = Option<bool>, Query, description = "JSON Lines only: skip invalid lines and list them in the response"),
+        ("priority" = Option<u8>, Query, description = "JSON Lines only: priority of the batch, from 1 (highest) to 5"),
+        ("expires_in" = Option<u64>, Query, description = "JSON Lines only: seconds until the batch expires"),
+        ("not_before" = Option<String>, Query, description = "JSON Lines only: earliest start time, in RFC 3339 format"),
+        ("webhook" = Option<String>, Query, description = "JSON Lines only: URL of the completion webhook, which is signed with the cluster's secret"),
+        ("metadata" = Option<String>, Query, description = "JSON Lines only: a JSON object to store with the batch"),
     ),
     request_body = BatchRequest,
     responses(
-        (status = 201, description = "The batch", body = tollgate_api::BatchAnswer),
-        (status = 400, description = "Messages or settings are invalid, and nothing was taken"),
-        (status = 404, description = "There is no such queue"),
-        (status = 408, description = "The body did not come in time"),
+        (status = 201, description = "The batch was submitted", body = tollgate_api::BatchAnswer),
+        (status = 400, description = "A message or setting is invalid; nothing was submitted"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 408, description = "The upload timed out"),
         (status = 409, description = "The queue is draining, or the idempotency key was used for another submission"),
         (status = 413, description = "The batch is too large"),
-        (status = 415, description = "It is compressed"),
-        (status = 422, description = "It is larger than the tenant's quota"),
-        (status = 429, description = "The tenant's quota is used up"),
-        (status = 503, description = "It could not be committed"),
+        (status = 415, description = "The request body is compressed, which is not supported"),
+        (status = 422, description = "The batch is larger than the tenant's entire quota"),
+        (status = 429, description = "The tenant's quota is exhausted"),
+        (status = 503, description = "The change could not be committed"),
         (status = 507, description = "The disk is full"),
     )
 ))]
@@ -75,7 +77,7 @@ pub(super) async fn submit(
     request: Request,
 ) -> Result<Response, ProblemResponse> {
     if request.headers().get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
-        let detail = "send the messages as they are, without a `content-encoding`";
+        let detail = "compressed uploads are not supported; send the body without a `content-encoding`";
         return Err(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).into());
     }
     let key = idempotency_key(request.headers())?;
@@ -93,7 +95,7 @@ pub(super) async fn submit(
     Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/batches/{id}"))], axum::Json(batch)).into_response())
 }
 
-/// Ends an upload, unless whoever sent it has lost its token meanwhile: then the answer says so.
+/// Commits an upload. If the caller has lost access, discards it and returns the error response.
 pub(super) async fn finish(
     upload: Upload,
     digest: Digest,
@@ -106,7 +108,7 @@ pub(super) async fn finish(
     upload.finish(digest).await.map(Ok).map_err(refused)
 }
 
-/// Takes messages as lines, with the settings of the batch as parameters.
+/// Receives a JSON Lines batch, whose settings are query parameters.
 async fn upload_lines(
     desk: &JobDesk,
     (queue, key): (String, Option<String>),
@@ -118,7 +120,7 @@ async fn upload_lines(
     let metadata = metadata.map(|json| serde_json::from_str(&json)).transpose();
     let metadata = metadata.map_err(|_| bad_field("metadata", "must be a JSON object"))?;
     let settings = BatchRequest {
-        priority: parsed("priority", priority, "from 1, the highest, to 5")?,
+        priority: parsed("priority", priority, "from 1 (highest) to 5")?,
         expires_in: parsed("expires_in", expires_in, "a whole number of seconds")?,
         not_before,
         webhook: webhook.map(|url| BatchWebhook { url, secret: None, events: Vec::new() }),
@@ -137,7 +139,7 @@ async fn upload_lines(
     }
 }
 
-/// Takes a batch that is one document.
+/// Receives a batch as one JSON document.
 async fn upload_document(
     desk: &JobDesk,
     (queue, key): (String, Option<String>),
@@ -184,7 +186,7 @@ fn has_lines(headers: &HeaderMap) -> bool {
     JSON_LINES.iter().any(|lines| media_type.eq_ignore_ascii_case(lines))
 }
 
-/// An error of a message, named by its place in a list.
+/// Prefixes the field of a validation error with the message's index in `list`.
 pub(crate) fn within(error: JobRequestError, list: &str, index: usize) -> JobRequestError {
     match error {
         JobRequestError::Invalid(error) => JobRequestError::Invalid(error.within(format!("{list}[{index}]"))),
@@ -192,7 +194,7 @@ pub(crate) fn within(error: JobRequestError, list: &str, index: usize) -> JobReq
     }
 }
 
-/// Takes lines as they come, so that no more than one of them is kept.
+/// Streams lines into `upload`, buffering at most one.
 async fn take_lines(upload: &mut Upload, mut parts: BodyDataStream) -> Result<Digest, ProblemResponse> {
     let (mut lines, mut bytes) = (Lines::default(), 0);
     while let Some(part) = within_time(parts.next()).await? {
@@ -201,23 +203,23 @@ async fn take_lines(upload: &mut Upload, mut parts: BodyDataStream) -> Result<Di
     lines.finish(upload).await
 }
 
-/// A part of an upload, with which it has so many bytes, if it came whole and is not one too many.
+/// Adds a chunk's length to `bytes`. Fails on a read error or if the upload is too large.
 pub(super) fn checked_part(part: Result<Bytes, axum::Error>, bytes: &mut u64) -> Result<Bytes, ProblemResponse> {
     let part = part.map_err(|error| {
-        problem(StatusCode::BAD_REQUEST, format!("the upload broke off, and nothing was taken: {error}"))
+        problem(StatusCode::BAD_REQUEST, format!("the upload was interrupted, so nothing was submitted: {error}"))
     })?;
     *bytes += part.len() as u64;
     if *bytes > MAX_UPLOAD_BYTES {
-        let detail = format!("an upload may have {} MiB", MAX_UPLOAD_BYTES >> 20);
+        let detail = format!("the upload exceeds {} MiB", MAX_UPLOAD_BYTES >> 20);
         return Err(Problem::new(413, "Content Too Large", detail).into());
     }
     Ok(part)
 }
 
-/// The next part of an upload, if it comes in time.
+/// Waits for the next chunk of an upload, with a timeout.
 pub(super) async fn within_time<T>(next: impl Future<Output = T>) -> Result<T, ProblemResponse> {
     tokio::time::timeout(NEXT_PART, next).await.map_err(|_| {
-        let detail = format!("the upload did not go on within {} s", NEXT_PART.as_secs());
+        let detail = format!("the upload timed out: no data received for {} s", NEXT_PART.as_secs());
         problem(StatusCode::REQUEST_TIMEOUT, detail).into()
     })
 }

@@ -1,14 +1,16 @@
-//! `/v1/webhooks`.
+//! Handler for `GET /v1/webhooks/secret`, the default webhook signing secret.
 
 use axum::Json;
 use tollgate_api::WebhookSecretAnswer;
 
 use super::desk::Desk;
 
-/// The cluster's own secret, which signs news whose webhook has none of its own, as Standard Webhooks 1.0 has it.
+/// Returns the cluster's webhook signing secret.
+///
+/// It signs completion webhooks that have no secret of their own. Signatures follow Standard Webhooks 1.0.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/webhooks/secret",
-    responses((status = 200, description = "The secret", body = WebhookSecretAnswer))
+    responses((status = 200, description = "The signing secret", body = WebhookSecretAnswer))
 ))]
 pub(super) async fn secret(Desk(desk): Desk) -> Json<WebhookSecretAnswer> {
     Json(WebhookSecretAnswer { secret: desk.webhook_secret() })

@@ -1,4 +1,4 @@
-//! `/v1/queues/{queue}/workers` and `/v1/workers`.
+//! Handlers that list, scale and stop queue workers, and read their logs.
 
 use crate::body;
 use crate::place::Name;
@@ -10,30 +10,32 @@ use tollgate_api::{QueueChange, WorkerAnswer, WorkerCount, WorkerList, WorkerLog
 use super::desk::Desk;
 use super::problems::refused;
 
-/// The workers of a queue on all nodes.
+/// Lists the workers of a queue across all nodes.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/queues/{queue}/workers", params(("queue" = String, Path, description = "Name of the queue")),
     responses(
         (status = 200, description = "The workers", body = WorkerList),
-        (status = 400, description = "The name is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 503, description = "Its group has no leader"),
+        (status = 400, description = "The queue name is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
     )
 ))]
 pub(super) async fn list(Desk(desk): Desk, Name(queue): Name) -> Result<Json<WorkerList>, ProblemResponse> {
     desk.workers(&queue).await.map(Json).map_err(refused)
 }
 
-/// Sets the number of a queue's workers, which start or end within seconds. Those that end finish their calls.
+/// Sets the number of workers for a queue.
+///
+/// Workers start or stop within seconds. A stopping worker finishes its calls first.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/queues/{queue}/workers", params(("queue" = String, Path, description = "Name of the queue")),
     request_body = WorkerCount,
     responses(
-        (status = 200, description = "The workers as they are", body = WorkerList),
-        (status = 400, description = "The number is invalid"),
-        (status = 404, description = "There is no such queue"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The current workers, which may not reflect the change yet", body = WorkerList),
+        (status = 400, description = "The worker count is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn scale(
@@ -46,39 +48,44 @@ pub(super) async fn scale(
     desk.workers(&queue).await.map(Json).map_err(refused)
 }
 
-/// A worker.
+/// Returns a worker.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "Its id")),
+    get, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "ID of the worker")),
     responses(
         (status = 200, description = "The worker", body = WorkerAnswer),
-        (status = 404, description = "There is no such worker, or it has ended"),
-        (status = 503, description = "A group of queues has no leader"),
+        (status = 404, description = "The worker does not exist or has stopped"),
+        (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
 pub(super) async fn get(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerAnswer>, ProblemResponse> {
     desk.worker(&worker).await.map(Json).map_err(refused)
 }
 
-/// Has a worker end when its calls have, and its queue have one less.
+/// Stops a worker.
+///
+/// The worker finishes its calls first. The queue's worker count decreases by one.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "Its id")),
+    delete, path = "/v1/workers/{worker}", params(("worker" = String, Path, description = "ID of the worker")),
     responses(
-        (status = 204, description = "It ends"),
-        (status = 404, description = "There is no such worker, or it has ended"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The worker is stopping"),
+        (status = 404, description = "The worker does not exist or has stopped"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(super) async fn dismiss(Desk(desk): Desk, Name(worker): Name) -> Result<StatusCode, ProblemResponse> {
     desk.dismiss_worker(&worker).await.map(|()| StatusCode::NO_CONTENT).map_err(refused)
 }
 
-/// Log of a worker, kept until an hour after its end: each failure, and the number of messages answered.
+/// Returns the log of a worker.
+///
+/// The log records each failure and the number of completed messages. It is retained for an hour after the worker
+/// stops.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/workers/{worker}/logs", params(("worker" = String, Path, description = "Its id")),
+    get, path = "/v1/workers/{worker}/logs", params(("worker" = String, Path, description = "ID of the worker")),
     responses(
-        (status = 200, description = "The latest lines", body = WorkerLog),
-        (status = 404, description = "There is no such worker"),
-        (status = 503, description = "A group of queues has no leader"),
+        (status = 200, description = "The most recent log lines", body = WorkerLog),
+        (status = 404, description = "The worker does not exist"),
+        (status = 503, description = "A Raft group that stores queues has no leader"),
     )
 ))]
 pub(super) async fn logs(Desk(desk): Desk, Name(worker): Name) -> Result<Json<WorkerLog>, ProblemResponse> {

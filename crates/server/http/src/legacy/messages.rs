@@ -1,4 +1,4 @@
-//! Messages and batches.
+//! Legacy API handlers for messages and batches.
 
 use crate::body::Raw;
 use crate::place::{Name, Parameters};
@@ -18,7 +18,7 @@ use crate::jobs::desk::Desk;
 use crate::jobs::problems::refused;
 use crate::jobs::upload::within;
 
-/// Ends of a batch that a webhook wants to hear of.
+/// The batch outcomes that trigger a webhook.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 enum Event {
     #[default]
@@ -31,7 +31,7 @@ enum Event {
 }
 
 impl Event {
-    /// The ends of a batch that it stands for; none for all.
+    /// Returns the equivalent native events. An empty list selects all events.
     fn ends(self) -> Vec<BatchEvent> {
         match self {
             Self::Complete => Vec::new(),
@@ -41,14 +41,14 @@ impl Event {
     }
 }
 
-/// A batch, or one message: `prompt` with what stands beside it.
+/// A submission: either a list of `messages`, or one `prompt` with its settings.
 #[derive(Default, Deserialize)]
 #[serde(default, expecting = "an object with `queue_id` and `messages`")]
 struct NewMessages {
     queue_id: String,
     messages: Option<Vec<JobMessage>>,
     prompt: Option<String>,
-    /// For all messages without one of their own.
+    /// The default for messages without a system prompt.
     system_prompt: Option<String>,
     supportive_variable: Value,
     model: Option<String>,
@@ -59,7 +59,7 @@ struct NewMessages {
     metadata: Map<String, Value>,
 }
 
-/// Submits messages. Returns the batch and how many it has.
+/// Submits messages. Returns the batch ID and the message count.
 async fn take(desk: &JobDesk, body: &[u8]) -> Result<(BatchId, u32), ProblemResponse> {
     let new: NewMessages = parse_json(body).map_err(Problem::from)?;
     if new.queue_id.is_empty() {
@@ -69,7 +69,7 @@ async fn take(desk: &JobDesk, body: &[u8]) -> Result<(BatchId, u32), ProblemResp
     let messages = match (new.messages, prompt) {
         (Some(messages), None) => messages,
         (None, Some(prompt)) => vec![JobMessage { prompt: Some(prompt), supportive_variable, ..JobMessage::default() }],
-        (Some(_), Some(_)) => return Err(bad_field("prompt", "stands beside `messages`: keep one of them")),
+        (Some(_), Some(_)) => return Err(bad_field("prompt", "cannot be combined with `messages`")),
         (None, None) => return Err(bad_field("messages", "is missing")),
     };
     let webhook = new.webhook_url.map(|url| BatchWebhook { url, secret: None, events: new.webhook_event.ends() });
@@ -124,7 +124,7 @@ pub(super) async fn read(Desk(desk): Desk, Name(message): Name) -> Result<Json<V
 /// Cancels a message.
 pub(super) async fn delete(Desk(desk): Desk, Name(message): Name) -> Result<Json<Value>, ProblemResponse> {
     let answer = desk.cancel_message(&message).await.map_err(refused)?;
-    Ok(done("the message runs no more", json!({"message_id": message, "status": answer.status})))
+    Ok(done("message cancelled", json!({"message_id": message, "status": answer.status})))
 }
 
 /// All messages of a batch.

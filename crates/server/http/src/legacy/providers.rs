@@ -1,4 +1,4 @@
-//! Providers, with the names of fields that they had.
+//! Legacy API handlers for providers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use super::forms::{done, or_default};
 use crate::jobs::desk::Desk;
 use crate::jobs::problems::refused;
 
-/// Seconds of a limit that names no window.
+/// Default `time_window`, in seconds.
 const DEFAULT_WINDOW_S: u64 = 60;
 
-/// The longest id that is made of a name: there is room for a number behind it.
+/// Maximum length of an ID derived from a name. Leaves space for a numeric suffix.
 const MAX_ID_CHARACTERS: usize = 28;
 
-/// Fields of our own among the notes of a provider.
+/// Keys that store legacy fields in a provider's `config`.
 const NAME: &str = "provider_name";
 const QUEUE: &str = "queue_id";
 
-/// A provider.
+/// A provider in the legacy format.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(expecting = "an object with `provider_name` and `provider_type`")]
 pub(super) struct OlderProvider {
@@ -55,17 +55,18 @@ pub(super) struct OlderProvider {
 }
 
 impl OlderProvider {
-    /// The model of messages that name none.
+    /// Returns the default model.
     pub(super) fn model(&self) -> Option<&str> {
         self.config.get("model").and_then(Value::as_str)
     }
 
-    /// Tollgate's document of the provider. `model` is the name by which messages of its queue ask for the model of each of its providers.
+    /// Converts to a native provider document. `model` is the queue's model name, which becomes an alias for this
+    /// provider's model.
     #[inline]
     fn document(&self, id: String, queue: &str, model: Option<&str>) -> Result<ProviderDocument, ProblemResponse> {
         let endpoint = self.config.get("endpoint").and_then(Value::as_str);
         let kind = kind_of(&self.provider_type, endpoint.is_some()).ok_or_else(|| {
-            bad_field("provider_type", "is unknown: name its `config.endpoint` if it speaks OpenAI's form")
+            bad_field("provider_type", "is unknown: for an OpenAI-compatible provider, set `config.endpoint`")
         })?;
         let own = |name: &str| ModelDocument { name: name.to_owned(), ..ModelDocument::default() };
         let models = match (model, self.model()) {
@@ -87,7 +88,7 @@ impl OlderProvider {
             limits: limits(self.limit, self.time_window),
             timeout_ms: None,
             headers: BTreeMap::new(),
-            // Clients of other protocols know nothing of it, and their models stay theirs.
+            // Keep this provider from capturing the model names that clients of other APIs use.
             private: true,
             config: Some(notes.into()),
         })
@@ -99,7 +100,7 @@ fn limits(limit: Option<u64>, time_window: Option<u64>) -> ProviderLimitsDocumen
     ProviderLimitsDocument { limit, time_window, ..ProviderLimitsDocument::default() }
 }
 
-/// The kind that a type stands for; `None` for one that nobody knows, and that has no address.
+/// Maps a legacy provider type to its kind. Returns `None` for an unknown type without an endpoint.
 fn kind_of(provider_type: &str, has_endpoint: bool) -> Option<ProviderKind> {
     Some(match provider_type.to_ascii_lowercase().as_str() {
         "openai" | "" => ProviderKind::OpenAi,
@@ -112,7 +113,7 @@ fn kind_of(provider_type: &str, has_endpoint: bool) -> Option<ProviderKind> {
     })
 }
 
-/// The address as the provider's own client takes it. Here it was given without its version.
+/// Converts a legacy endpoint, which omits the API version, to the base URL that the provider's SDK uses.
 fn base_url(kind: ProviderKind, endpoint: &str) -> String {
     let endpoint = endpoint.trim_end_matches('/');
     let version = match kind {
@@ -123,7 +124,7 @@ fn base_url(kind: ProviderKind, endpoint: &str) -> String {
     if endpoint.ends_with("/v1") { endpoint.to_owned() } else { format!("{endpoint}{version}") }
 }
 
-/// An id for a provider of this name that no other has.
+/// Derives an unused provider ID from a name.
 fn new_id(gateway: &Gateway, name: &str) -> String {
     let fits = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
     let id = name.chars().take(MAX_ID_CHARACTERS).map(|character| if fits(character) { character } else { '-' });
@@ -135,7 +136,7 @@ fn new_id(gateway: &Gateway, name: &str) -> String {
     ids.find(|id| !catalog.providers().contains_key(id)).expect("there are fewer providers than numbers")
 }
 
-/// Adds a provider for a queue, whose messages ask for `model`; returns its id.
+/// Adds a provider for a queue whose messages request `model`. Returns the provider ID.
 pub(super) async fn add(
     gateway: &Gateway,
     provider: &OlderProvider,
@@ -146,11 +147,11 @@ pub(super) async fn add(
     add_provider(gateway, &document).await
 }
 
-/// Removes providers. One that cannot be removed now stays, and can be deleted by itself.
+/// Deletes providers and logs any failure. An operator can delete the remaining ones later.
 pub(super) async fn remove(gateway: &Gateway, ids: &[String]) {
     for id in ids {
         if let Err(error) = gateway.node().delete_provider(id.clone()).await {
-            tracing::warn!(provider = id, %error, "a provider without its queue was not removed");
+            tracing::warn!(provider = id, %error, "failed to delete orphaned provider");
         }
     }
 }
@@ -220,7 +221,7 @@ pub(super) async fn create(
         }
     }
     let provider = shown(&gateway, &id).unwrap_or_default();
-    Ok((StatusCode::CREATED, done("the provider is there", provider)).into_response())
+    Ok((StatusCode::CREATED, done("provider created", provider)).into_response())
 }
 
 /// Changes the given fields of a provider.
@@ -233,7 +234,7 @@ pub(super) async fn update(
     let change: Map<String, Value> = parse_json(&body).map_err(Problem::from)?;
     let after = changed(&gateway, &id, &change)?;
 
-    // The first provider of a queue says which model its messages ask for, and the others have theirs by that name.
+    // A queue's first provider determines its model name. The other providers use that name as an alias.
     let queue = match after.queue_id.as_deref() {
         Some("") | None => None,
         Some(name) => desk.queue(name).await.ok().filter(|queue| has(queue, &id)),
@@ -255,13 +256,13 @@ pub(super) async fn update(
         }
         desk.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
     }
-    Ok(done("the provider is changed", shown(&gateway, &id).unwrap_or_default()))
+    Ok(done("provider updated", shown(&gateway, &id).unwrap_or_default()))
 }
 
-/// A provider with other values for some fields. Those of `config` that are not given stay, too.
+/// Returns the provider with `change` applied. `config` is merged instead of replaced.
 #[inline]
 fn changed(gateway: &Gateway, id: &str, change: &Map<String, Value>) -> Result<OlderProvider, ProblemResponse> {
-    let before = shown(gateway, id).ok_or_else(|| not_found(format!("there is no provider {id:?}")))?;
+    let before = shown(gateway, id).ok_or_else(|| not_found(format!("provider {id:?} not found")))?;
     let mut after = before.as_object().cloned().unwrap_or_default();
     let mut config = before["config"].as_object().cloned().unwrap_or_default();
     config.extend(change.get("config").and_then(Value::as_object).cloned().unwrap_or_default());
@@ -280,14 +281,14 @@ pub(super) async fn delete(
         let name = queue.settings.name.unwrap_or_default();
         let others: Vec<_> = queue.settings.providers.into_iter().flatten().filter(|other| *other != id).collect();
         if others.is_empty() {
-            let detail = format!("it is the only provider of the queue {name}: add another, or delete the queue");
+            let detail = format!("cannot delete the only provider of queue {name}; add another or delete the queue");
             return Err(problem(StatusCode::CONFLICT, detail).into());
         }
         let change = QueueChange { providers: Some(others), ..QueueChange::default() };
         desk.change_queue(&name, &change).await.map_err(refused)?;
     }
     gateway.node().delete_provider(id.clone()).await.map_err(|error| change_problem(&error))?;
-    Ok(done("the provider is gone", json!({"provider_id": id})))
+    Ok(done("provider deleted", json!({"provider_id": id})))
 }
 
 #[cfg(test)]

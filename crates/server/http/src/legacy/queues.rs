@@ -1,4 +1,4 @@
-//! Queues and their workers.
+//! Legacy API handlers for queues and workers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use super::providers::{self, OlderProvider};
 use crate::jobs::desk::Desk;
 use crate::jobs::problems::refused;
 
-/// Time for workers to start, and for batches that were cancelled to end.
+/// Maximum wait for workers to start, or for cancelled batches to end.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The pause between two looks.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A queue with its providers.
@@ -78,7 +78,7 @@ pub(super) async fn get(
     Ok(done("", shown(&gateway, &queue)))
 }
 
-/// Makes a queue, and the providers that it names.
+/// Creates a queue and its providers.
 pub(super) async fn create(
     State(gateway): State<Arc<Gateway>>,
     Desk(desk): Desk,
@@ -112,7 +112,7 @@ pub(super) async fn create(
         ..QueueChange::default()
     };
     match desk.create_queue(&change).await {
-        Ok(queue) => Ok((StatusCode::CREATED, done("the queue is there", shown(&gateway, &queue))).into_response()),
+        Ok(queue) => Ok((StatusCode::CREATED, done("queue created", shown(&gateway, &queue))).into_response()),
         Err(error) => {
             providers::remove(&gateway, &added).await;
             Err(refused(error))
@@ -120,14 +120,14 @@ pub(super) async fn create(
     }
 }
 
-/// Cancels what a queue has, and removes it with the providers that it was made with.
+/// Cancels a queue's batches, then deletes the queue and the providers created for it.
 pub(super) async fn delete(
     State(gateway): State<Arc<Gateway>>,
     Desk(desk): Desk,
     Name(queue): Name,
 ) -> Result<Json<Value>, ProblemResponse> {
     let mut own = providers::made_for(&gateway, &queue);
-    // Nothing new comes while what there is is cancelled.
+    // Drain first, so that no new batch arrives during the cancellation.
     desk.set_phase(&queue, QueuePhase::Draining).await.map_err(refused)?;
     desk.clear_queue(&queue).await.map_err(refused)?;
     let until = Instant::now() + PATIENCE;
@@ -138,17 +138,17 @@ pub(super) async fn delete(
         }
         sleep(PAUSE).await;
     }
-    // Another queue may have come to use them.
+    // Keep the providers that another queue uses.
     let others = desk.queues().await.map_err(refused)?;
     own.retain(|id| !others.iter().any(|other| providers::has(other, id)));
     providers::remove(&gateway, &own).await;
-    Ok(done("the queue is gone", json!({"queue_id": queue})))
+    Ok(done("queue deleted", json!({"queue_id": queue})))
 }
 
 /// Cancels all batches of a queue.
 pub(super) async fn clear(Desk(desk): Desk, Name(queue): Name) -> Result<Json<Value>, ProblemResponse> {
     let cancelled = desk.clear_queue(&queue).await.map_err(refused)?;
-    Ok(done("nothing waits any more", json!({"queue_id": queue, "cancelled_batches": cancelled})))
+    Ok(done("queue cleared", json!({"queue_id": queue, "cancelled_batches": cancelled})))
 }
 
 /// Number of workers to add.
@@ -164,7 +164,7 @@ impl Default for NewWorkers {
     }
 }
 
-/// Gives a queue more workers, and waits until they have started.
+/// Adds workers to a queue and waits for them to start.
 pub(super) async fn add_workers(
     Desk(desk): Desk,
     Name(queue): Name,
@@ -186,14 +186,14 @@ pub(super) async fn add_workers(
         }
         sleep(PAUSE).await;
     };
-    // Those that each node had by itself may have become the ones that are added.
+    // The default per-node workers may count as the added ones, in which case no ID is new.
     let new: Vec<&String> = workers.iter().filter(|worker| !before.contains(worker)).collect();
     let new = if new.is_empty() { workers.iter().collect() } else { new };
     let fields = json!({"queue_id": queue, "worker_id": new.first(), "worker_ids": new});
     Ok((StatusCode::CREATED, done("the workers have started", fields)).into_response())
 }
 
-/// The workers of a queue, and how many there should be.
+/// Returns a queue's worker IDs and its desired worker count.
 async fn ids(desk: &JobDesk, queue: &str) -> Result<(Vec<String>, u32), ProblemResponse> {
     let list = desk.workers(queue).await.map_err(refused)?;
     let WorkerCount { total, .. } = list.wanted;
@@ -207,8 +207,8 @@ pub(super) async fn worker_log(Desk(desk): Desk, Name(worker): Name) -> Result<J
     Ok(done("", json!({"worker_id": worker, "logs": lines})))
 }
 
-/// Has a worker end.
+/// Stops a worker.
 pub(super) async fn dismiss_worker(Desk(desk): Desk, Name(worker): Name) -> Result<Json<Value>, ProblemResponse> {
     desk.dismiss_worker(&worker).await.map_err(refused)?;
-    Ok(done("the worker ends when its calls have", json!({"worker_id": worker})))
+    Ok(done("the worker will stop after its calls finish", json!({"worker_id": worker})))
 }

@@ -1,4 +1,4 @@
-//! `POST /v1/acquire` and `POST /v1/acquire_many`.
+//! Handlers for rate limit decisions: `POST /v1/acquire` and `POST /v1/acquire_many`.
 
 use std::sync::Arc;
 
@@ -22,16 +22,18 @@ fn slice_answer(Slice { requests, ttl, reservation }: Slice) -> SliceAnswer {
     SliceAnswer { requests, ttl_ms: ttl.as_millis() as u64, reservation }
 }
 
-/// Asks whether a request may pass, and takes its cost from every limit that matches, or from none.
+/// Acquires units for a request.
+///
+/// An allowed request is charged to every matching limit. A denied request is charged to none.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire", request_body = AcquireRequest<'_>,
     responses(
-        (status = 200, description = "It may pass", body = tollgate_api::AcquireAnswer),
+        (status = 200, description = "The request is allowed", body = tollgate_api::AcquireAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "Such a cost never fits"),
-        (status = 429, description = "It may not pass now", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
-        (status = 503, description = "It could not be decided"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The cost exceeds the capacity of a limit, so a retry cannot succeed"),
+        (status = 429, description = "A limit denied the request", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
+        (status = 503, description = "The cluster is unavailable or overloaded"),
     )
 ))]
 pub(crate) async fn acquire(
@@ -42,13 +44,15 @@ pub(crate) async fn acquire(
     response(&gateway, &grant, Format::Single, &body).await
 }
 
-/// Decides up to 1000 requests, independent of each other. Answers in their order, with 200 whatever the single answers are.
+/// Acquires units for up to 1000 independent requests.
+///
+/// Results are in request order. The status is 200 even if individual requests are denied or fail.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_many", request_body = AcquireManyRequest<'_>,
     responses(
-        (status = 200, description = "Each request's answer, with its status", body = tollgate_api::AcquireManyAnswer),
-        (status = 400, description = "The list is invalid"),
-        (status = 413, description = "The body is too large"),
+        (status = 200, description = "The result and status of each request", body = tollgate_api::AcquireManyAnswer),
+        (status = 400, description = "The list of requests is invalid"),
+        (status = 413, description = "The request body is too large"),
     )
 ))]
 pub(crate) async fn acquire_many(
@@ -66,7 +70,7 @@ pub(super) async fn response(gateway: &Gateway, grant: &Grant, format: Format, b
     renderer.response
 }
 
-/// Decides a body, and leaves the response in the renderer.
+/// Decides the requests in a body and writes the response to the renderer.
 pub(crate) async fn answer(mut exchange: Exchange<'_>, body: &[u8]) {
     // Boxed, so that the future of a plain request stays small.
     if exchange.decide_plain(body).await.is_none()
@@ -108,7 +112,7 @@ async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<()
     Ok(())
 }
 
-/// The requests, each not parsed yet.
+/// A list of unparsed requests.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawRequests<'a> {
@@ -116,11 +120,11 @@ struct RawRequests<'a> {
     requests: Vec<&'a RawValue>,
 }
 
-/// Parses a list at once. Only one with a mistake is parsed request by request, so that the mistake spoils no other.
+/// Parses a list in one pass. On an error, parses each request separately, so that only the invalid ones fail.
 fn parse_list(body: &[u8]) -> Result<Vec<Result<AcquireRequest<'_>, Problem>>, Problem> {
     let check_length = |length| match length {
         ..=MAX_REQUESTS => Ok(()),
-        _ => Err(FieldError::new("requests", format!("must have at most {MAX_REQUESTS} requests, and has {length}"))),
+        _ => Err(FieldError::new("requests", format!("must have at most {MAX_REQUESTS} requests, got {length}"))),
     };
     if let Ok(AcquireManyRequest { requests }) = parse_json(body) {
         check_length(requests.len())?;

@@ -1,4 +1,4 @@
-//! `POST /v1/acquire_batch` and `POST /v1/report`.
+//! Handlers for adaptive batching: `POST /v1/acquire_batch` and `POST /v1/report`.
 
 use std::sync::Arc;
 
@@ -27,17 +27,17 @@ struct BatchResponse {
     degraded: bool,
 }
 
-/// Grants units for as many of the items as fit now, in order.
+/// Acquires units for a batch of items.
 ///
-/// Send the granted items in calls of `batch_size`, and report each call.
+/// Grants as many items as fit now, in order. Send the granted items in calls of `batch_size`, and report each call.
 /// Without a quorum, each limit follows its `on_unavailable`, and the response has `"degraded": true`.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
     responses(
-        (status = 200, description = "The items that may be sent, which can be none", body = AcquireBatchAnswer),
+        (status = 200, description = "The granted items, possibly none", body = AcquireBatchAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "The queue of the endpoint is full, or no node decides for it"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The endpoint's queue is full, or no node is available to decide for the endpoint"),
     )
 ))]
 pub(crate) async fn acquire(
@@ -56,7 +56,7 @@ pub(crate) async fn acquire(
     match gateway.acquire_batch(&grant, &request).await {
         Ok(grant) => {
             let answer = BatchResponse { degraded: grant.is_degraded, answer: answer(request.items, grant) };
-            FullResponse::json(serde_json::to_vec(&answer).expect("an answer has texts, numbers and the items"))
+            FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
         }
         Err(BatchNotDecided::Invalid(error)) => Problem::from(error).into(),
         Err(BatchNotDecided::Refused(error)) => refused(&error),
@@ -98,7 +98,7 @@ fn answer(items: Option<Vec<Box<RawValue>>>, grant: BatchGrant) -> AcquireBatchA
     }
 }
 
-/// In milliseconds, rounded up.
+/// Converts to milliseconds, rounding up.
 fn millis(span: std::time::Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
@@ -114,17 +114,19 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
     }
 }
 
-/// Learns how one call with items of a batch ended. Answered when a circuit breaker or mode that it changed is written down.
+/// Reports the outcome of a call with granted items.
+///
+/// If the report changes a circuit breaker or the mode, the change is committed before the response.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/report", request_body = ReportRequest,
     responses(
-        (status = 200, description = "It is learned", body = ReportAnswer),
+        (status = 200, description = "The report was recorded", body = ReportAnswer),
         (status = 400, description = "The report is invalid, or has more items than the batch has left"),
-        (status = 404, description = "No such batch was granted"),
-        (status = 409, description = "All items of the batch are reported already"),
+        (status = 404, description = "The batch ID is unknown"),
+        (status = 409, description = "All items of the batch were already reported"),
         (status = 410, description = "The batch was granted more than ten minutes ago"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "No node decides for the endpoint"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "No node is available to decide for the endpoint"),
     )
 ))]
 pub(crate) async fn report(
@@ -139,7 +141,7 @@ pub(crate) async fn report(
     match gateway.report(&grant, &request).await {
         Ok(size) => {
             let answer = ReportAnswer { batch_size: u64::from(size) };
-            FullResponse::json(serde_json::to_vec(&answer).expect("an answer is a number"))
+            FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
         }
         Err(NotReported::Invalid(error)) => Problem::from(error).into(),
         Err(NotReported::Refused(error)) => {

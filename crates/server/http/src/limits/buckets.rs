@@ -1,4 +1,4 @@
-//! `GET/DELETE /v1/buckets/{limit}?label=value…`.
+//! Handlers that read and reset a bucket at `/v1/buckets/{limit}?label=value`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::render::wait_ms;
 use crate::respond::{ProblemResponse, bad_field, millis, not_found, problem, refusal};
 use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
 
-/// Which bucket a query names.
+/// The bucket key from a query string.
 struct BucketName {
     prefix: String,
     labels: BTreeMap<String, String>,
@@ -23,15 +23,15 @@ impl BucketName {
     fn from_query(limit: &Limit, mut labels: BTreeMap<String, String>) -> Result<Self, ProblemResponse> {
         const PREFIX: &str = "prefix";
 
-        // A limit may count by a label of that name.
+        // The limit may be keyed by a label named `prefix`.
         let is_label = limit.counts_by(PREFIX);
         let prefix = if is_label { None } else { labels.remove(PREFIX) };
         if let Some(other) = labels.keys().find(|name| !limit.counts_by(name)) {
             let known = limit.by.join(", ");
-            return Err(bad_field(other, format!("limit {} counts by: {known}", limit.name)));
+            return Err(bad_field(other, format!("limit {} is keyed by: {known}", limit.name)));
         }
 
-        // The same checks as for a request, which could not name such a bucket either.
+        // Apply the same validation as for an acquire request.
         let prefix = prefix.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
         validate_prefix(&prefix).map_err(Problem::from)?;
         validate_labels(&labels).map_err(Problem::from)?;
@@ -42,21 +42,24 @@ impl BucketName {
 fn find(gateway: &Gateway, name: &str) -> Result<Arc<Limit>, ProblemResponse> {
     let limits = gateway.node().limits();
     let found = limits.get(name).map(|(_, limit)| Arc::clone(limit));
-    found.ok_or_else(|| not_found(format!("there is no limit {name:?}")))
+    found.ok_or_else(|| not_found(format!("limit {name:?} not found")))
 }
 
-/// State of one bucket. Labels that the limit counts by and the query lacks are absent, as in a request that lacks them.
+/// Returns the state of a bucket.
+///
+/// Pass the limit's `by` labels as query parameters. An omitted label selects the bucket for requests without that
+/// label.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/buckets/{limit}",
     params(
-        ("limit" = String, Path, description = "The limit's name"),
-        ("prefix" = Option<String>, Query, description = "The namespace; `app` if none is given"),
+        ("limit" = String, Path, description = "Name of the limit"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the bucket. Defaults to `app`"),
     ),
     responses(
         (status = 200, description = "The bucket", body = BucketAnswer),
-        (status = 400, description = "The limit does not count by such a label"),
-        (status = 404, description = "There is no such limit"),
-        (status = 503, description = "It could not be read"),
+        (status = 400, description = "A label is invalid or is not in the limit's `by` list"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 503, description = "The bucket could not be read"),
     )
 ))]
 pub(crate) async fn get(
@@ -80,7 +83,7 @@ pub(crate) async fn get(
     }
     let status = gateway.node().bucket(&name, &bucket.prefix, &bucket.labels).await;
     let status = status.map_err(|error| refusal(&error))?;
-    let status = status.ok_or_else(|| not_found(format!("there is no limit {name:?}")))?;
+    let status = status.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
     Ok(axum::Json(BucketAnswer {
         name,
         prefix: bucket.prefix,
@@ -92,18 +95,21 @@ pub(crate) async fn get(
     }))
 }
 
-/// Makes one bucket whole.
+/// Resets a bucket to full.
+///
+/// Pass the limit's `by` labels as query parameters. For 2.6 s after a shard leader fails, units that it could still
+/// spend remain charged.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/buckets/{limit}",
     params(
-        ("limit" = String, Path, description = "The limit's name"),
-        ("prefix" = Option<String>, Query, description = "The namespace; `app` if none is given"),
+        ("limit" = String, Path, description = "Name of the limit"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the bucket. Defaults to `app`"),
     ),
     responses(
-        (status = 204, description = "It is whole. Within 2.6 s after its leader has died, what that may still spend stays spent"),
-        (status = 400, description = "The limit does not count by such a label"),
-        (status = 404, description = "There is no such limit"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The bucket was reset"),
+        (status = 400, description = "A label is invalid or is not in the limit's `by` list"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn reset(
@@ -116,6 +122,6 @@ pub(crate) async fn reset(
     let known = gateway.node().reset_bucket(&name, &bucket.prefix, &bucket.labels).await;
     match known.map_err(|error| refusal(&error))? {
         true => Ok(StatusCode::NO_CONTENT),
-        false => Err(not_found(format!("there is no limit {name:?}"))),
+        false => Err(not_found(format!("limit {name:?} not found"))),
     }
 }

@@ -1,4 +1,4 @@
-//! The steps that all bodies with requests share: read, decide, render.
+//! Parses, decides and renders acquire requests, for single requests, lists and binary frames.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::limits::plain::PlainRequests;
 use crate::render::{ANSWER_BYTES, Renderer};
 use crate::respond::{JSON, acquire_problem, over_budget};
 
-/// The form of a body and of its response.
+/// The format of a request body and its response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Format {
     /// `POST /v1/acquire`.
@@ -23,7 +23,7 @@ pub(crate) enum Format {
     Frame,
 }
 
-/// One body on its way to a response.
+/// The context for handling one request body.
 pub(crate) struct Exchange<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) grant: &'a Grant,
@@ -32,7 +32,7 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// Decides a body of plain requests. `None` leaves it to the full parser, with nothing taken.
+    /// Decides a body with the fast parser. Returns `None`, without charging, if the body needs the full parser.
     pub(super) async fn decide_plain(&mut self, body: &[u8]) -> Option<()> {
         let mut plain = PlainRequests::new(self.grant);
         match self.format {
@@ -45,7 +45,7 @@ impl Exchange<'_> {
         Some(())
     }
 
-    /// Validates and decides the parsed and bound requests of a list. An invalid one spoils none of the others.
+    /// Validates and decides a list of parsed and bound requests. An invalid request does not affect the others.
     pub(super) async fn decide_parsed(&mut self, parsed: Vec<Result<AcquireRequest<'_>, Problem>>) {
         let (mut valid, mut problems) = (Vec::with_capacity(parsed.len()), VecDeque::new());
         let convert = |request: &AcquireRequest<'_>| -> Result<_, NotDecided> {
@@ -63,7 +63,7 @@ impl Exchange<'_> {
         self.decide(&requests, problems).await;
     }
 
-    /// Writes the result of each request, and between them the `problems` at their places.
+    /// Decides the requests and writes their results, inserting `problems` at their original indexes.
     async fn decide(&mut self, requests: &[Request<'_>], mut problems: VecDeque<(usize, Problem)>) {
         let response = &mut self.renderer.response;
         response.reset(StatusCode::OK, if self.format == Format::Frame { frames::MEDIA_TYPE } else { JSON });
@@ -89,7 +89,8 @@ impl Exchange<'_> {
         self.renderer.response.body.extend_from_slice(closing);
     }
 
-    /// Sets the document to a verdict. It names a reservation if a permit was given, since only settling returns that.
+    /// Fills the response document from a verdict. Includes a reservation if it holds a permit, because the client must
+    /// settle to release it.
     pub(super) fn describe(&mut self, verdict: &Verdict, costs: Costs<'_>) {
         let reservation = verdict.holds_permit().then(|| self.gateway.node().reservation(verdict, costs));
         self.renderer.describe_reserved(verdict, reservation);
@@ -132,7 +133,7 @@ impl Exchange<'_> {
     }
 }
 
-/// Makes room for the item of a JSON array at this place.
+/// Writes a comma before every JSON array item except the first.
 fn separated(body: &mut Vec<u8>, place: usize) -> &mut Vec<u8> {
     if place > 0 {
         body.push(b',');

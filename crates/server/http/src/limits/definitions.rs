@@ -1,4 +1,4 @@
-//! `GET/PUT/DELETE /v1/limits[/{name}]`.
+//! Handlers that manage limit definitions under `/v1/limits`.
 
 use std::sync::Arc;
 
@@ -16,7 +16,9 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_gateway::{Gateway, Grant};
 
-/// All limits, tiers among them, in the order of their names.
+/// Lists limits.
+///
+/// The list includes tiers and is sorted by name.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/limits",
     responses((status = 200, description = "All limits, or those that the requests of a bound token can match", body = LimitList))
@@ -37,12 +39,12 @@ pub(crate) async fn list(
     axum::Json(LimitList { limits })
 }
 
-/// One limit.
+/// Returns a limit.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
+    get, path = "/v1/limits/{name}", params(("name" = String, Path, description = "Name of the limit")),
     responses(
         (status = 200, description = "The limit", body = LimitDocument),
-        (status = 404, description = "There is no such limit"),
+        (status = 404, description = "The limit does not exist"),
     )
 ))]
 pub(crate) async fn get(
@@ -56,11 +58,11 @@ pub(crate) async fn get(
 }
 
 fn unknown(name: &str) -> ProblemResponse {
-    not_found(format!("there is no limit {name:?}"))
+    not_found(format!("limit {name:?} not found"))
 }
 
-/// Has a document that gives only figures, such as a tier's, change those of the limit that there is: else a new rate for the
-/// tier `pro` would make one bucket that all requests share.
+/// Keeps the existing `prefix`, `match` and `by` if the document omits all three. Otherwise, changing only a tier's
+/// rate would put all requests in one bucket.
 fn keep_scope(document: &mut LimitDocument, present: &Limit) {
     if document.prefix.is_none() && document.matches.is_empty() && document.by.is_empty() {
         let LimitDocument { prefix, matches, by, .. } = document_from_limit(present);
@@ -68,19 +70,20 @@ fn keep_scope(document: &mut LimitDocument, present: &Limit) {
     }
 }
 
-/// Creates or replaces a limit. It holds from the next decision on, and survives restarts.
+/// Creates or replaces a limit.
 ///
-/// A body without `prefix`, `match` and `by` keeps those of the limit that there is.
+/// The limit is persisted and applies from the next decision. If the body omits all of `prefix`, `match` and `by`, an
+/// existing limit keeps them.
 #[cfg_attr(test, utoipa::path(
-    put, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
+    put, path = "/v1/limits/{name}", params(("name" = String, Path, description = "Name of the limit")),
     request_body = LimitDocument,
     responses(
-        (status = 200, description = "It is replaced", body = LimitDocument),
-        (status = 201, description = "It is created", body = LimitDocument),
+        (status = 200, description = "The limit was replaced", body = LimitDocument),
+        (status = 201, description = "The limit was created", body = LimitDocument),
         (status = 400, description = "The limit is invalid"),
-        (status = 409, description = "There are too many limits"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "The maximum number of limits is reached"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put(
@@ -93,7 +96,7 @@ pub(crate) async fn put(
     }
 
     if document.name != name {
-        return Err(bad_field("name", format!("the limit is called {:?} and the path says {name:?}", document.name)));
+        return Err(bad_field("name", format!("the name {:?} in the body differs from {name:?} in the path", document.name)));
     }
 
     // A document without a scope keeps the one that the limit has.
@@ -105,24 +108,24 @@ pub(crate) async fn put(
     let mut document = document_from_limit(&limit);
     let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
 
-    // The same labels keep their first order.
+    // If the set of `by` labels is unchanged, the stored limit keeps their original order.
     if let Some((_, held)) = gateway.node().limits().get(&name) {
         document.by.sort_by_key(|label| held.by.iter().position(|other| other == label));
     }
 
-    // Its series are there from the first request on.
+    // Register the limit's metric series before its first request.
     gateway.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, axum::Json(document)).into_response())
 }
 
-/// Removes a limit, with its buckets.
+/// Deletes a limit and its buckets.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/limits/{name}", params(("name" = String, Path, description = "The limit's name")),
+    delete, path = "/v1/limits/{name}", params(("name" = String, Path, description = "Name of the limit")),
     responses(
-        (status = 204, description = "It is removed"),
-        (status = 404, description = "There is no such limit"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The limit was deleted"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete(

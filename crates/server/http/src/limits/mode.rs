@@ -1,4 +1,4 @@
-//! `GET /v1/mode`, `PUT /v1/mode` and `PUT /v1/sizing`.
+//! Handlers for the cluster's operating mode (`/v1/mode`) and adaptive batch sizing (`/v1/sizing`).
 
 use std::sync::Arc;
 
@@ -11,19 +11,23 @@ use tollgate_telemetry::analytics::documents;
 use crate::body::Json;
 use crate::respond::{ProblemResponse, change_problem};
 
-/// The mode of the cluster, with the latest changes of it and of circuit breakers.
-#[cfg_attr(test, utoipa::path(get, path = "/v1/mode", responses((status = 200, description = "The mode", body = ModeAnswer))))]
+/// Returns the cluster's operating mode.
+///
+/// Includes recent changes of the mode and of circuit breakers.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/mode", responses((status = 200, description = "The operating mode and its history", body = ModeAnswer))))]
 pub(crate) async fn get(State(gateway): State<Arc<Gateway>>) -> axum::Json<ModeAnswer> {
     axum::Json(answer(&gateway))
 }
 
-/// Chooses a mode for a while. The rules leave it alone until then, and decide at once when it ends.
+/// Overrides the operating mode temporarily.
+///
+/// Automatic mode selection resumes as soon as the override expires.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/mode", request_body = ModeRequest,
     responses(
-        (status = 200, description = "It holds on every node", body = ModeAnswer),
+        (status = 200, description = "The mode applies on every node", body = ModeAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 503, description = "It could not be written down"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put(
@@ -41,13 +45,15 @@ pub(crate) async fn put(
     Ok(axum::Json(answer(&gateway)))
 }
 
-/// Freezes the sizes of calls, so that each endpoint keeps the one that it has, or has them adapt again.
+/// Freezes or resumes adaptive batch sizing.
+///
+/// While sizing is frozen, each endpoint keeps its current batch size.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/sizing", request_body = SizingRequest,
     responses(
-        (status = 200, description = "It holds on every node", body = ModeAnswer),
+        (status = 200, description = "The setting applies on every node", body = ModeAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 503, description = "It could not be written down"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put_sizing(

@@ -17,15 +17,16 @@ use crate::respond::FullResponse;
 #[expect(dead_code, reason = "it only describes bodies: generators of clients fail on one without a schema")]
 struct Frame(Vec<u8>);
 
-/// Decides a binary frame of up to 1000 independent requests, and answers with a frame of their results in the same order.
+/// Acquires units for a binary frame of requests.
 ///
-/// The module `frames` of the crate `tollgate-api` describes the format.
+/// A frame contains up to 1000 independent requests. The response frame has their results in the same order. The
+/// `frames` module of the `tollgate-api` crate describes the format.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/pipeline", request_body(content = inline(Frame), content_type = "application/vnd.tollgate.frame"),
     responses(
         (status = 200, description = "The result of each request", body = inline(Frame), content_type = "application/vnd.tollgate.frame"),
-        (status = 400, description = "The frame is malformed, and nothing was taken"),
-        (status = 413, description = "The body is too large"),
+        (status = 400, description = "The frame is malformed; nothing was charged"),
+        (status = 413, description = "The request body is too large"),
     )
 ))]
 pub(crate) async fn pipeline(

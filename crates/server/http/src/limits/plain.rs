@@ -1,7 +1,7 @@
-//! Reads, validates and binds the usual requests in one pass, borrowing all text.
+//! A zero-copy parser that reads, validates and binds common acquire requests in one pass.
 //!
-//! A body with anything else, or with any mistake, gives `None` and goes to the full parser. So this module defines no
-//! behaviour: what it accepts, the full parser reads the same way.
+//! Unusual or invalid bodies return `None` and fall back to the full parser. This module is only an optimization: the
+//! full parser gives the same result for every body that it accepts.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tollgate_node::{InlineLimit, Label, Request};
 
 use crate::limits::scanner::Scanner;
 
-/// About the least size of a request with one label, to size the lists.
+/// Approximate minimum size of a request with one label, used for preallocation.
 const REQUEST_BYTES: usize = 32;
 
 /// The requests of a body.
@@ -25,7 +25,7 @@ pub(super) struct PlainRequests<'a> {
     grant: &'a Grant,
     items: SmallVec<[Item<'a>; 1]>,
     labels: SmallVec<[Label<'a>; 6]>,
-    /// The JSON of inline limits, without repeats in a row, and what it converts to.
+    /// The JSON of inline limits, without consecutive duplicates, and the converted limits.
     inline_texts: SmallVec<[&'a str; 1]>,
     inline: SmallVec<[Arc<[InlineLimit]>; 1]>,
 }
@@ -99,7 +99,7 @@ impl<'a> PlainRequests<'a> {
         Some(())
     }
 
-    /// The requests that were read, with the inline limits that `convert` makes of their JSON.
+    /// Returns the parsed requests, using `convert` to build inline limits from their JSON.
     pub(super) fn requests(
         &mut self,
         convert: impl Fn(&str) -> Option<Arc<[InlineLimit]>>,

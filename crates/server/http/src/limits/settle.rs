@@ -1,4 +1,4 @@
-//! `POST /v1/reserve`, `POST /v1/renew` and `POST /v1/settle`.
+//! Handlers for reservations: `POST /v1/reserve`, `POST /v1/renew` and `POST /v1/settle`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,16 +17,18 @@ use axum::http::StatusCode;
 use tollgate_gateway::{Gateway, Grant, costs_of};
 use tollgate_limiter::{Costs, Unit};
 
-/// Takes a cost that is only estimated, to be settled when the real one is known. Unsettled it counts as spent in full.
+/// Reserves an estimated cost.
+///
+/// Settle the reservation when you know the actual cost. An unsettled reservation is charged in full.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/reserve", request_body = ReserveRequest<'_>,
     responses(
-        (status = 200, description = "It is reserved", body = tollgate_api::AcquireAnswer),
+        (status = 200, description = "The units were reserved", body = tollgate_api::AcquireAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "Such a cost never fits"),
-        (status = 429, description = "It may not pass now", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
-        (status = 503, description = "It could not be decided"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The cost exceeds the capacity of a limit, so a retry cannot succeed"),
+        (status = 429, description = "A limit denied the request", body = tollgate_api::QuotaExceeded, content_type = "application/problem+json"),
+        (status = 503, description = "The cluster is unavailable or overloaded"),
     )
 ))]
 pub(crate) async fn reserve(
@@ -47,7 +49,9 @@ pub(crate) async fn reserve(
     Ok(verdict_response(&verdict, reservation))
 }
 
-/// Restarts the `ttl` of each concurrency permit of a reservation. The reservation can be settled as long as it holds a permit.
+/// Renews the permits of a reservation.
+///
+/// Restarts the `ttl` of each concurrency permit. The reservation can be settled as long as it holds a permit.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/renew", request_body = RenewRequest,
     responses(
@@ -55,7 +59,7 @@ pub(crate) async fn reserve(
         (status = 400, description = "The request is invalid"),
         (status = 404, description = "The reservation is unknown"),
         (status = 410, description = "A permit has expired or was released"),
-        (status = 413, description = "The body is too large"),
+        (status = 413, description = "The request body is too large"),
         (status = 422, description = "The reservation holds no permit"),
         (status = 503, description = "The renewal was not confirmed; a retry is safe"),
     )
@@ -76,18 +80,20 @@ pub(crate) async fn renew(
     Ok(axum::Json(RenewAnswer { reservation: request.reservation, ttl_ms: ttl.as_millis() as u64 }))
 }
 
-/// Gives back what was reserved and not used, or charges what was used beyond it. Once: a second settlement is a 409.
+/// Settles a reservation.
+///
+/// Refunds unused units, or charges usage beyond the reservation. A second settlement returns 409.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/settle", request_body = SettleRequest,
     responses(
-        (status = 200, description = "It is settled", body = SettleAnswer),
+        (status = 200, description = "The reservation was settled", body = SettleAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 404, description = "No such reservation was given"),
-        (status = 409, description = "It is settled already"),
-        (status = 410, description = "It has expired, and counts as spent"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "More was spent than the limit's `max_debt` lets a settlement charge; nothing is settled"),
-        (status = 503, description = "Whether it is settled is not known; try again: 200 if it was not, 409 if it was"),
+        (status = 404, description = "The reservation is unknown"),
+        (status = 409, description = "The reservation was already settled"),
+        (status = 410, description = "The reservation has expired and was charged in full"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The usage exceeds the limit's `max_debt`, or is in a unit that was not reserved; nothing was settled"),
+        (status = 503, description = "The outcome is unknown. A retry returns 409 if this settlement succeeded, and 200 otherwise"),
     )
 ))]
 pub(crate) async fn settle(
@@ -104,7 +110,7 @@ pub(crate) async fn settle(
     let SettledUnits { reserved, actual, returned, charged } = units.remove(Unit::REQUESTS).unwrap_or_default();
     let reservation = request.reservation;
     let answer = SettleAnswer { reservation, reserved, actual, returned, charged, units };
-    Ok(FullResponse::json(serde_json::to_vec(&answer).expect("it has only text and numbers")))
+    Ok(FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON")))
 }
 
 fn settled_units(settled: Settled) -> (String, SettledUnits) {

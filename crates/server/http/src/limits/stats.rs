@@ -1,4 +1,4 @@
-//! `GET /v1/stats?endpoint=`.
+//! Handler for `GET /v1/stats`, the node's recent request statistics.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ use tollgate_gateway::Gateway;
 use tollgate_telemetry::{History, PartsStatus, Rolling, Window};
 use tollgate_upstreams::{LaneName, LaneStatus};
 
-/// Recent measurements of this node: of all requests that it was asked to decide, or of those to one endpoint.
+/// Returns this node's recent request statistics.
 ///
-/// Endpoints that limits name exactly have statistics of their own; all others have them together, as the endpoint `other`.
+/// An endpoint has its own statistics if a limit names it exactly. The remaining endpoints are aggregated as `other`.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/stats",
     params(
-        ("endpoint" = Option<String>, Query, description = "The endpoint; of all requests if none is given"),
-        ("prefix" = Option<String>, Query, description = "The namespace of its batches; `app` if none is given"),
+        ("endpoint" = Option<String>, Query, description = "Endpoint to report on. Defaults to all requests"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the endpoint's batches. Defaults to `app`"),
     ),
     responses(
         (status = 200, description = "The statistics", body = StatsAnswer),
-        (status = 400, description = "The query is invalid"),
+        (status = 400, description = "A query parameter is invalid"),
         (status = 404, description = "The endpoint has no statistics of its own"),
     )
 ))]
@@ -42,7 +42,7 @@ pub(crate) async fn get(
         None => None,
     };
 
-    // One that batches are asked for has statistics of these, whether or not a limit names it.
+    // An endpoint that receives batches has batch statistics even if no limit names it.
     if let (Some(endpoint), None) = (&endpoint, &lane) {
         gateway.telemetry().know(&gateway.node().limits());
         check_known(endpoint, &gateway.telemetry().endpoints())?;
@@ -52,7 +52,7 @@ pub(crate) async fn get(
     Ok(axum::Json(with_lane(stats(gateway.node().number(), endpoint, &history, &parts), lane)))
 }
 
-/// The answer with the state of the endpoint's lane, as the node knows it that decides for it.
+/// Adds the status of the endpoint's lane, as reported by the node that owns it.
 fn with_lane(answer: StatsAnswer, lane: Option<LaneStatus>) -> StatsAnswer {
     let Some(lane) = lane else { return answer };
     let (length, limit) = (lane.queued, lane.queue_limit);
@@ -69,7 +69,7 @@ fn check_known(endpoint: &str, known: &[String]) -> Result<(), ProblemResponse> 
         return Ok(());
     }
     let known = known.join(", ");
-    Err(not_found(format!("no limit names the endpoint {endpoint:?}; those with statistics are: {known}")))
+    Err(not_found(format!("no limit names the endpoint {endpoint:?}; endpoints with statistics: {known}")))
 }
 
 fn stats(node: u64, endpoint: Option<String>, history: &History, parts: &PartsStatus) -> StatsAnswer {
@@ -114,7 +114,7 @@ fn window_stats(rolling: &Rolling) -> WindowStats {
     }
 }
 
-/// One by the other, and 0 of nothing.
+/// Returns `part / whole`, or 0 if `whole` is 0.
 fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }

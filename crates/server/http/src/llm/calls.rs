@@ -1,4 +1,4 @@
-//! Calls to AI providers, in the providers' own forms: a client changes its base URL and nothing else.
+//! Proxies LLM calls in the providers' own API formats, so that a client only has to change its base URL.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,23 +26,23 @@ use crate::body::Raw;
 use crate::render::verdict_response;
 use crate::respond::{FullResponse, JSON, ProblemResponse, RETRY_AFTER, acquire_problem, problem};
 
-/// Roots of the calls in each form.
+/// Path prefix of each API format.
 const OPENAI: &str = "/openai/";
 const ANTHROPIC: &str = "/anthropic/";
 
-/// Labels of a call, such as `user=42, tier=pro`: there is no other place for them.
+/// The header for labels, such as `user=42, tier=pro`. Provider formats have no field for them.
 const LABELS: &str = "x-tollgate-labels";
 
-/// Context of a call, such as the function that makes it, and wishes for answers that are kept, such as `ttl=600` or `no-cache`.
+/// Headers for the call's context, such as the calling function, and for cache directives, such as `ttl=600`.
 const CONTEXT: &str = "x-tollgate-context";
 const CACHE: &str = "x-tollgate-cache";
 
-/// Headers of clients that mean something to providers.
+/// Request headers that are forwarded to providers.
 const PASSED_ON: [&str; 3] = ["anthropic-beta", "anthropic-version", "openai-beta"];
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Largest document of an error that is put into another form.
+/// Maximum size of an error body to translate.
 const MAX_PROBLEM_BYTES: usize = 1 << 20;
 
 /// The paths of the calls.
@@ -58,7 +58,7 @@ pub(crate) const OPERATIONS: [(&str, Operation); 6] = [
 /// Looks up the first value of a request header.
 type Headers<'a> = &'a (dyn Fn(&str) -> Option<&'a [u8]> + Sync);
 
-/// True if a path is of a call to a provider.
+/// Returns whether a path belongs to the LLM proxy.
 pub(crate) fn is_call(path: &str) -> bool {
     path == "/v1/llm/call" || form_of(path).is_some()
 }
@@ -71,7 +71,7 @@ fn form_of(path: &str) -> Option<WireForm> {
     }
 }
 
-/// The calls, and the lists of models.
+/// Returns the routes for LLM calls and model lists.
 pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
     let router = OPERATIONS.into_iter().fold(Router::new(), |router, (path, operation)| {
         let handler = async move |State(proxy): State<Arc<_>>, Extension(grant), headers: HeaderMap, Raw(body)| {
@@ -85,7 +85,7 @@ pub(crate) fn router(proxy: Arc<LlmProxy>) -> Router {
     router.route("/anthropic/v1/models", get(anthropic_models)).with_state(proxy)
 }
 
-/// Has errors of these calls be in the form that their clients read.
+/// Adds middleware that rewrites errors on provider routes in the provider's format.
 pub(crate) fn with_errors_of_providers(router: Router) -> Router {
     router.layer(from_fn(translate_errors))
 }
@@ -105,13 +105,13 @@ async fn translate_errors(request: Request, next: Next) -> Response {
     Response::from_parts(head, error.into())
 }
 
-/// Rewrites a problem in the form that the clients of a provider read.
+/// Rewrites a problem response in a provider's error format.
 pub(crate) fn translate_error(form: WireForm, problem: &mut FullResponse) {
     (problem.media_type, problem.body) = (JSON, error_in_form(form, problem.status, &problem.body));
 }
 
 fn error_in_form(form: WireForm, status: StatusCode, problem: &[u8]) -> Vec<u8> {
-    /// A problem, or a denial, which has more fields.
+    /// The fields that problem and denial responses share.
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Fields {
@@ -122,7 +122,7 @@ fn error_in_form(form: WireForm, status: StatusCode, problem: &[u8]) -> Vec<u8> 
     form.error(status.as_u16(), &detail, field.as_deref())
 }
 
-/// Makes a call in a provider's form.
+/// Handles a call in a provider's format.
 pub(crate) async fn call(
     proxy: &LlmProxy,
     grant: &Grant,
@@ -138,7 +138,7 @@ pub(crate) async fn call(
     answer_call(proxy, grant, headers, (operation, body), terms).await
 }
 
-/// The part of a call that stands beside what the provider is asked.
+/// Call options for Tollgate, which are not sent to the provider.
 struct Terms {
     context: String,
     tags: Vec<String>,
@@ -191,20 +191,22 @@ fn ascii(value: &[u8]) -> Option<&str> {
     str::from_utf8(value).ok().filter(|text| text.is_ascii())
 }
 
-/// Calls an AI provider. The answer is that of the provider, in OpenAI's form, with the headers `x-tollgate-provider`, `x-tollgate-attempts` and
-/// `x-tollgate-cache`.
+/// Calls an LLM provider.
+///
+/// Returns the provider's response in OpenAI's format, with the headers `x-tollgate-provider`, `x-tollgate-attempts`
+/// and `x-tollgate-cache`.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/llm/call", request_body = LlmCallRequest,
     responses(
-        (status = 200, description = "The provider's answer", body = Object),
-        (status = 400, description = "The request is invalid, or the provider finds fault with it"),
+        (status = 200, description = "The provider's response", body = Object),
+        (status = 400, description = "The request is invalid, or the provider rejected it"),
         (status = 404, description = "No provider serves the model"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "Such a call never fits a limit"),
-        (status = 429, description = "A limit denies it"),
-        (status = 502, description = "The provider was not reached, or has answered nonsense"),
-        (status = 503, description = "The provider is left alone, or it could not be decided"),
-        (status = 504, description = "The provider has not answered in time"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The call's cost exceeds the capacity of a limit"),
+        (status = 429, description = "A limit denied the call"),
+        (status = 502, description = "The provider is unreachable or returned an invalid response"),
+        (status = 503, description = "The provider's circuit breaker is open, or the cluster could not decide the call"),
+        (status = 504, description = "The provider timed out"),
     )
 ))]
 pub(crate) async fn call_neutrally(
@@ -236,7 +238,7 @@ pub(crate) async fn call_neutrally(
         namespace,
     };
 
-    // An answer by a key is kept for a day, whatever the temperature.
+    // With an idempotency key, cache the response for a day regardless of the temperature.
     if let Some(key) = call.idempotency_key {
         cache = CacheControl {
             ttl: Some(DAY),
@@ -256,7 +258,7 @@ pub(crate) async fn call_neutrally(
     Ok(answer_call(&proxy, &grant, &header, (operation, body.as_bytes()), terms).await.map(response).into_response())
 }
 
-/// Reads `name=value` pairs with commas between them.
+/// Parses comma-separated `name=value` pairs.
 fn labels(header: &[u8]) -> Result<Labels<'static>, FieldError> {
     let wrong = || FieldError::new(LABELS, "must be labels such as `user=42, tier=pro`");
     let text = ascii(header).ok_or_else(wrong)?;
@@ -266,7 +268,7 @@ fn labels(header: &[u8]) -> Result<Labels<'static>, FieldError> {
         if labels.iter().any(|(known, _)| known == name.trim()) {
             return Err(FieldError::new(
                 LABELS,
-                format!("must have one value for each label, and has two for {name:?}"),
+                format!("must have one value for each label, got two for {name:?}"),
             ));
         }
         labels.set(name.trim(), value.trim());
@@ -321,7 +323,7 @@ fn refused(error: CallError) -> FullResponse {
     FullResponse::from(if names_model { problem.with_field("model") } else { problem })
 }
 
-/// The error of a provider that is to be left alone for so long.
+/// Builds the error for a provider that is paused or has an open circuit, with `left` as `Retry-After`.
 fn paused(status: StatusCode, left: Duration, error: &CallError) -> FullResponse {
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     let response = FullResponse::from(problem(status, error.to_string()));
@@ -341,7 +343,7 @@ async fn openai_model(State(proxy): State<Arc<LlmProxy>>, Path(wanted): Path<Str
     match proxy.models(WireForm::OpenAi).into_iter().find(|(model, _)| *model == wanted) {
         Some(model) => Json(openai_entry(model)).into_response(),
         None => {
-            let detail = format!("there is no model {wanted:?}");
+            let detail = format!("model {wanted:?} not found");
             FullResponse::from(problem(StatusCode::NOT_FOUND, detail).with_field("model")).into_response()
         }
     }

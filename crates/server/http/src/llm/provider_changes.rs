@@ -1,4 +1,4 @@
-//! Changes of providers of AI models, by whichever protocol they are asked for.
+//! Adds and replaces LLM providers, for both the native and the legacy API.
 
 use axum::http::StatusCode;
 use tollgate_api::{Problem, ProviderDocument};
@@ -7,12 +7,12 @@ use tollgate_gateway::{Gateway, ProviderError};
 
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 
-/// The problem of a provider that there is not.
+/// Builds the 404 for an unknown provider.
 pub(crate) fn unknown_provider(id: &str) -> ProblemResponse {
-    not_found(format!("there is no provider {id:?}"))
+    not_found(format!("provider {id:?} not found"))
 }
 
-/// Error of a change to a provider.
+/// Converts a failed provider change to a problem response.
 pub(crate) fn refused(error: &ProviderError) -> ProblemResponse {
     match error {
         ProviderError::Invalid(error) => ProblemResponse(error.clone().into()),
@@ -27,7 +27,7 @@ pub(crate) fn refused(error: &ProviderError) -> ProblemResponse {
 pub(crate) async fn add_provider(gateway: &Gateway, document: &ProviderDocument) -> Result<String, ProblemResponse> {
     let (id, provider) = provider_from_document(document).map_err(Problem::from)?;
     if gateway.node().catalog().providers().contains_key(&id) {
-        let detail = format!("there is a provider {id:?} already: change it with PATCH, or give this one another `id`");
+        let detail = format!("provider {id:?} already exists; update it with PATCH, or choose another `id`");
         return Err(ProblemResponse(problem(StatusCode::CONFLICT, detail).with_field("id")));
     }
     gateway.put_provider(&id, None, provider, document.api_key.as_ref()).await.map_err(|error| refused(&error))?;
@@ -49,7 +49,7 @@ pub(crate) async fn replace_provider(
     }
     provider.api_key = before.api_key.clone().filter(|_| keeps_key);
     if provider.api_key.is_some() && provider.origin() != before.origin() {
-        let detail = "must be given again: the key that is stored is for the host of before";
+        let detail = "is required when the host changes: the stored key belongs to the previous host";
         return Err(ProblemResponse(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field("api_key")));
     }
     let key = document.api_key.as_ref();

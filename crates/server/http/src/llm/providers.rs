@@ -1,4 +1,4 @@
-//! `/v1/providers`, `/v1/routes` and `/v1/secrets`.
+//! Handlers that manage LLM providers and routes, rotate secrets and invalidate the response cache.
 
 use std::sync::Arc;
 
@@ -37,14 +37,14 @@ fn answer(gateway: &Gateway, id: &str, provider: &Provider) -> ProviderAnswer {
     }
 }
 
-/// The provider as the cluster has it now.
+/// Renders a provider's current state.
 fn shown(gateway: &Gateway, id: &str) -> Result<axum::Json<ProviderAnswer>, ProblemResponse> {
     let catalog = gateway.node().catalog();
     let provider = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
     Ok(axum::Json(answer(gateway, id, provider)))
 }
 
-/// All providers of AI models.
+/// Lists LLM providers.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/providers", responses((status = 200, description = "All providers", body = ProviderList))))]
 pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<ProviderList> {
     let catalog = gateway.node().catalog();
@@ -52,12 +52,12 @@ pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<Prov
     axum::Json(ProviderList { providers: providers.collect() })
 }
 
-/// One provider.
+/// Returns a provider.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
+    get, path = "/v1/providers/{id}", params(("id" = String, Path, description = "ID of the provider")),
     responses(
         (status = 200, description = "The provider", body = ProviderAnswer),
-        (status = 404, description = "There is no such provider"),
+        (status = 404, description = "The provider does not exist"),
     )
 ))]
 pub(crate) async fn get(
@@ -67,16 +67,19 @@ pub(crate) async fn get(
     shown(&gateway, &id)
 }
 
-/// Adds a provider. Its limits hold for the whole cluster from the answer on; its key is stored encrypted and never shown again.
+/// Adds a provider.
+///
+/// Its limits apply to the whole cluster once this request succeeds. Its API key is stored encrypted and is never shown
+/// again.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/providers", request_body = ProviderDocument,
     responses(
-        (status = 201, description = "It is added", body = ProviderAnswer),
+        (status = 201, description = "The provider was added", body = ProviderAnswer),
         (status = 400, description = "The provider is invalid"),
-        (status = 409, description = "There is one of this id, or there are too many"),
-        (status = 413, description = "The body is too large"),
-        (status = 422, description = "There is no master key to encrypt its key with"),
-        (status = 503, description = "It could not be committed"),
+        (status = 409, description = "The ID is in use, or the maximum number of providers is reached"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The node has no master key to encrypt the API key"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn add(
@@ -87,18 +90,20 @@ pub(crate) async fn add(
     Ok((StatusCode::CREATED, shown(&gateway, &id)?).into_response())
 }
 
-/// Changes the given fields of a provider, and removes those that are `null` (JSON Merge Patch, RFC 7396).
+/// Updates a provider.
+///
+/// The body is a JSON Merge Patch (RFC 7396): it sets the given fields and removes those that are `null`.
 #[cfg_attr(test, utoipa::path(
-    patch, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
-    request_body(content = Object, description = "Fields of a provider", example = json!({"limits": {"tpm": 90000}})),
+    patch, path = "/v1/providers/{id}", params(("id" = String, Path, description = "ID of the provider")),
+    request_body(content = Object, description = "The provider fields to change", example = json!({"limits": {"tpm": 90000}})),
     responses(
-        (status = 200, description = "It is changed", body = ProviderAnswer),
+        (status = 200, description = "The provider was updated", body = ProviderAnswer),
         (status = 400, description = "The provider would be invalid"),
-        (status = 404, description = "There is no such provider"),
-        (status = 413, description = "The body is too large"),
-        (status = 409, description = "Another change came first"),
-        (status = 422, description = "There is no master key to encrypt its key with, or its key is for another host"),
-        (status = 503, description = "It could not be committed"),
+        (status = 404, description = "The provider does not exist"),
+        (status = 413, description = "The request body is too large"),
+        (status = 409, description = "The provider was changed concurrently"),
+        (status = 422, description = "The node has no master key to encrypt the API key, or the stored key belongs to another host"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn change(
@@ -140,13 +145,15 @@ fn merge(target: &mut Value, patch: Value) {
     }
 }
 
-/// Removes a provider, with its limits and its places in routes. Calls that are under way end as they would.
+/// Deletes a provider.
+///
+/// Also deletes its limits and removes it from all routes. Calls in flight finish normally.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/providers/{id}", params(("id" = String, Path, description = "The provider's id")),
+    delete, path = "/v1/providers/{id}", params(("id" = String, Path, description = "ID of the provider")),
     responses(
-        (status = 204, description = "It is removed"),
-        (status = 404, description = "There is no such provider"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The provider was deleted"),
+        (status = 404, description = "The provider does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, Name(id): Name) -> Result<StatusCode, ProblemResponse> {
@@ -154,7 +161,7 @@ pub(crate) async fn delete(State(gateway): State<Arc<Gateway>>, Name(id): Name) 
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// All routes to providers.
+/// Lists LLM routes.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/routes", responses((status = 200, description = "All routes", body = RouteList))))]
 pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Json<RouteList> {
     let catalog = gateway.node().catalog();
@@ -162,12 +169,12 @@ pub(crate) async fn list_routes(State(gateway): State<Arc<Gateway>>) -> axum::Js
     axum::Json(RouteList { routes: routes.collect() })
 }
 
-/// One route.
+/// Returns a route.
 #[cfg_attr(test, utoipa::path(
-    get, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
+    get, path = "/v1/routes/{name}", params(("name" = String, Path, description = "Name of the route")),
     responses(
         (status = 200, description = "The route", body = RouteDocument),
-        (status = 404, description = "There is no such route"),
+        (status = 404, description = "The route does not exist"),
     )
 ))]
 pub(crate) async fn get_route(
@@ -175,21 +182,21 @@ pub(crate) async fn get_route(
     Name(name): Name,
 ) -> Result<axum::Json<RouteDocument>, ProblemResponse> {
     let catalog = gateway.node().catalog();
-    let route = catalog.routes().get(&name).ok_or_else(|| not_found(format!("there is no route {name:?}")))?;
+    let route = catalog.routes().get(&name).ok_or_else(|| not_found(format!("route {name:?} not found")))?;
     Ok(axum::Json(document_from_route(&name, route)))
 }
 
 /// Creates or replaces a route.
 #[cfg_attr(test, utoipa::path(
-    put, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
+    put, path = "/v1/routes/{name}", params(("name" = String, Path, description = "Name of the route")),
     request_body = RouteDocument,
     responses(
-        (status = 200, description = "It is replaced", body = RouteDocument),
-        (status = 201, description = "It is created", body = RouteDocument),
-        (status = 400, description = "The route is invalid, or names a provider that there is not"),
-        (status = 409, description = "There are too many routes"),
-        (status = 413, description = "The body is too large"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "The route was replaced", body = RouteDocument),
+        (status = 201, description = "The route was created", body = RouteDocument),
+        (status = 400, description = "The route is invalid or names an unknown provider"),
+        (status = 409, description = "The maximum number of routes is reached"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn put_route(
@@ -201,12 +208,12 @@ pub(crate) async fn put_route(
         document.name.clone_from(&name);
     }
     if document.name != name {
-        return Err(bad_field("name", format!("the route is called {:?} and the path says {name:?}", document.name)));
+        return Err(bad_field("name", format!("the name {:?} in the body differs from {name:?} in the path", document.name)));
     }
     let catalog = gateway.node().catalog();
     let unknown = document.providers.iter().position(|provider| !catalog.providers().contains_key(&provider.id));
     if let Some(index) = unknown {
-        let detail = format!("there is no provider {:?}", document.providers[index].id);
+        let detail = format!("provider {:?} not found", document.providers[index].id);
         return Err(bad_field(&format!("providers[{index}].id"), detail));
     }
     let (name, route) = route_from_document(&document).map_err(Problem::from)?;
@@ -215,20 +222,20 @@ pub(crate) async fn put_route(
         providers.into_iter().any(|provider| provider.model(larger).is_some())
     };
     if route.larger_model.as_ref().is_some_and(|larger| !serves(larger)) {
-        return Err(bad_field("larger_model", "is a model of none of its providers"));
+        return Err(bad_field("larger_model", "must be a model that one of the route's providers serves"));
     }
     let shown = document_from_route(&name, &route);
     let is_new = gateway.node().put_route(name, route).await.map_err(|error| change_problem(&error))?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, axum::Json(shown)).into_response())
 }
 
-/// Removes a route.
+/// Deletes a route.
 #[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/routes/{name}", params(("name" = String, Path, description = "The route's name")),
+    delete, path = "/v1/routes/{name}", params(("name" = String, Path, description = "Name of the route")),
     responses(
-        (status = 204, description = "It is removed"),
-        (status = 404, description = "There is no such route"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The route was deleted"),
+        (status = 404, description = "The route does not exist"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete_route(
@@ -239,13 +246,15 @@ pub(crate) async fn delete_route(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Encrypts all keys of providers by the first master key of this node. When it is done, the second is of no more use.
+/// Re-encrypts the providers' API keys.
+///
+/// Uses this node's first master key. Afterwards, provider keys do not need the second master key.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/secrets/rotate",
     responses(
-        (status = 200, description = "All keys are encrypted by the first master key", body = RotationAnswer),
-        (status = 422, description = "A key cannot be read with the master keys of this node"),
-        (status = 503, description = "It could not be committed"),
+        (status = 200, description = "All provider keys are encrypted with the first master key", body = RotationAnswer),
+        (status = 422, description = "This node's master keys cannot decrypt a provider key"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn rotate_secrets(
@@ -255,17 +264,19 @@ pub(crate) async fn rotate_secrets(
     Ok(axum::Json(RotationAnswer { rotated }))
 }
 
-/// Has no call get an answer of a provider that was kept before: none at all, or none of a context or with a tag.
+/// Invalidates cached LLM responses.
+///
+/// Invalidates all responses, unless you specify either `context` or `tag`.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/llm/cache",
     params(
-        ("context" = Option<String>, Query, description = "Only answers to calls of this context"),
-        ("tag" = Option<String>, Query, description = "Only answers to calls with this tag"),
+        ("context" = Option<String>, Query, description = "Invalidate only responses to calls with this context"),
+        ("tag" = Option<String>, Query, description = "Invalidate only responses to calls with this tag"),
     ),
     responses(
-        (status = 204, description = "No node gives them any more"),
-        (status = 400, description = "The query is invalid"),
-        (status = 503, description = "It could not be committed"),
+        (status = 204, description = "The responses were invalidated on every node"),
+        (status = 400, description = "A query parameter is invalid"),
+        (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn invalidate_answers(
@@ -276,7 +287,7 @@ pub(crate) async fn invalidate_answers(
         [None, None] => CacheScope::All,
         [Some(context), None] => CacheScope::Context(context),
         [None, Some(tag)] => CacheScope::Tag(tag),
-        [Some(_), Some(_)] => return Err(bad_field("tag", "is given beside `context`: ask for one after the other")),
+        [Some(_), Some(_)] => return Err(bad_field("tag", "cannot be combined with `context`; send two requests")),
     };
     gateway.node().invalidate_answers(scope).await.map_err(|error| change_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,4 +1,4 @@
-//! `GET /v1/llm/stats` and `POST /v1/llm/cleanup`.
+//! Handlers that report LLM usage statistics and delete expired call records.
 
 use std::sync::Arc;
 
@@ -30,7 +30,9 @@ fn model((provider, model): &(String, String), stats: &ModelStats) -> LlmModelSt
     }
 }
 
-/// Calls to AI providers at this node since it was started: their errors, their cost, and what was saved.
+/// Returns this node's LLM statistics.
+///
+/// Covers calls, errors, cost and savings since the node started.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/llm/stats", responses((status = 200, description = "The statistics", body = LlmStatsAnswer))
 ))]
@@ -55,19 +57,21 @@ pub(crate) async fn get(
     })
 }
 
-/// Removes records of calls whose time is over. A node does that by itself every six hours.
+/// Deletes expired LLM call records.
+///
+/// Each node also does this automatically every six hours.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/llm/cleanup",
     responses(
-        (status = 200, description = "They are removed", body = LlmCleanupAnswer),
-        (status = 503, description = "The disk refuses"),
+        (status = 200, description = "The expired records were deleted", body = LlmCleanupAnswer),
+        (status = 503, description = "A disk error prevented the deletion"),
     )
 ))]
 pub(crate) async fn clean_up(
     Extension(proxy): Extension<Arc<LlmProxy>>,
 ) -> Result<axum::Json<LlmCleanupAnswer>, ProblemResponse> {
     let removed = proxy.clean_up().map_err(|error| {
-        ProblemResponse(problem(StatusCode::SERVICE_UNAVAILABLE, format!("records cannot be removed: {error}")))
+        ProblemResponse(problem(StatusCode::SERVICE_UNAVAILABLE, format!("failed to delete call records: {error}")))
     })?;
     Ok(axum::Json(LlmCleanupAnswer { removed }))
 }

@@ -1,4 +1,4 @@
-//! `/openai/v1/batches`.
+//! Handlers for OpenAI-compatible batches under `/openai/v1/batches`.
 
 use crate::body::Raw;
 use crate::place::{Name, Parameters};
@@ -19,11 +19,11 @@ use crate::jobs::problems::{parsed, refused};
 use crate::jobs::protocol::{self, DAY_S, queue_of};
 use crate::jobs::upload::idempotency_key;
 
-/// The most batches in a list, and how many there are if a request does not say.
+/// Maximum and default page size.
 const MAX_LISTED: usize = 100;
 const USUAL_LIMIT: usize = 20;
 
-/// The batch as the client asked for it, as far as ours has no place for it.
+/// OpenAI-specific fields that a native batch lacks.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 struct Origin {
     openai: OpenAiBatch,
@@ -34,7 +34,7 @@ struct OpenAiBatch {
     input_file_id: String,
     endpoint: String,
     completion_window: String,
-    /// Lines of the file that are no requests: the batch has failed.
+    /// Invalid lines of the input file. Any entry marks the batch as failed.
     #[serde(default)]
     errors: Vec<LineError>,
 }
@@ -60,7 +60,7 @@ fn origin_of(batch: &Batch) -> Option<OpenAiBatch> {
     serde_json::from_str::<Origin>(&batch.submitted.protocol).ok().map(|origin| origin.openai)
 }
 
-/// The answers of a batch that a file has.
+/// Selects the results in a batch's output file or error file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Answers {
     Succeeded,
@@ -87,7 +87,7 @@ impl Answers {
     }
 }
 
-/// The batch whose answers a file has, and which; `None` for a file that was uploaded.
+/// Parses a result file ID into its kind and batch ID. Returns `None` for an uploaded file.
 pub(super) fn answers_of(file: &str) -> Option<(Answers, String)> {
     [Answers::Succeeded, Answers::Failed].into_iter().find_map(|answers| {
         let batch = file.strip_prefix("file-")?.strip_prefix(answers.name())?.strip_prefix('-')?;
@@ -95,7 +95,7 @@ pub(super) fn answers_of(file: &str) -> Option<(Answers, String)> {
     })
 }
 
-/// A line of a file of answers.
+/// Encodes one line of a result file.
 fn encode(found: &FoundMessage, is_wanted: fn(Outcome) -> bool) -> Option<Vec<u8>> {
     let MessagePhase::Ended(end) = &found.message.phase else { return None };
     if !is_wanted(end.outcome) {
@@ -118,7 +118,7 @@ fn encode(found: &FoundMessage, is_wanted: fn(Outcome) -> bool) -> Option<Vec<u8
     Some([line.to_string().as_bytes(), b"\n"].concat())
 }
 
-/// The batch as OpenAI's clients know it.
+/// Renders a batch in OpenAI's format.
 #[inline]
 fn shown(batch: &Batch, progress: &Progress, origin: &OpenAiBatch) -> Value {
     let has_failed = !origin.errors.is_empty();
@@ -177,7 +177,7 @@ fn shown(batch: &Batch, progress: &Progress, origin: &OpenAiBatch) -> Value {
     })
 }
 
-/// A list of which one entry more was asked for than it may have.
+/// Builds a page from up to `limit + 1` entries. The extra entry only sets `has_more`.
 pub(super) fn page(mut entries: Vec<Value>, limit: usize) -> Value {
     let has_more = entries.len() > limit;
     entries.truncate(limit);
@@ -186,21 +186,21 @@ pub(super) fn page(mut entries: Vec<Value>, limit: usize) -> Value {
     page
 }
 
-/// Hours in which a batch is to be completed, such as `24h`, as seconds.
+/// Parses a completion window, such as `24h`, into seconds.
 fn window(text: &str) -> Result<u64, ProblemResponse> {
     let hours = text.strip_suffix('h').and_then(|hours| hours.parse::<u64>().ok());
     let hours = hours.filter(|hours| (1..=720).contains(hours));
-    hours.map(|hours| hours * DAY_S / 24).ok_or_else(|| bad_field("completion_window", "must be hours, such as `24h`"))
+    hours.map(|hours| hours * DAY_S / 24).ok_or_else(|| bad_field("completion_window", "must be 1 to 720 hours, such as `24h`"))
 }
 
 async fn find(desk: &JobDesk, id: &str) -> Result<Json<Value>, ProblemResponse> {
     let (batch, progress) = desk.stored_batch(id).await.map_err(refused)?;
-    // One of another protocol can be seen, too: the ids are the same.
+    // All APIs share batch IDs, so batches from other APIs are visible too.
     let origin = origin_of(&batch).unwrap_or_default();
     Ok(Json(shown(&batch, &progress, &origin)))
 }
 
-/// Makes a batch of the requests of a file.
+/// Creates a batch from an uploaded file.
 pub(super) async fn create(
     Desk(desk): Desk,
     headers: HeaderMap,
@@ -225,11 +225,11 @@ pub(super) async fn create(
         Err(invalid) => invalid,
     };
 
-    // A file of other lines is found out later at OpenAI, so clients expect a batch that has failed.
+    // OpenAI validates files asynchronously, so clients expect a failed batch instead of an error response.
     let more = (count > lines.len() as u64).then(|| LineError {
         code: "too_many_errors".to_owned(),
         line: None,
-        message: format!("{count} lines are no requests, of which the first are listed"),
+        message: format!("{count} lines are invalid; only the first errors are listed"),
         param: None,
     });
     let errors: Vec<LineError> = lines.into_iter().chain(more).collect();
@@ -238,7 +238,7 @@ pub(super) async fn create(
     find(&desk, &id.to_string()).await
 }
 
-/// Has an upload take the lines of a file. Returns their hash.
+/// Adds the lines of a file to `upload`. Returns their hash.
 async fn take_file(desk: &JobDesk, file: &File, upload: &mut Upload) -> Result<[u8; 32], ProblemResponse> {
     let (mut lines, mut contents) = (Lines::default(), desk.file_contents(file));
     while let Some(part) = contents.next().await {
@@ -247,7 +247,7 @@ async fn take_file(desk: &JobDesk, file: &File, upload: &mut Upload) -> Result<[
     lines.finish(upload).await
 }
 
-/// Submits the lines of a file. Returns the id of the batch, or the lines that are no requests and how many there are.
+/// Submits the lines of a file. Returns the batch ID, or the invalid lines and their total count.
 async fn submit(
     desk: &JobDesk,
     file: &File,
@@ -280,7 +280,7 @@ async fn submit(
     }
 }
 
-/// Batches that came by this protocol, the latest first.
+/// Lists the batches submitted through this API, newest first.
 pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
     let [after, limit] = parameters.only(["after", "limit"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT).clamp(1, MAX_LISTED);
@@ -290,7 +290,7 @@ pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Jso
     Ok(Json(page(entries.collect(), limit)))
 }
 
-/// A batch.
+/// Returns a batch.
 pub(super) async fn get(Desk(desk): Desk, Name(batch): Name) -> Result<Json<Value>, ProblemResponse> {
     find(&desk, &batch).await
 }

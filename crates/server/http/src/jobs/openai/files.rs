@@ -1,4 +1,5 @@
-//! `/openai/v1/files`: files of requests, which clients upload, and those of answers, which are made of the results of a batch when they are read.
+//! Handlers for `/openai/v1/files`. Clients upload input files. Result files are generated from their batch on each
+//! read.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -24,19 +25,19 @@ use crate::jobs::problems::{parsed, refused};
 use crate::jobs::protocol::DAY_S;
 use crate::jobs::upload::within_time;
 
-/// The purpose of all files that are taken.
+/// The only supported file purpose.
 const PURPOSE: &str = "batch";
 
-/// The most files in a list, and how many there are if a request does not say.
+/// Maximum and default page size.
 const MAX_LISTED: usize = 1_000;
 
-/// Bytes that a text among the fields of an upload may have.
+/// Maximum size of a text field in the multipart form.
 const MAX_FIELD_BYTES: usize = 1 << 10;
 
-/// The largest form: a file of 200 MiB, and what stands around it.
+/// Maximum form size: a 200 MiB file plus multipart overhead.
 const MAX_FORM_BYTES: u64 = 201 << 20;
 
-/// Seconds for which a file is kept, if its upload does not say, and for which it may be.
+/// Default file retention and its allowed range, in seconds.
 const USUAL_LIFE_S: u64 = 30 * DAY_S;
 const LIVES_S: RangeInclusive<u64> = DAY_S / 24..=30 * DAY_S;
 
@@ -54,7 +55,7 @@ fn shown(file: &File) -> Value {
     })
 }
 
-/// Takes a file.
+/// Stores an uploaded file.
 pub(super) async fn create(
     Desk(desk): Desk,
     Extension(confirmation): Extension<Confirmation>,
@@ -67,7 +68,7 @@ pub(super) async fn create(
     }
     let (upload, life) = take(&desk, multipart).await?;
     let upload = upload.ok_or_else(|| bad_field("file", "is missing"))?;
-    // Whoever sent it may have lost its token meanwhile.
+    // The token may have been revoked during the upload.
     if let Err(error) = confirmation.confirm() {
         return Ok(refusal(&error).into_response());
     }
@@ -76,7 +77,7 @@ pub(super) async fn create(
     Ok(Json(shown(&file)).into_response())
 }
 
-/// Takes the fields of an upload, in whichever order they come. Returns the file, and how long it is kept.
+/// Reads the form fields in any order. Returns the file and its retention.
 async fn take(desk: &JobDesk, mut multipart: Multipart) -> Result<(Option<FileUpload>, Duration), ProblemResponse> {
     let mut upload = None;
     let (mut has_purpose, mut life_s) = (false, USUAL_LIFE_S);
@@ -92,7 +93,7 @@ async fn take(desk: &JobDesk, mut multipart: Multipart) -> Result<(Option<FileUp
             }
             Some("purpose") => {
                 if text_of(&mut field).await? != PURPOSE {
-                    return Err(bad_field("purpose", "must be `batch`: files are taken for batches alone"));
+                    return Err(bad_field("purpose", "must be `batch`: no other purpose is supported"));
                 }
                 has_purpose = true;
             }
@@ -101,7 +102,7 @@ async fn take(desk: &JobDesk, mut multipart: Multipart) -> Result<(Option<FileUp
                 let expected = "must be from 3600 (an hour) to 2592000 (30 days)";
                 life_s = seconds.ok_or_else(|| bad_field("expires_after[seconds]", expected))?;
             }
-            // Files expire after their creation, whatever else a client says.
+            // Ignore other fields. Expiry is always relative to the creation time.
             _ => drop(text_of(&mut field).await?),
         }
     }
@@ -123,16 +124,16 @@ async fn text_of(field: &mut Field<'_>) -> Result<String, ProblemResponse> {
     String::from_utf8(text).map_err(|error| bad_request(error.to_string()))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it ends here")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn broken(error: MultipartError) -> ProblemResponse {
-    bad_request(format!("the form broke off, and nothing was taken: {}", error.body_text()))
+    bad_request(format!("failed to read the multipart form, so no file was stored: {}", error.body_text()))
 }
 
-/// Files that were uploaded, the latest first. Those of answers are named by their batches.
+/// Lists uploaded files, newest first. Clients find result files through their batch.
 pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Json<Value>, ProblemResponse> {
     let [after, limit, purpose, order] = parameters.only(["after", "limit", "purpose", "order"])?;
     if order.is_some_and(|order| order != "desc") {
-        return Err(bad_field("order", "must be `desc`: the latest come first"));
+        return Err(bad_field("order", "must be `desc`: files are always listed newest first"));
     }
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(MAX_LISTED).clamp(1, MAX_LISTED);
     let files = match purpose.as_deref() {
@@ -142,7 +143,7 @@ pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Jso
     Ok(Json(super::batches::page(files.iter().map(shown).collect(), limit)))
 }
 
-/// A file.
+/// Returns a file's metadata.
 pub(super) async fn get(Desk(desk): Desk, Name(file): Name) -> Result<Json<Value>, ProblemResponse> {
     let Some((answers, batch)) = answers_of(&file) else {
         return desk.file(&file).await.map(|file| Json(shown(&file))).map_err(refused);
@@ -174,10 +175,10 @@ pub(super) async fn content(Desk(desk): Desk, Name(file): Name) -> Result<Respon
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(contents)).into_response())
 }
 
-/// Removes a file that was uploaded. One of answers goes with its batch.
+/// Deletes an uploaded file. Result files are deleted with their batch.
 pub(super) async fn delete(Desk(desk): Desk, Name(file): Name) -> Result<Response, ProblemResponse> {
     if answers_of(&file).is_some() {
-        let detail = "is made of the results of its batch: delete that";
+        let detail = "cannot delete a result file; delete its batch instead";
         return Ok((StatusCode::CONFLICT, bad_field("file", detail)).into_response());
     }
     desk.delete_file(&file).await.map_err(refused)?;

@@ -1,4 +1,4 @@
-//! OpenAI's Batch API, for its own clients: files of requests, and batches of them.
+//! Implements OpenAI's Batch API and the Files API that it needs.
 
 mod batches;
 mod files;
@@ -12,10 +12,10 @@ use tollgate_gateway::Gateway;
 
 use crate::erased::erased;
 
-/// The calls.
+/// Returns the routes for files and batches.
 #[inline]
 pub(super) fn router() -> Router<Arc<Gateway>> {
-    // Files are as large as the batch service takes them.
+    // The batch service enforces its own file size limit.
     let files = post(erased!(files::create)).layer(DefaultBodyLimit::disable()).get(erased!(files::list));
     Router::new()
         .route("/openai/v1/files", files)
