@@ -15,79 +15,79 @@ use tollgate_upstreams::Tenant;
 
 use crate::Gateway;
 
-/// A token's latest use is noted again after so long, in milliseconds: it is a change of the cluster's state.
+/// Minimum interval between updates of a token's last-use time, in milliseconds. Each update needs a commit.
 const USE_INTERVAL_MS: i64 = 3_600_000;
 
-/// Judges clients.
+/// Authenticates clients and throttles failed attempts.
 pub struct AccessControl {
     anonymous: AnonymousAccess,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     failures: Mutex<FailedAttempts>,
-    /// When the use of a token was last passed on to the cluster, which takes a moment to know it.
+    /// When each token's use was last submitted. Prevents duplicates while the commit is in flight.
     noted: Mutex<BTreeMap<String, i64>>,
 }
 
 /// Sender of a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Caller<'a> {
-    /// A user who can reach a socket in the data directory, and so owns the node anyway.
+    /// A user of the admin socket, who already has access to the data directory.
     Operator,
-    /// Anybody else.
+    /// A network client.
     Client {
-        /// Text that it sent to be let in, if any.
+        /// The credential that the client sent, if any.
         credential: Option<&'a str>,
-        /// Where it is.
+        /// The client's IP address.
         address: IpAddr,
     },
 }
 
-/// Why a request is not answered.
+/// An authentication or authorization error.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum AccessError {
-    /// Its token opens nothing.
+    /// The token is unknown or has expired.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// Too many from its address had tokens that open nothing.
-    #[error("too many requests from this address had tokens that are unknown")]
+    /// The client's address has failed authentication too often.
+    #[error("too many failed authentication attempts from this address")]
     TooManyFailures(Duration),
-    /// It has no token.
-    #[error("this needs a token with the scope `{0}`: `Authorization: Bearer tg_…`, or TOLLGATE_TOKEN for commands")]
+    /// The request has no token.
+    #[error("a token with the scope `{0}` is required: send `Authorization: Bearer tg_…`, or set TOLLGATE_TOKEN for the CLI")]
     TokenRequired(Scope),
-    /// There is no token yet that could change anything.
+    /// No admin token exists yet.
     #[error(
-        "nothing can be changed over the network before there is a token for it: on the node's machine, `tollgate tokens create --name admin --scope admin --url unix:<data directory>/admin.sock` makes the first"
+        "changes over the network require an admin token; to create the first, run `tollgate tokens create --name admin --scope admin --url unix:<data directory>/admin.sock` on the node's machine"
     )]
     NoTokenYet,
-    /// The node is cut off, and does not know whether the caller may still change anything.
-    #[error("this node is cut off from the cluster, and nothing can be changed here")]
+    /// The node has no lease, so it cannot confirm that the caller is still authorized.
+    #[error("this node is cut off from the cluster and cannot accept changes")]
     CutOff,
-    /// Its token does not open this.
+    /// The token lacks the required scope.
     #[error("the token does not have the scope `{0}`")]
     Scope(Scope),
-    /// Its token is for other prefixes or labels.
-    #[error("the token is bound to other prefixes or labels than this concerns")]
+    /// The token is bound to other prefixes or labels.
+    #[error("the token is bound to prefixes or labels that do not cover this request")]
     Bound,
     /// A label would charge the request to the limits of a provider, or to the budget of another token.
     #[error(
-        "the label `{0}` selects the limits of a {0} of this cluster, and only the LLM proxy may set it so: use another label"
+        "the label `{0}` selects the limits of a {0} in this cluster, which only the LLM proxy may do; use another label"
     )]
     ProxyLabel(&'static str),
 }
 
-/// Label by which limits of calls to providers know the token.
+/// The label that carries the token's name on LLM calls.
 pub const TOKEN_LABEL: &str = "token";
 
-/// Permission of a request.
+/// The permissions of an authorized request.
 #[derive(Clone, Debug, Default)]
 pub struct Grant {
     token: Option<Arc<Token>>,
-    /// Version of the tokens by which it was judged.
+    /// Version of the token set at the time of authorization.
     version: u64,
 }
 
 impl Grant {
-    /// Author of what the request changes.
+    /// Returns the author to record in the audit log.
     pub fn author(&self, caller: Caller<'_>) -> Author {
         let (address, credential) = match caller {
             Caller::Operator => return Author { name: "operator".to_owned(), address: None, token: None },
@@ -123,13 +123,13 @@ impl Grant {
         self.token.as_ref().is_none_or(|token| token.covers(prefix)) && labels.iter().all(|(name, _)| is_plain(name))
     }
 
-    /// The prefix of a request that cannot name one.
+    /// Returns the prefix for requests whose format cannot specify one.
     pub fn prefix(&self) -> &str {
         let bound_to = self.token.as_ref().and_then(|token| token.prefixes.first());
         bound_to.map_or(DEFAULT_PREFIX, String::as_str)
     }
 
-    /// Labels by which limits know calls to providers that are made for a request: its token's name, and those that the token sets.
+    /// Returns the labels for the caller's LLM calls: the token's name and its bound labels.
     pub fn labels(&self) -> BTreeMap<String, String> {
         let Some(token) = &self.token else { return BTreeMap::new() };
         let name = [(TOKEN_LABEL.to_owned(), token.name.clone())];
@@ -137,21 +137,21 @@ impl Grant {
         name.into_iter().chain(own).collect()
     }
 
-    /// True if what was submitted with this prefix and these labels may be seen and changed.
+    /// Returns whether the caller may read and change a submission with this prefix and these labels.
     pub fn sees(&self, prefix: &str, labels: &BTreeMap<String, String>) -> bool {
         let Some(token) = &self.token else { return true };
         token.covers(prefix) && token.labels.iter().all(|(name, value)| labels.get(name) == Some(value))
     }
 
-    /// Lets a request do what concerns all prefixes and labels.
+    /// Authorizes an operation that affects all prefixes and labels.
     ///
     /// # Errors
-    /// A token that is for some of them.
+    /// Fails if the token is bound.
     pub fn check_unbound(&self) -> Result<(), AccessError> {
         if self.is_bound() { Err(AccessError::Bound) } else { Ok(()) }
     }
 
-    /// Name of the token that lets the request in, if one does.
+    /// Returns the name of the caller's token, if any.
     pub fn token_name(&self) -> Option<&str> {
         self.token.as_ref().map(|token| token.name.as_str())
     }
@@ -161,12 +161,12 @@ impl Grant {
         self.token.as_deref().map(Token::fingerprint).unwrap_or_default()
     }
 
-    /// True if it concerns only certain prefixes or labels.
+    /// Returns whether the caller is restricted to certain prefixes or labels.
     pub fn is_bound(&self) -> bool {
         self.token.as_ref().is_some_and(|token| token.is_bound())
     }
 
-    /// Gives a request the labels that its token sets.
+    /// Sets the token's labels on a request, and checks its prefix.
     pub(crate) fn bind(&self, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
         let Some(token) = &self.token else { return Ok(()) };
         token.labels.iter().for_each(|(name, value)| labels.set(name, value));
@@ -202,10 +202,10 @@ impl Grant {
         is_reachable.then_some(view)
     }
 
-    /// Lets a bucket of a limit be read.
+    /// Authorizes reading a bucket.
     ///
     /// # Errors
-    /// A bucket that no request with this token could take from.
+    /// Fails if no request with this token could use the bucket.
     pub fn check_bucket(
         &self,
         limit: &Limit,
@@ -222,12 +222,12 @@ impl Grant {
 }
 
 impl AccessControl {
-    /// Lets clients without a token do what `anonymous` says.
+    /// Creates access control with `anonymous` as the policy for clients without a token.
     pub fn new(anonymous: AnonymousAccess, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) -> Self {
         Self { anonymous, clock, entropy, failures: Mutex::default(), noted: Mutex::default() }
     }
 
-    /// Unix milliseconds, by the clock of this node.
+    /// Returns this node's wall clock time, in Unix milliseconds.
     fn now_ms(&self) -> i64 {
         self.clock.wall_ms()
     }
@@ -241,7 +241,7 @@ impl AccessControl {
                 let now = Duration::from_nanos(u64::try_from(self.clock.mono_ns()).unwrap_or(0));
                 let counted = self.failures.lock().add(address, now);
                 counted.map_err(AccessError::TooManyFailures)?;
-                tracing::warn!(%address, %rejection, "refused a token");
+                tracing::warn!(%address, %rejection, "rejected token");
                 return Err(rejection.into());
             }
         };
@@ -255,7 +255,7 @@ impl AccessControl {
         Ok(Grant { token: Some(Arc::clone(token)), version: tokens.version() })
     }
 
-    /// Has the cluster note that a token is in use, once in a while.
+    /// Commits a token's last-use time in the background, at most once an hour.
     fn note_use(&self, node: &Arc<Node>, text: &str, now_ms: i64) {
         let Some(Credential { id, .. }) = Credential::parse(text) else { return };
         {
@@ -269,17 +269,18 @@ impl AccessControl {
         let (node, id) = (Arc::clone(node), id.to_owned());
         tokio::spawn(async move {
             if let Err(error) = node.note_token_use(id, now_ms).await {
-                tracing::debug!(%error, "the use of a token was not noted");
+                tracing::debug!(%error, "failed to record token use");
             }
         });
     }
 }
 
 impl Gateway {
-    /// Makes a token that `set` binds or limits; returns it as it is handed over, once, with its id.
+    /// Creates a token, whose bindings and expiry `set` can adjust. Returns the credential, the ID and the stored
+    /// token. The credential cannot be retrieved later.
     ///
     /// # Errors
-    /// Too many tokens, or a group that cannot commit.
+    /// Fails if there are too many tokens or the change cannot be committed.
     pub async fn make_token(
         &self,
         name: String,
@@ -287,7 +288,7 @@ impl Gateway {
         set: impl FnOnce(&mut Token),
     ) -> Result<(String, String, Token), ChangeError> {
         let text = Credential::generate(|| self.access.entropy.bits());
-        let credential = Credential::parse(&text).expect("it was just made");
+        let credential = Credential::parse(&text).expect("a generated credential is well-formed");
         let now_ms = self.access.now_ms();
         let mut token = Token::new(name, scopes, now_ms, &credential, self.node.token_key());
         set(&mut token);
@@ -303,7 +304,7 @@ impl Gateway {
     pub fn bind(&self, grant: &Grant, prefix: &str, labels: &mut Labels<'_>) -> Result<(), AccessError> {
         grant.bind(prefix, labels)?;
 
-        // Other values of these labels match nothing of the proxy's, so applications can use them for their own limits.
+        // Other values match none of the proxy's limits, so applications can use them for their own.
         let sent = |label: &str| labels.get(label).filter(|_| grant.bound_labels().all(|(bound, _)| bound != label));
         if let Some(value) = sent(PROVIDER_LABEL) {
             let catalog = self.node.catalog();
@@ -327,7 +328,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// Returns whether a label value matches a pattern that is meant for others, of a limit that counts all its values together.
+    /// Returns whether a label value would share a bucket with other tokens or providers. That happens if it matches
+    /// their pattern in a limit that is not keyed by the label.
     fn joins_bucket(
         &self,
         prefix: &str,
@@ -350,31 +352,31 @@ impl Gateway {
             && self.node.tokens().iter().any(|(_, token)| token.name == name && token.covers(prefix))
     }
 
-    /// The tenant whose quotas and turns a new batch or file uses: `prefix`, or `prefix@id` for a token with labels.
+    /// Returns the tenant for job quotas and fair scheduling: `prefix`, or `prefix@id` for a token with labels.
     pub fn job_tenant(&self, grant: &Grant) -> String {
         let mut labels = grant.bound_labels().flat_map(|(name, value)| [name.as_str(), value.as_str()]).peekable();
-        // Version 0.2.0 would take the whole text for a prefix.
+        // Version 0.2.0 would interpret the whole string as a prefix.
         if labels.peek().is_none() || self.node.has_older_peer() {
             return grant.prefix().to_owned();
         }
         format!("{}@{}", grant.prefix(), Tenant::new(labels).id())
     }
 
-    /// Parts of the API that are open to clients without a token now.
+    /// Returns the scopes that anonymous clients currently have.
     pub fn open_scopes(&self) -> Scopes {
         self.access.anonymous.scopes(&self.node.tokens())
     }
 
-    /// Lets a request pass that changes the cluster.
+    /// Checks that this node can authorize a change to the cluster.
     ///
     /// # Errors
-    /// A node that is cut off: what it knows of tokens may be of before, and what it knows of none, too.
+    /// Fails for network clients if the node has no lease, because it may have missed new or revoked tokens.
     pub fn check_contact(&self, caller: Caller<'_>) -> Result<(), AccessError> {
         let may_be_late = !matches!(caller, Caller::Operator) && !self.node.has_lease();
         if may_be_late { Err(AccessError::CutOff) } else { Ok(()) }
     }
 
-    /// True if a credential, or none, may open a part of the API. For a request that has not come whole, so nothing is counted.
+    /// Prechecks the credential of a partially received request. Does not count failures or check a token's scopes.
     pub fn may_open(&self, credential: Option<&str>, scope: Scope) -> bool {
         let tokens = self.node.tokens();
         match credential.filter(|text| Credential::is_claimed(text)) {
@@ -383,19 +385,21 @@ impl Gateway {
         }
     }
 
-    /// Judges a request anew if tokens were made or revoked since it was let in: its body, or its turn, may have taken long to come.
+    /// Reauthorizes a request if tokens were created or revoked since `grant`, such as during an upload or a wait.
     ///
     /// # Errors
-    /// As [`authorize`](Self::authorize).
+    /// See [`authorize`](Self::authorize).
     pub fn confirm(&self, grant: &Grant, caller: Caller<'_>, scope: Scope) -> Result<(), AccessError> {
         if grant.version == self.node.tokens().version() { Ok(()) } else { self.authorize(caller, scope).map(drop) }
     }
 
-    /// Lets a request pass that wants to do something of `scope`. A token of ours is judged in any case; any other credential counts as none, for
-    /// clients of AI providers must send one.
+    /// Authorizes a request for `scope`.
+    ///
+    /// A Tollgate token is always verified. Any other credential counts as anonymous, because provider SDKs must send
+    /// an API key.
     ///
     /// # Errors
-    /// A caller who may not do that.
+    /// Fails if the token is invalid or the caller lacks the scope.
     pub fn authorize(&self, caller: Caller<'_>, scope: Scope) -> Result<Grant, AccessError> {
         let Caller::Client { credential, address } = caller else { return Ok(Grant::default()) };
 

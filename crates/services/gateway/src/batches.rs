@@ -1,4 +1,4 @@
-//! Batches of items, and reports on them.
+//! Acquires units for batches of items, and records the outcomes that clients report.
 
 use std::time::Duration;
 
@@ -18,21 +18,21 @@ pub enum BatchNotDecided {
     /// The request is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
-    /// No node decided it.
+    /// The queue is full, or no node could decide the batch.
     #[error(transparent)]
     Refused(#[from] BatchError),
 }
 
-/// Batches take units of many items at once, which a shared limit cannot grant in part.
-const IS_SHARED: &str = "has a limit that is shared with others (`shared_strict`): ask for its items one by one";
+/// A batch may be granted in part, which shared limits do not support.
+const IS_SHARED: &str = "matches a `shared_strict` limit, which does not support batches; acquire the items one by one";
 
-/// Why a report was not taken.
+/// The reason why a report was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReported {
     /// The report is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
-    /// No such call can have been, or no node took it.
+    /// The report does not match a granted batch, or no node could record it.
     #[error(transparent)]
     Refused(#[from] ReportError),
 }
@@ -41,7 +41,7 @@ impl Gateway {
     /// Grants units for as many items as fit.
     ///
     /// # Errors
-    /// An invalid request, a full queue, or an endpoint for which no node decides.
+    /// Fails if the request is invalid, the queue is full or no node is available for the endpoint.
     pub async fn acquire_batch(
         &self,
         caller: &Grant,
@@ -93,10 +93,11 @@ impl Gateway {
         Ok(grant)
     }
 
-    /// Learns how a call with items of a batch ended; returns the advised size of the next.
+    /// Records the outcome of a call with granted items. Returns the recommended size of the next call.
     ///
     /// # Errors
-    /// An invalid report, a batch that is unknown or reported already, or an endpoint for which no node decides.
+    /// Fails if the report is invalid, the batch is unknown or already reported, or no node is available for the
+    /// endpoint.
     pub async fn report(&self, grant: &Grant, request: &ReportRequest) -> Result<u32, NotReported> {
         self.check(request.validate())?;
         if grant.is_bound() && !self.lanes.lane_of(&request.batch_id).is_some_and(|lane| may_report(grant, &lane)) {
@@ -131,7 +132,7 @@ fn may_report(caller: &Grant, lane: &LaneName) -> bool {
     covers_prefix && lane.tenant().is_none_or(|tenant| Some(tenant) == lane_tenant(caller, &lane.prefix))
 }
 
-/// The request as lanes know it.
+/// Converts an API request to a lane request.
 fn batch_request(request: &AcquireBatchRequest<'_>) -> BatchRequest {
     let items = request.len();
     let costs = match &request.item_costs {

@@ -5,18 +5,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Size up to which a request is not counted. The number of connections bounds these, and large ones must not starve ordinary decisions.
 const FREE_BYTES: usize = 16 << 10;
 
-/// Bytes that requests may still take.
+/// The memory available to requests in flight.
 #[derive(Debug)]
 pub struct ByteBudget {
     left: AtomicUsize,
 }
 
-/// The budget is used up.
+/// The error for an exhausted memory budget.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("overloaded: requests in flight hold as much memory as connections.max_in_flight_mb allows")]
 pub struct BudgetExhausted;
 
-/// Bytes of a budget that are given back when this is dropped.
+/// A share of the budget, released on drop.
 #[derive(Debug)]
 pub struct HeldBytes<'a> {
     budget: &'a ByteBudget,
@@ -28,15 +28,15 @@ impl ByteBudget {
         Self { left: AtomicUsize::new(bytes) }
     }
 
-    /// A hold of no bytes, which can grow.
+    /// Returns an empty hold that can grow.
     pub fn nothing(&self) -> HeldBytes<'_> {
         HeldBytes { budget: self, bytes: 0 }
     }
 
-    /// Takes so many bytes.
+    /// Reserves `bytes` from the budget.
     ///
     /// # Errors
-    /// Fewer are left.
+    /// Fails if too few bytes are available.
     pub fn hold(&self, bytes: usize) -> Result<HeldBytes<'_>, BudgetExhausted> {
         let mut held = self.nothing();
         held.grow_to(bytes).map(|()| held)
@@ -44,10 +44,10 @@ impl ByteBudget {
 }
 
 impl HeldBytes<'_> {
-    /// Holds at least so many bytes in all.
+    /// Grows the hold to at least `bytes` in total.
     ///
     /// # Errors
-    /// Too few are left. What was held stays so.
+    /// Fails if too few bytes are available. The hold is then unchanged.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         if bytes > self.bytes.max(FREE_BYTES) {
             let take = |left: usize| left.checked_sub(bytes - self.bytes);

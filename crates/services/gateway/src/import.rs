@@ -1,44 +1,45 @@
-//! Import of what older limiters have counted.
+//! Imports usage from legacy Redis rate limiters.
 
 use futures::future::BoxFuture;
 use tollgate_api::{FieldError, RedisImportAnswer, RedisImportRequest};
 
 use crate::Gateway;
 
-/// Charges what older limiters have counted in Redis.
+/// A backend that imports the usage that legacy rate limiters recorded in Redis.
 pub trait RedisImport: Send + Sync + 'static {
-    /// Charges it to the buckets of the same requests, so that each lacks as much at least.
+    /// Charges the matching buckets until each has at least the usage recorded in Redis.
     fn import<'a>(&'a self, request: &'a RedisImportRequest) -> BoxFuture<'a, Result<RedisImportAnswer, ImportError>>;
 }
 
-/// Why nothing, or not everything, was imported.
+/// The reason why an import failed or is incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The request is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
     /// No Redis is configured.
-    #[error("this node has no Redis: `redis.url` names one")]
+    #[error("Redis is not configured on this node; set `redis.url`")]
     Absent,
     /// Redis cannot be reached.
-    #[error("Redis does not answer")]
+    #[error("Redis is unreachable")]
     Unavailable,
-    /// It took too long.
-    #[error("Redis has too many keys to import them in time")]
+    /// The import timed out.
+    #[error("the import timed out: Redis has too many keys")]
     Late,
-    /// One at a time, so that nothing is charged twice.
-    #[error("another import is under way, or was cut off within the last minute")]
+    /// Another import is running. Concurrent imports could charge usage twice.
+    #[error("another import is in progress or was interrupted within the last minute")]
     Busy,
-    /// Redis refused something.
+    /// Redis returned an error.
     #[error("Redis: {0}")]
     Failed(String),
 }
 
 impl Gateway {
-    /// Charges what older limiters have counted in the node's Redis.
+    /// Imports legacy usage from the configured Redis.
     ///
     /// # Errors
-    /// An invalid request, and a Redis that is absent or fails. A part may be charged then, of which the next import repeats the last 50 keys at most.
+    /// Fails if the request is invalid, or Redis is not configured or fails. After a partial import, a retry repeats at
+    /// most the last 50 keys.
     pub async fn import(&self, request: &RedisImportRequest) -> Result<RedisImportAnswer, ImportError> {
         match &self.importer {
             Some(importer) => importer.import(request).await,

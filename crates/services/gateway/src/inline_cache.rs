@@ -1,4 +1,4 @@
-//! Converted inline limits by their JSON text. Clients send the same few texts with every request.
+//! Caches converted inline limits by their JSON text, because clients send the same few limits repeatedly.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use tollgate_limiter::TenantId;
 use tollgate_node::InlineLimit;
 
-/// A text replaces the one in its slot. A miss costs one conversion.
+/// Size of the direct-mapped cache. A collision replaces the entry, and a miss costs one conversion.
 const SLOTS: usize = 1_024;
 const MAX_TEXT_BYTES: usize = 1_024;
 
-/// After this time a text is converted again, which renews its shapes.
+/// Lifetime of an entry. Converting it again renews its shapes.
 const LIFETIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct InlineCache(Box<[Mutex<Option<Entry>>]>);
@@ -33,7 +33,8 @@ impl Default for InlineCache {
 }
 
 impl InlineCache {
-    /// The limits that a tenant means by a text. They depend on the labels of its tokens.
+    /// Returns the cached limits, or calls `convert`. The key includes the tenant, whose bound labels affect the
+    /// result.
     pub(crate) fn get(
         &self,
         tenant: Option<TenantId>,

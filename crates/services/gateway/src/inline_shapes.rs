@@ -1,5 +1,5 @@
 //! Bounds the number of different inline limits in use. Each shape (algorithm, rate, period and burst) costs a table in
-//! every shard that counts by it.
+//! every shard that enforces it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tokens by which nodes join the cluster.
+//! Creates the tokens that let nodes join the cluster.
 
 use futures::future::BoxFuture;
 use tollgate_api::JoinTokenAnswer;
@@ -6,41 +6,41 @@ use tollgate_node::ChangeError;
 
 use crate::Gateway;
 
-/// Makes join tokens.
+/// A backend that creates join tokens.
 pub trait JoinTokens: Send + Sync + 'static {
-    /// A new token for one node, with its number. A node that was alone until now opens its port for others.
+    /// Creates a token for one node, and returns it with its ID. A standalone node opens its peer port.
     fn make(&self) -> BoxFuture<'_, Result<(u128, JoinTokenAnswer), JoinTokenError>>;
 }
 
-/// Why there is no join token.
+/// The reason why a join token could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinTokenError {
-    /// Nodes show certificates.
-    #[error("nodes of this cluster know each other by certificates: one that has a certificate joins without a token")]
+    /// Nodes authenticate with certificates.
+    #[error("this cluster authenticates nodes with certificates; a node with a certificate joins without a token")]
     ByCertificates,
-    /// The cluster has no key: a token would open nothing.
+    /// The cluster has no key, so it does not use join tokens.
     #[error(
-        "the nodes of this cluster have no key (`cluster.key_file`), and work together on one machine only: there a node joins without a token"
+        "this cluster has no key (`cluster.key_file`), so it is limited to one machine, where nodes join without a token"
     )]
     WithoutKey,
-    /// It could not be written down that there is one.
+    /// The token could not be committed.
     #[error(transparent)]
     NotNoted(#[from] ChangeError),
-    /// The node cannot be reached by others.
-    #[error("cannot listen for other nodes on {peer}, which `cluster.peer` names: {problem}")]
+    /// The node cannot open its peer port.
+    #[error("cannot listen for other nodes on {peer} (`cluster.peer`): {problem}")]
     CannotOpen {
-        /// Where it was to listen.
+        /// The listen address.
         peer: String,
-        /// The system's error.
+        /// The operating system error.
         problem: String,
     },
 }
 
 impl Gateway {
-    /// Makes a token by which one node can join.
+    /// Creates a token that lets one node join.
     ///
     /// # Errors
-    /// A cluster without a key, and a node that cannot listen for others.
+    /// Fails if the cluster does not use join tokens, the peer port cannot be opened or the commit fails.
     pub async fn make_join_token(&self) -> Result<JoinTokenAnswer, JoinTokenError> {
         match &self.join_tokens {
             Some(tokens) => {

@@ -1,4 +1,4 @@
-//! The front that every protocol shares: validates a request, has the node decide it, and counts the decision.
+//! The entry point for all protocols: validates requests, passes them to the node and records the decisions.
 
 #![warn(missing_docs)]
 
@@ -46,7 +46,7 @@ pub use providers::ProviderError;
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
 
-/// Decides requests, whatever protocol they came by.
+/// Decides requests independently of their protocol.
 pub struct Gateway {
     node: Arc<Node>,
     access: AccessControl,
@@ -63,23 +63,22 @@ pub struct Gateway {
     in_flight: ByteBudget,
 }
 
-/// The cause of a request that was not decided.
+/// The reason why a request was not decided.
 #[derive(Debug, thiserror::Error)]
 pub enum NotDecided {
     /// The request is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
-    /// The node refused it.
+    /// The node rejected the request.
     #[error(transparent)]
     Refused(#[from] AcquireError),
-    /// It carries another inline limit, and there are as many as may be.
-    #[error("requests carry as many different limits as `inline_limits` allows")]
+    /// The request has a new inline limit, and the maximum number is already in use.
+    #[error("too many distinct inline limits; reuse existing ones or raise `inline_limits`")]
     TooManyLimits,
 }
 
 impl Gateway {
-    /// A front of `node` and its lanes, for whom `access` lets in, with the keys in `secrets`, counting into `telemetry`, whose samples
-    /// `analytics` keeps.
+    /// Creates a gateway for `node` and its lanes, without any optional backends.
     pub fn new(
         node: Arc<Node>,
         (access, secrets): (AccessControl, Arc<SecretStore>),
@@ -106,7 +105,7 @@ impl Gateway {
         }
     }
 
-    /// Sets the largest number of different inline limits.
+    /// Sets the maximum number of distinct inline limits.
     #[must_use]
     pub fn with_inline_limits(mut self, most: u32) -> Self {
         self.inline_shapes = Mutex::new(InlineShapes::new(most));
@@ -120,68 +119,68 @@ impl Gateway {
         self
     }
 
-    /// Has `observer` hear of all decisions.
+    /// Sets the observer that is notified of every decision.
     #[must_use]
     pub fn observed_by(mut self, observer: Arc<dyn DecisionObserver>) -> Self {
         self.observer = Some(observer);
         self
     }
 
-    /// Has `shared` decide by limits that others decide by, too.
+    /// Sets the backend for `shared_strict` limits.
     #[must_use]
     pub fn sharing(mut self, shared: Arc<dyn SharedLimits>) -> Self {
         self.shared = Some(shared);
         self
     }
 
-    /// Has `importer` charge what older limiters have counted.
+    /// Sets the backend that imports usage from legacy rate limiters.
     #[must_use]
     pub fn importing(mut self, importer: Arc<dyn RedisImport>) -> Self {
         self.importer = Some(importer);
         self
     }
 
-    /// Has `join_tokens` make tokens by which nodes join.
+    /// Sets the backend that creates join tokens.
     #[must_use]
     pub fn joined_by(mut self, join_tokens: Arc<dyn JoinTokens>) -> Self {
         self.join_tokens = Some(join_tokens);
         self
     }
 
-    /// The node that decides.
+    /// The local node.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Memory that requests may hold until they are answered.
+    /// The memory budget for requests in flight.
     pub fn in_flight(&self) -> &ByteBudget {
         &self.in_flight
     }
 
-    /// Keys of AI providers.
+    /// The store that encrypts and decrypts provider API keys.
     pub fn secrets(&self) -> &SecretStore {
         &self.secrets
     }
 
-    /// The lanes of its cluster.
+    /// The lanes, which hold each endpoint's batching state.
     pub fn lanes(&self) -> &Lanes {
         &self.lanes
     }
 
-    /// The counters of the node.
+    /// The node's metrics.
     pub fn telemetry(&self) -> &Telemetry {
         &self.telemetry
     }
 
-    /// Measurements of the node over days.
+    /// The node's historical statistics.
     pub fn analytics(&self) -> &Analytics {
         &self.analytics
     }
 
-    /// Takes the request's cost from every limit that matches it, or from none. With `reserve`, the cost can be settled later.
+    /// Charges the request's cost to every matching limit, or to none. With `reserve`, the cost can be settled later.
     ///
     /// # Errors
-    /// An invalid request, or one that the node cannot decide; nothing is taken then.
+    /// Fails without charging if the request is invalid or the node cannot decide it.
     pub fn acquire<'a>(
         &'a self,
         grant: &'a Grant,
@@ -191,7 +190,7 @@ impl Gateway {
         self.acquire_for(grant.tenant(), grant, request, reserve)
     }
 
-    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not at hand.
+    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not available.
     ///
     /// # Errors
     /// As for [`Gateway::acquire`].
@@ -211,7 +210,7 @@ impl Gateway {
         self.count(&request, decided, started.elapsed())
     }
 
-    /// Counts a decision, or that there was none.
+    /// Records a decision or an error in the metrics.
     fn count(
         &self,
         request: &Request<'_>,
@@ -219,7 +218,7 @@ impl Gateway {
         took: Duration,
     ) -> Result<Verdict, NotDecided> {
         match decided {
-            // Every decision is counted here once, no matter by which API it was asked for.
+            // Count each decision once, regardless of the API that requested it.
             Ok(verdict) => {
                 self.telemetry.decided(&verdict, request, took);
                 if let Some(observer) = &self.observer {
@@ -234,21 +233,21 @@ impl Gateway {
         }
     }
 
-    /// Passes the result of a validation on, and counts an invalid request.
+    /// Counts a failed validation in the metrics, and returns the result unchanged.
     ///
     /// # Errors
-    /// The given one.
+    /// Returns the error in `validated`.
     pub fn check<T>(&self, validated: Result<T, FieldError>) -> Result<T, FieldError> {
         validated.inspect_err(|_| self.telemetry.invalid())
     }
 }
 
-/// The costs of a request as the node knows them.
+/// Converts the costs of an API request to the node's type.
 pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
     Costs::new(Some(request.cost_in_requests()), request.costs.others())
 }
 
-/// The request as the node knows it.
+/// Converts an API request to the node's request type.
 pub fn to_decide<'a>(
     tenant: Option<TenantId>,
     request: &'a AcquireRequest<'_>,

@@ -7,23 +7,23 @@ use crate::byte_budget::HeldBytes;
 use crate::observer::Decided;
 use crate::{Gateway, NotDecided};
 
-/// Memory of one request of a list while it waits for its decision, and of each limit that it meets beyond the first. Both are measured.
+/// Measured memory use of a pending request, and of each matching limit after the first.
 const REQUEST_BYTES: usize = 2 << 10;
 const FURTHER_LIMIT_BYTES: usize = 1_280;
 
 /// The result of one request.
 pub enum Outcome<'a> {
-    /// It was decided on this thread, and holds no permit.
+    /// The request was decided on this thread and holds no permit.
     Direct(VerdictView<'a>),
-    /// It went to the bucket actors.
+    /// The request was routed to the bucket actors.
     Routed(Result<Verdict, NotDecided>),
-    /// There was no memory for it, and nothing was taken.
+    /// The memory budget was exhausted. Nothing was charged.
     OverBudget,
 }
 
 impl Gateway {
-    /// Decides valid requests that are independent of each other, and passes each result to `render` in their order.
-    /// The future is ready at once unless the list is long, or a request has to wait or is forwarded.
+    /// Decides independent, validated requests and passes the results to `render` in order. Completes immediately
+    /// unless the list is long, or a request waits or is forwarded.
     pub async fn acquire_each(
         &self,
         requests: &[Request<'_>],
@@ -71,8 +71,8 @@ impl Gateway {
         }
     }
 
-    /// Routes the first requests, as many as the budget has memory for beyond `bytes`. So a list that exceeds the whole
-    /// budget is decided part by part.
+    /// Routes as many leading requests as fit in the memory budget, in addition to `bytes`. A list that exceeds the
+    /// whole budget can thus still make progress.
     async fn route_within(
         &self,
         decisions: &Decisions<'_>,

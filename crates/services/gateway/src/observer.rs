@@ -1,11 +1,11 @@
-//! Decisions, for those who pass them on.
+//! A hook for components that observe decisions, such as the Redis mirror.
 
 use tollgate_node::{Request, Verdict};
 use tollgate_telemetry::BatchOutcome;
 
-/// Hears of each decision.
+/// Receives every decision.
 pub trait DecisionObserver: Send + Sync + 'static {
-    /// Something was decided. Called before the answer is given, so it must not block.
+    /// Handles a decision. Runs before the response is sent, so it must not block.
     fn on(&self, decided: &Decided<'_>);
 }
 
@@ -16,15 +16,15 @@ pub struct Decided<'a> {
     pub prefix: &'a str,
     /// The endpoint.
     pub endpoint: &'a str,
-    /// Number of requests: 1, or the items of a batch; 0 for one that only looks.
+    /// Number of requests: 1, the item count of a batch, or 0 for a request without cost.
     pub requests: u64,
-    /// Number of those that may pass.
+    /// Number of allowed requests.
     pub admitted: u64,
-    /// Cost of these, in requests.
+    /// Total cost of the allowed requests, in the unit `requests`.
     pub units: u64,
-    /// Number of the first of these units, if they were counted where their limit is shared.
+    /// Sequence number of the first unit, if the shared backend has already counted the units.
     pub counted_from: Option<u64>,
-    /// The outcome of a batch; `None` if it is none.
+    /// The outcome of a batch, or `None` for a single request.
     pub batch: Option<BatchOutcome>,
     /// The request with its verdict; `None` for a batch.
     pub request: Option<(&'a Request<'a>, &'a Verdict)>,

@@ -1,4 +1,4 @@
-//! Providers of AI models, with their keys.
+//! Stores LLM providers, and encrypts, exports and rotates their API keys.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,22 @@ use crate::{Gateway, SecretError};
 /// Why a provider was not added or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
-    /// A figure that no limit can have.
+    /// One of the provider's limits is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
-    /// Its key cannot be stored.
+    /// The API key could not be encrypted or decrypted.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The cluster did not take it.
+    /// The cluster rejected the change or could not commit it.
     #[error(transparent)]
     Change(#[from] ChangeError),
 }
 
 impl Gateway {
-    /// Adds a provider, or replaces it if it is still as it was `before`. With `api_key` it has that key, else the one that is in `after`.
+    /// Adds a provider, or replaces it if it still equals `before`. `api_key` overrides the key in `after`.
     ///
     /// # Errors
-    /// No master key, another change that came first, too many providers, or a group that cannot commit.
+    /// Fails on a missing master key, a concurrent change, too many providers or a failed commit.
     pub async fn put_provider(
         &self,
         id: &str,
@@ -42,11 +42,11 @@ impl Gateway {
         Ok(self.node.put_provider(id.to_owned(), (before, after), limits).await?)
     }
 
-    /// Has the cluster have a provider as the configuration of this node says; false if it has already. Without an `api_key` there, the one that was
-    /// given by a call stays, as long as it is for the same host.
+    /// Applies a configured provider to the cluster. Returns `false` if it is already up to date. Without `api_key`,
+    /// keeps the stored key unless the host changes.
     ///
     /// # Errors
-    /// As [`Gateway::put_provider`], and a key that is stored for it and that this node cannot read.
+    /// Fails like [`Gateway::put_provider`], or if this node cannot decrypt the stored key.
     pub async fn apply_provider(
         &self,
         id: &str,
@@ -57,7 +57,7 @@ impl Gateway {
         let before = catalog.provider(id);
         let stored = before.and_then(|before| before.api_key.as_ref());
 
-        // Who cannot read the key that is there must not put one in its place that others cannot read.
+        // A node with the wrong master key must not overwrite the stored key with one that its peers cannot decrypt.
         let opened = stored.map(|stored| self.secrets.open(stored)).transpose()?;
         let is_stored = |key: &Secret| opened.as_ref().is_some_and(|opened| opened.as_str() == key.expose());
         let keeps_key =
@@ -68,7 +68,7 @@ impl Gateway {
             return Ok(false);
         }
 
-        // It was the provider of before that told them.
+        // Discard the limits that the provider reported under its old configuration.
         let after = Provider { told_limits: BTreeMap::new(), ..after };
         self.put_provider(id, before.cloned(), after, api_key.filter(|_| !keeps_key)).await?;
         Ok(true)
@@ -83,10 +83,10 @@ impl Gateway {
         provider.api_key.as_ref().map(reseal).transpose()
     }
 
-    /// Opens a key that [`Gateway::export_key`] sealed.
+    /// Decrypts a key from [`Gateway::export_key`].
     ///
     /// # Errors
-    /// Another master key, damage, or a key of another provider or host.
+    /// Fails if the master key differs, or the key is corrupt or belongs to another provider or host.
     pub fn import_key(&self, id: &str, provider: &Provider, key: &StoredKey) -> Result<Secret, SecretError> {
         if key.name.rsplit_once('/').is_none_or(|(owner, _)| owner != backup_owner(id, provider)) {
             return Err(UnsealError::Damaged.into());
@@ -99,10 +99,10 @@ impl Gateway {
         provider.api_key.as_ref().is_none_or(|key| self.secrets.open(key).is_ok())
     }
 
-    /// Has all keys that this node can read be encrypted by its first master key; returns how many were by another.
+    /// Rewraps all provider keys with this node's first master key. Returns the number of changed keys.
     ///
     /// # Errors
-    /// A key that cannot be read, or a group that cannot commit. Those before it are done.
+    /// Fails if a key cannot be decrypted or a commit fails. Earlier keys stay rotated.
     pub async fn rotate_secrets(&self) -> Result<usize, ProviderError> {
         let mut rotated = 0;
         for id in self.node.catalog().providers().keys() {
@@ -113,7 +113,7 @@ impl Gateway {
                 let rewrapped = Provider { api_key: Some(key), ..provider.clone() };
                 match self.put_provider(id, Some(provider), rewrapped, None).await {
                     Ok(()) => rotated += 1,
-                    // It was changed or removed meanwhile, perhaps not its key.
+                    // The provider changed concurrently. Retry, because its key may still need rotation.
                     Err(ProviderError::Change(ChangeError::Superseded)) => {}
                     Err(error) => return Err(error),
                 }
@@ -123,7 +123,8 @@ impl Gateway {
     }
 }
 
-/// Owner of a key in a backup. It names the host, or an edited backup could have the key sent to another one.
+/// Returns the owner name of a key in a backup. It includes the host, so that an edited backup cannot send the key
+/// elsewhere.
 fn backup_owner(id: &str, provider: &Provider) -> String {
     format!("backup/{id}/{}", provider.origin().join("/"))
 }

@@ -1,4 +1,4 @@
-//! Secrets that the cluster keeps, as one node reads and writes them.
+//! Encrypts and decrypts the cluster's stored secrets with this node's master keys.
 
 use std::sync::Arc;
 
@@ -8,36 +8,36 @@ use tollgate_llm::StoredKey;
 use tollgate_node::Entropy;
 use zeroize::Zeroizing;
 
-/// Characters of a key that are shown, at its beginning and at its end. Of a short key none are.
+/// Number of trailing characters that a key's hint shows. Short keys show none.
 const SHOWN: usize = 4;
 const MIN_SHOWN_KEY: usize = 20;
 
-/// Encrypts and decrypts by the master keys of a node.
+/// Encrypts and decrypts secrets with a node's master keys.
 pub struct SecretStore {
     keys: ArcSwapOption<MasterKeys>,
     entropy: Arc<dyn Entropy>,
 }
 
-/// A secret that cannot be read, or written.
+/// An error while encrypting or decrypting a secret.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SecretError {
     /// The node has no master key.
     #[error(
-        "this node has no master key: `openssl rand -hex 32 > master.key`, `chmod 600` it, and name it in `secrets.master_key_file` of every node"
+        "this node has no master key: run `openssl rand -hex 32 > master.key` and `chmod 600 master.key`, then set `secrets.master_key_file` on every node"
     )]
     NoMasterKey,
-    /// It was sealed by another master key, or is damaged.
+    /// The secret is corrupt or was encrypted with another master key.
     #[error(transparent)]
     Unsealed(#[from] UnsealError),
 }
 
 impl SecretStore {
-    /// A store that has these master keys, or none yet.
+    /// Creates a store with the given master keys, if any.
     pub fn new(keys: Option<MasterKeys>, entropy: Arc<dyn Entropy>) -> Self {
         Self { keys: ArcSwapOption::new(keys.map(Arc::new)), entropy }
     }
 
-    /// Goes on with other master keys.
+    /// Replaces the master keys.
     pub fn replace_keys(&self, keys: Option<MasterKeys>) {
         self.keys.store(keys.map(Arc::new));
     }
@@ -57,16 +57,16 @@ impl SecretStore {
     pub fn store_of(&self, owner: &str, key: &str) -> Result<StoredKey, SecretError> {
         let master_keys = self.keys.load_full().ok_or(SecretError::NoMasterKey)?;
 
-        // No two keys have the same name, so one cannot be put in the place of another.
+        // A unique name prevents one ciphertext from being substituted for another.
         let name = format!("{owner}/{:032x}", self.entropy.bits());
         let sealed = SealedSecret::new(&master_keys, &name, key.as_bytes(), || self.entropy.bits());
         Ok(StoredKey { sealed, name, hint: hint(key) })
     }
 
-    /// Decrypts the key of a provider.
+    /// Decrypts a provider's API key.
     ///
     /// # Errors
-    /// No master key, another one, or damage.
+    /// Fails if the master key is missing or differs, or the ciphertext is corrupt.
     pub fn open(&self, key: &StoredKey) -> Result<Zeroizing<String>, SecretError> {
         let master_keys = self.keys.load();
         let master_keys = master_keys.as_ref().ok_or(SecretError::NoMasterKey)?;
@@ -75,10 +75,10 @@ impl SecretStore {
         Ok(Zeroizing::new(text.to_owned()))
     }
 
-    /// The same key under the first master key; `None` if it is already.
+    /// Rewraps a key with the first master key. Returns `None` if it already uses that key.
     ///
     /// # Errors
-    /// As [`SecretStore::open`].
+    /// See [`SecretStore::open`].
     pub fn rewrap(&self, key: &StoredKey) -> Result<Option<StoredKey>, SecretError> {
         let master_keys = self.keys.load_full().ok_or(SecretError::NoMasterKey)?;
         let sealed = key.sealed.rewrap(&master_keys, &key.name, || self.entropy.bits())?;
@@ -86,7 +86,7 @@ impl SecretStore {
     }
 }
 
-/// As much of a key as tells it from others of the same owner.
+/// Returns a redacted key that its owner can recognize.
 fn hint(key: &str) -> String {
     if key.len() < MIN_SHOWN_KEY || !key.is_ascii() {
         return "…".to_owned();

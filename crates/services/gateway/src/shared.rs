@@ -1,4 +1,4 @@
-//! Limits that others decide by, too.
+//! Enforces `shared_strict` limits, whose counters are shared with legacy rate limiters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,46 +10,46 @@ use tollgate_node::{AcquireError, Deferred, LimitVerdict, Request, Verdict};
 
 use crate::Gateway;
 
-/// Decides by shared limits, outside of the cluster.
+/// An external backend that enforces shared limits.
 pub trait SharedLimits: Send + Sync + 'static {
-    /// The units of a request, by names of their own.
+    /// Assigns unique sequence numbers to the units of a request.
     fn name(&self, request: &Request<'_>) -> SharedUnits;
 
-    /// Takes units of the limit of their endpoint.
+    /// Acquires units from the endpoint's shared limit.
     fn acquire<'a>(&'a self, units: &'a SharedUnits, limit: &'a Limit) -> BoxFuture<'a, SharedDecision>;
 
-    /// Gives back units that were taken, or may have been. Nobody waits for it.
+    /// Refunds, in the background, units that were or may have been charged.
     fn give_back(&self, units: SharedUnits);
 }
 
-/// The decision by a shared limit.
+/// The backend's decision for a shared limit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SharedDecision {
-    /// The units are taken.
+    /// The units were charged.
     Admitted,
-    /// There are too few.
+    /// The limit has too few units left.
     Denied(BucketStatus),
-    /// It was not decided in time, and the units may be taken.
+    /// The backend did not respond in time. The units may have been charged.
     Unavailable,
 }
 
-/// Units of a request, as whoever gives them knows them.
+/// Identifies a request's units in the shared backend.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SharedUnits {
     /// The prefix of the request.
     pub prefix: String,
-    /// Its endpoint.
+    /// The endpoint of the request.
     pub endpoint: String,
-    /// Number of the first unit.
+    /// Sequence number of the first unit.
     pub first: u64,
     /// Number of units.
     pub count: u64,
 }
 
-/// The most units that a request can take of a shared limit: each is an entry of its own there.
+/// Maximum cost of a request under a shared limit. The backend stores one entry per unit.
 const MAX_SHARED_COST: u64 = 1_000;
 
-/// Units that go back unless they are kept: also when nobody waits for the request any more.
+/// A guard that refunds its units on drop, including when the request is cancelled.
 struct Held<'a> {
     shared: &'a dyn SharedLimits,
     units: Option<SharedUnits>,
@@ -63,11 +63,11 @@ impl Drop for Held<'_> {
     }
 }
 
-/// A decision, and the number of the first unit if they were counted where the limit is shared.
+/// A decision, and the sequence number of its first unit if the shared backend counted the units.
 pub(crate) type Counted = (Result<Verdict, AcquireError>, Option<u64>);
 
 impl Gateway {
-    /// Has a request decided: first where its limit is shared, if one is.
+    /// Decides a request, checking any shared limit first.
     pub(crate) async fn decide(&self, request: &Request<'_>) -> Counted {
         match self.shared_limit(request) {
             Some(limit) => Box::pin(self.acquire_shared(request, limit)).await,
@@ -75,13 +75,14 @@ impl Gateway {
         }
     }
 
-    /// The shared limit that a request meets.
+    /// Returns the shared limit that matches a request, if any.
     pub(crate) fn shared_limit(&self, request: &Request<'_>) -> Option<Arc<Limit>> {
         if request.costs.requests() == 0 {
             return None;
         }
 
-        // Hardly any cluster has one, and then a look at the limits is all that they cost. What never fits is refused by the cluster.
+        // Most clusters have no shared limits, so skip the matching. The cluster itself rejects costs above a limit's
+        // capacity.
         let limits = self.node.limits();
         if !limits.has_shared() {
             return None;
@@ -92,7 +93,7 @@ impl Gateway {
         matched.find(|matched| is_decided_there(&matched.limit) && fits(matched)).map(|matched| matched.limit)
     }
 
-    /// Has a request decided where its limit is shared, and then by the cluster.
+    /// Decides a request in the shared backend, and then in the cluster.
     async fn acquire_shared(&self, request: &Request<'_>, limit: Arc<Limit>) -> Counted {
         let cost = request.costs.requests();
         if cost > MAX_SHARED_COST {
@@ -107,7 +108,7 @@ impl Gateway {
                 let held = held.insert(Held { shared, units: Some(units.clone()) });
                 let decision = shared.acquire(&units, &limit).await;
 
-                // What was denied is not there to be given back.
+                // Denied units were not charged and need no refund.
                 held.units.take_if(|_| matches!(decision, SharedDecision::Denied(_)));
                 decision
             }
@@ -135,7 +136,7 @@ impl Gateway {
         }
     }
 
-    /// Has several requests decided, each by itself if one of them meets a shared limit.
+    /// Decides several requests together, or individually if the cluster has any shared limit.
     pub(crate) async fn decide_many(&self, requests: &[Deferred<'_>]) -> (Vec<Counted>, Duration) {
         let started = Instant::now();
         let is_any_shared = self.node.limits().has_shared();
@@ -149,10 +150,10 @@ impl Gateway {
     }
 }
 
-/// When to ask again where a shared limit cannot be decided.
+/// Retry delay when the shared backend is unavailable.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A denial by a limit that no shard has decided.
+/// Builds the verdict for a denial that did not involve a shard.
 fn denied(limit: Arc<Limit>, status: BucketStatus, degraded: bool) -> Verdict {
     let verdict = LimitVerdict { limit, allowed: false, status, is_undecided: false, shard: ShardId::default() };
     Verdict { degraded, ..Verdict::new(false, vec![verdict]) }

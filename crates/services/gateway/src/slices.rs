@@ -1,4 +1,4 @@
-//! Slices for clients, as they ask for them.
+//! Grants slices: units that a client receives in advance and spends locally.
 
 use tollgate_api::AcquireRequest;
 use tollgate_node::{Slice, Verdict};
@@ -7,7 +7,7 @@ use super::{Decided, Gateway, to_decide};
 use crate::Grant;
 
 impl Gateway {
-    /// Grants the client of an allowed request a slice of further ones, if it asks for one and all limits that it meets have slices.
+    /// Grants a slice after an allowed request, if the client requested one and all matching limits allow slices.
     pub async fn slice(&self, grant: &Grant, request: &AcquireRequest<'_>, verdict: &Verdict) -> Option<Slice> {
         if request.slice == 0 {
             return None;
@@ -21,7 +21,7 @@ impl Gateway {
         let (most, request) = (request.slice, to_decide(grant.tenant(), request, &inline, None));
         let slice = self.node().slice(&request, verdict, most).await?;
 
-        // Like every reservation it counts in full, in the metrics and for older limiters that read the mirror.
+        // Like any reservation, a slice counts in full in the metrics and in the Redis mirror for legacy limiters.
         let (requests, units) = (slice.requests, request.costs.requests().saturating_mul(slice.requests));
         self.telemetry().slice_granted(&request, requests, units);
         if let Some(observer) = &self.observer {
