@@ -1,4 +1,4 @@
-//! The cost of judging a token, which every request pays that bears one.
+//! Benchmarks token verification, which runs for every authenticated request.
 
 use std::hint::black_box;
 

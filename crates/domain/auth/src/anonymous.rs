@@ -1,20 +1,20 @@
-//! Access without a token.
+//! The access policy for clients without a token.
 
 use crate::{Scope, Scopes, Tokens};
 
 /// Permissions of a client that has no token.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AnonymousAccess {
-    /// As the configuration says, whatever tokens there are.
+    /// The configured scopes, regardless of which tokens exist.
     Always(Scopes),
-    /// Everything, until there is a token for changes: for a node that only this machine reaches.
+    /// Full access until the first admin token is created. For nodes that listen only on loopback.
     OnLoopback,
-    /// To acquire and to read, until there is a token for changes.
+    /// The `acquire` and `read` scopes, until the first admin token is created.
     OnNetwork,
 }
 
 impl AnonymousAccess {
-    /// The parts of the API that are open to everybody while the cluster has these tokens.
+    /// Returns the scopes of anonymous clients, given the cluster's tokens.
     pub fn scopes(self, tokens: &Tokens) -> Scopes {
         match self {
             Self::Always(scopes) => scopes,

@@ -1,36 +1,36 @@
-//! Tokens as clients have them: `tg_<id>_<secret>`, both in base62.
+//! Generates, parses and hashes credentials of the form `tg_<id>_<secret>`. Both parts are base62.
 
 use std::fmt;
 
-/// Begins every credential of ours, so that one is known wherever it turns up.
+/// The prefix that makes a Tollgate token recognizable.
 const PREFIX: &str = "tg_";
 
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// Characters of an id. By chance, two of ten thousand tokens share one with a probability of 10⁻¹⁴.
+/// Length of an ID. The probability of a collision among 10,000 tokens is 10⁻¹⁴.
 const ID_CHARACTERS: usize = 12;
 
-/// Characters of a secret: 190 bits.
+/// Length of a secret, which gives 190 bits of entropy.
 const SECRET_CHARACTERS: usize = 32;
 
-/// Characters that are taken of 128 random bits, so that none is likelier than another by more than 2⁻⁶⁰.
+/// Number of characters drawn from 128 random bits. Keeps the modulo bias below 2⁻⁶⁰.
 const CHARACTERS_AT_ONCE: usize = 11;
 
 /// A token as it is sent with a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Credential<'a> {
-    /// Names the token. No secret.
+    /// The token's public ID.
     pub id: &'a str,
     secret: &'a str,
 }
 
 impl<'a> Credential<'a> {
-    /// True if a text claims to be a credential of ours, valid or not.
+    /// Returns whether `text` has the Tollgate token prefix. Does not validate it.
     pub fn is_claimed(text: &str) -> bool {
         text.starts_with(PREFIX)
     }
 
-    /// Takes a text apart; `None` if it cannot be a token.
+    /// Parses a credential. Returns `None` if it is malformed.
     pub fn parse(text: &'a str) -> Option<Self> {
         let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
         let is_base62 = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -38,7 +38,7 @@ impl<'a> Credential<'a> {
         (fits && is_base62(id) && is_base62(secret)).then_some(Self { id, secret })
     }
 
-    /// A new one, of random bits, as text.
+    /// Generates a credential string from random bits.
     pub fn generate(mut bits: impl FnMut() -> u128) -> String {
         let (id, secret) = (base62(&mut bits, ID_CHARACTERS), base62(&mut bits, SECRET_CHARACTERS));
         format!("{PREFIX}{id}_{secret}")
@@ -63,23 +63,23 @@ fn base62(bits: &mut impl FnMut() -> u128, characters: usize) -> String {
     text
 }
 
-/// The key of a cluster by which the secrets of its tokens are hashed: of another cluster, a token is unknown.
+/// The key for hashing token secrets. Each cluster has its own, so a token is valid in only one cluster.
 #[derive(Clone)]
 pub struct TokenKey([u8; 32]);
 
 impl TokenKey {
-    /// Derives it from the cluster's secret.
+    /// Derives the key from the cluster secret.
     pub fn new(secret: &[u8; 32]) -> Self {
         Self(blake3::derive_key("tollgate 2026-12-23 hashes of tokens", secret))
     }
 
-    /// A number that tells whether a text is the same as before, and nothing of it to whoever lacks the key.
+    /// Returns a keyed hash for detecting changes to `text`. It reveals nothing without the key.
     pub fn fingerprint(&self, text: &[u8]) -> u128 {
         let hash = blake3::keyed_hash(&self.0, text);
         u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
-    /// The hash by which a token is known. Comparing two takes the same time however much of them is equal.
+    /// Hashes a credential's secret. The result compares in constant time.
     pub(crate) fn hash(&self, credential: &Credential<'_>) -> blake3::Hash {
         blake3::keyed_hash(&self.0, credential.secret.as_bytes())
     }

@@ -1,28 +1,27 @@
-//! Attempts with credentials that open nothing, by address.
+//! Rate-limits failed authentication attempts per client address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Failures that an address may have at once.
+/// Number of failures that an address may have in a burst.
 const BURST: u32 = 10;
 
-/// Interval at which it may have one more.
+/// Interval at which an address regains one attempt.
 const INTERVAL: Duration = Duration::from_secs(6);
 
-/// The most addresses that are remembered. The one that may fail again first gives way.
+/// Maximum number of tracked addresses. The one closest to recovery is evicted first.
 const MAX_ADDRESSES: usize = 1_024;
 
-/// Failures of the addresses that had some lately: the end of the intervals that they have used up (the theoretical arrival time of GCRA), by
-/// any monotonic clock.
+/// Tracks recent failures with GCRA. Stores each address's theoretical arrival time, on any monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct FailedAttempts(BTreeMap<IpAddr, Duration>);
 
 impl FailedAttempts {
-    /// Counts a failure at `now`.
+    /// Records a failure at `now`.
     ///
     /// # Errors
-    /// The time until the address may fail again, if it has failed too often.
+    /// Returns the retry delay if the address has failed too often.
     pub fn add(&mut self, address: IpAddr, now: Duration) -> Result<(), Duration> {
         let used_until = self.0.get(&address).copied().unwrap_or_default().max(now) + INTERVAL;
         let allowed_at = used_until.saturating_sub(INTERVAL * BURST);

@@ -1,7 +1,8 @@
-//! Tokens of clients: their scopes, and the prefixes and labels to which they are bound. Pure: the time and random bits are passed in.
+//! API tokens, their scopes, and their prefix and label bindings. The crate does no I/O: callers supply time and
+//! randomness.
 //!
-//! A token is a [`Credential`] in the hands of a client, and a [`Token`] here, which holds a keyed hash of it. [`Tokens`] judges credentials;
-//! [`AnonymousAccess`] says what a client may do that has none.
+//! A client holds a [`Credential`], and the cluster stores a [`Token`] with its keyed hash. [`Tokens`] verifies
+//! credentials. [`AnonymousAccess`] defines the permissions of clients without a token.
 
 #![warn(missing_docs)]
 

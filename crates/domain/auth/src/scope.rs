@@ -1,31 +1,31 @@
-//! Parts of the API, as tokens open them.
+//! Scopes, which define the parts of the API that a token may use.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A part of the API.
+/// Permission to use a part of the API.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
-    /// Asking for units, settling them, and reporting calls.
+    /// Acquiring and settling units, and reporting calls.
     Acquire,
     /// Reading limits, buckets, statistics, metrics and alerts.
     Read,
-    /// Everything, changes among it.
+    /// Full access, including configuration changes.
     Admin,
-    /// Queues of jobs.
+    /// Using job queues.
     Jobs,
-    /// Calls to AI providers.
+    /// Calling LLM providers.
     Llm,
 }
 
 impl Scope {
-    /// All of them.
+    /// All scopes.
     pub const ALL: [Self; 5] = [Self::Acquire, Self::Read, Self::Admin, Self::Jobs, Self::Llm];
 
-    /// As it is written.
+    /// Returns the name used in the API and the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Acquire => "acquire",
@@ -47,7 +47,7 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A text that names no scope.
+/// The error for an unknown scope name.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("must be `acquire`, `read`, `admin`, `jobs` or `llm`")]
 pub struct UnknownScope;
@@ -65,20 +65,20 @@ impl FromStr for Scope {
 pub struct Scopes(u8);
 
 impl Scopes {
-    /// Nothing.
+    /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// True if these open a part of the API: it is named, or `admin` is.
+    /// Returns whether the set contains `scope` or `admin`.
     pub fn allow(self, scope: Scope) -> bool {
         self.0 & (scope.bit() | Scope::Admin.bit()) != 0
     }
 
-    /// The scopes that were named, in the order of [`Scope::ALL`].
+    /// Iterates over the explicitly granted scopes, in the order of [`Scope::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Scope> {
         Scope::ALL.into_iter().filter(move |scope| self.0 & scope.bit() != 0)
     }
 
-    /// True if there is none.
+    /// Returns whether the set is empty.
     pub fn is_empty(self) -> bool {
         self == Self::NONE
     }

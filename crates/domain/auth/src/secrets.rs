@@ -1,8 +1,10 @@
-//! Secrets at rest, such as keys of AI providers: each is sealed by a key of its own, and that by a master key, which is never kept with them
-//! (envelope encryption; XChaCha20-Poly1305, draft-irtf-cfrg-xchacha-03). Pure: random bits are passed in.
+//! Envelope encryption for secrets at rest, such as provider API keys.
 //!
-//! To replace the master key, a node is given both, the new one first: [`SealedSecret::rewrap`] then wraps each secret's key anew, and the secret
-//! itself stays as it is.
+//! Each secret is encrypted with its own data key. A master key, which is stored separately, wraps the data key. The
+//! cipher is XChaCha20-Poly1305 (draft-irtf-cfrg-xchacha-03). Callers supply the randomness.
+//!
+//! To rotate the master key, give the node both keys, the new one first. [`SealedSecret::rewrap`] then rewraps each
+//! data key without re-encrypting the secret.
 
 mod master_keys;
 mod sealed;

@@ -1,4 +1,4 @@
-//! The tokens of a cluster.
+//! Stores a cluster's API tokens and verifies credentials against them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,44 +7,45 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Credential, Scope, Token, TokenKey};
 
-/// The most tokens that a cluster may have.
+/// Maximum number of tokens in a cluster.
 pub const MAX_TOKENS: usize = 10_000;
 
 /// All tokens, by their ids.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Tokens {
-    /// Counts the changes of what may be done.
+    /// Counts the changes that affect authorization.
     version: u64,
     /// Counts all changes.
     revision: u64,
     by_id: BTreeMap<String, Arc<Token>>,
-    /// There was a token for changes once: a cluster is not open again because the last one is revoked.
+    /// Whether an admin token has ever existed. Revoking the last one must not restore anonymous access.
     is_closed: bool,
 }
 
-/// Why a credential opens nothing.
+/// The reason why a credential was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Rejection {
-    /// It was never a token of this cluster, or is none any more.
+    /// The token was revoked, or this cluster never issued it.
     #[error("the token is unknown, or was revoked")]
     Unknown,
-    /// It has expired.
+    /// The token has expired.
     #[error("the token has expired")]
     Expired,
 }
 
 impl Tokens {
-    /// Counts the changes of what may be done: two equal versions of one cluster let the same clients in.
+    /// Returns the number of changes that affect authorization. Within a cluster, equal versions authorize the same
+    /// clients.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Counts all changes, also of when tokens were used.
+    /// Returns the number of all changes, including updates to last-use times.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// True once there was a token for changes.
+    /// Returns whether an admin token has ever existed.
     pub fn is_closed(&self) -> bool {
         self.is_closed
     }
@@ -54,12 +55,12 @@ impl Tokens {
         self.by_id.iter().map(|(id, token)| (id.as_str(), &**token))
     }
 
-    /// True if there is a token of this id.
+    /// Returns whether a token with this ID exists.
     pub fn has(&self, id: &str) -> bool {
         self.by_id.contains_key(id)
     }
 
-    /// Adds a token; `false` if there are [`MAX_TOKENS`] that have not expired, or one of this id.
+    /// Adds a token. Returns `false` if the ID is in use or [`MAX_TOKENS`] unexpired tokens exist.
     pub fn add(&mut self, id: &str, token: Token) -> bool {
         if self.by_id.len() >= MAX_TOKENS {
             self.by_id.retain(|_, other| other.expires_ms.is_none_or(|end| end > token.created_ms));
@@ -73,7 +74,7 @@ impl Tokens {
         true
     }
 
-    /// Takes a token out; `false` if there is none of this id.
+    /// Removes a token. Returns `false` if the ID is unknown.
     pub fn revoke(&mut self, id: &str) -> bool {
         let is_known = self.by_id.remove(id).is_some();
         let changes = u64::from(is_known);
@@ -81,7 +82,7 @@ impl Tokens {
         is_known
     }
 
-    /// Notes that a token was used. That changes nothing of what may be done.
+    /// Records a token's use without changing the version.
     pub fn note_use(&mut self, id: &str, at_ms: i64) {
         if let Some(token) = self.by_id.get_mut(id) {
             let latest = token.last_used_ms.map_or(at_ms, |before| before.max(at_ms));
@@ -90,10 +91,10 @@ impl Tokens {
         }
     }
 
-    /// The token that a text is, at this time in Unix milliseconds.
+    /// Verifies a credential at `now_ms`, in Unix milliseconds, and returns its token.
     ///
     /// # Errors
-    /// A text that is no token of this cluster, or has expired.
+    /// Fails if the token is unknown or has expired.
     pub fn judge(&self, text: &str, key: &TokenKey, now_ms: i64) -> Result<&Arc<Token>, Rejection> {
         let credential = Credential::parse(text).ok_or(Rejection::Unknown)?;
         let token = self.by_id.get(credential.id).filter(|token| token.is_of(&credential, key));

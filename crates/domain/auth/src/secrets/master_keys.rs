@@ -1,21 +1,21 @@
-//! Keys that are not kept with what they protect.
+//! Parses and holds the master keys, which are stored separately from the secrets that they protect.
 
 use std::fmt;
 use std::str::FromStr;
 
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// Two while one takes the place of the other.
+/// A node has two keys during a rotation.
 const MAX_KEYS: usize = 2;
 
-/// A text that holds no master keys. Never says what was written.
+/// The error for malformed master keys. It never includes the input.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
-    "must hold a master key of 64 hexadecimal digits, or two, each in a line of its own, while the first takes the place of the second"
+    "must contain a master key of 64 hexadecimal digits; during rotation, put the new key on the first line and the old key on the second"
 )]
 pub struct MasterKeyError;
 
-/// The master keys that a node has. The first seals, and each opens what it has sealed.
+/// A node's master keys. The first encrypts new secrets, and both can decrypt.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MasterKeys(Vec<MasterKey>);
 
@@ -23,7 +23,7 @@ pub struct MasterKeys(Vec<MasterKey>);
 pub(crate) struct MasterKey([u8; 32]);
 
 impl MasterKey {
-    /// Tells it from other keys, and nothing else of it.
+    /// Returns an identifier that does not reveal the key.
     pub(crate) fn id(&self) -> u64 {
         let id = blake3::derive_key("tollgate 2026-12-23 identity of a master key", &self.0);
         u64::from_le_bytes(*id.first_chunk().expect("a hash has 32 bytes"))
@@ -53,7 +53,7 @@ impl fmt::Debug for MasterKeys {
 impl FromStr for MasterKeys {
     type Err = MasterKeyError;
 
-    /// One key a line; empty lines do not count.
+    /// Parses one key per line, ignoring empty lines.
     fn from_str(text: &str) -> Result<Self, MasterKeyError> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let keys = lines.map(|line| blake3::Hash::from_hex(line).map(|key| MasterKey(*key.as_bytes())));

@@ -1,4 +1,4 @@
-//! Secrets as they are stored.
+//! Encrypts and decrypts stored secrets.
 
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
@@ -12,26 +12,26 @@ const NONCE_BYTES: usize = 24;
 /// A secret that only a node with the right master key can read.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct SealedSecret {
-    /// Identity of the master key.
+    /// ID of the master key.
     master_key: u64,
-    /// The secret's own key, sealed by the master key.
+    /// The data key, encrypted with the master key.
     wrapped_key: Vec<u8>,
     sealed: Vec<u8>,
 }
 
-/// Why a secret cannot be read. Whoever has it has to give it anew.
+/// A decryption error. To recover, set the secret again.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum UnsealError {
-    /// It was sealed by a master key that this node does not have.
-    #[error("it was sealed by another master key than this node has")]
+    /// This node lacks the master key that encrypted the secret.
+    #[error("the secret was encrypted with another master key, which this node does not have")]
     OtherMasterKey,
-    /// It was changed, or is another's.
-    #[error("it is damaged, or was stored under another name")]
+    /// The ciphertext was modified or belongs to another name.
+    #[error("the secret is damaged or was stored under another name")]
     Damaged,
 }
 
 impl SealedSecret {
-    /// Seals a secret. It opens only under the same `name`, which tells it from all others and from its earlier versions.
+    /// Encrypts a secret. Decryption requires the same `name`, which must be unique across secrets and their versions.
     pub fn new(keys: &MasterKeys, name: &str, secret: &[u8], mut bits: impl FnMut() -> u128) -> Self {
         let mut own_key = Zeroizing::new([0; 32]);
         own_key[..16].copy_from_slice(&bits().to_le_bytes());
@@ -44,19 +44,19 @@ impl SealedSecret {
         }
     }
 
-    /// Reads the secret.
+    /// Decrypts the secret.
     ///
     /// # Errors
-    /// Another master key, another name, or damage.
+    /// Fails if the master key is missing, the name differs or the ciphertext is corrupt.
     pub fn open(&self, keys: &MasterKeys, name: &str) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
         let own_key = self.own_key(keys, name)?;
         open(&own_key, name, &self.sealed)
     }
 
-    /// The same secret under the first of these master keys; `None` if it is already.
+    /// Rewraps the data key with the first master key. Returns `None` if it already uses that key.
     ///
     /// # Errors
-    /// As [`SealedSecret::open`].
+    /// See [`SealedSecret::open`].
     pub fn rewrap(
         &self,
         keys: &MasterKeys,
@@ -79,14 +79,14 @@ impl SealedSecret {
     }
 }
 
-/// `nonce | sealed text`. With 192 random bits no nonce comes twice.
+/// Returns `nonce | ciphertext`. The nonce has 192 random bits, so collisions are negligible.
 fn seal(key: &[u8; 32], name: &str, text: &[u8], bits: &mut impl FnMut() -> u128) -> Vec<u8> {
     let mut nonce = [0; NONCE_BYTES];
     nonce[..16].copy_from_slice(&bits().to_le_bytes());
     nonce[16..].copy_from_slice(&bits().to_le_bytes()[..8]);
     let payload = Payload { msg: text, aad: name.as_bytes() };
     let sealed = XChaCha20Poly1305::new(key.into()).encrypt(&XNonce::from(nonce), payload);
-    [&nonce[..], &sealed.expect("memory takes every byte")].concat()
+    [&nonce[..], &sealed.expect("encrypting into a Vec cannot fail")].concat()
 }
 
 fn open(key: &[u8; 32], name: &str, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
