@@ -1,17 +1,17 @@
-//! Units that a provider says are left of its own limits, as it tells with each answer.
+//! Parses the rate limit headers of provider responses.
 
-/// Units that are left of a limit.
+/// The state of one limit, as reported by the provider.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Allowance {
     /// The limit's name in the cluster, such as `tpm`.
     pub limit: &'static str,
     /// Units that are left.
     pub remaining: u64,
-    /// Units that it holds, if that is told.
+    /// The limit's capacity, if reported.
     pub whole: Option<u64>,
 }
 
-/// Each limit, with the headers that say what is left of it and what it holds: those of OpenAI, which others have taken over, and of Anthropic.
+/// Limit name, remaining header and capacity header, for OpenAI-compatible providers and Anthropic.
 const HEADERS: [(&str, &str, &str); 6] = [
     ("rpm", "x-ratelimit-remaining-requests", "x-ratelimit-limit-requests"),
     ("tpm", "x-ratelimit-remaining-tokens", "x-ratelimit-limit-tokens"),
@@ -21,7 +21,7 @@ const HEADERS: [(&str, &str, &str); 6] = [
     ("otpm", "anthropic-ratelimit-output-tokens-remaining", "anthropic-ratelimit-output-tokens-limit"),
 ];
 
-/// Units that are left by the headers of an answer. Of a limit of which only the whole is told, no more than that is left.
+/// Parses the rate limit headers of a response. If only a capacity is reported, it is also the remaining amount.
 pub fn allowances<'a>(header: impl Fn(&str) -> Option<&'a str>) -> impl Iterator<Item = Allowance> {
     HEADERS.into_iter().filter_map(move |(limit, remaining, whole)| {
         let figure = |name| header(name)?.trim().parse::<u64>().ok();

@@ -1,4 +1,4 @@
-//! Pauses between the attempts of a call: exponential backoff with jitter (M. Brooker, Exponential Backoff and Jitter, 2015).
+//! Exponential backoff with jitter for retries (M. Brooker, Exponential Backoff and Jitter, 2015).
 
 use std::time::Duration;
 
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::Failure;
 
-/// Random part of the pauses.
+/// How retry delays are randomized.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Jitter {
-    /// From nothing to a bound that doubles.
+    /// Between zero and a bound that doubles with each retry.
     #[default]
     Full,
-    /// From the least to three times the last pause.
+    /// Between the base delay and three times the previous delay.
     Decorrelated,
 }
 
-/// Bounds of the attempts for a call.
+/// The retry policy of a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetryRules {
-    /// The most attempts, the first among them.
+    /// Maximum number of attempts, including the first.
     pub attempts: u32,
-    /// Longest first pause and longest pause of all after a failure that may pass.
+    /// Base and maximum delay after a transient failure.
     pub passing: (Duration, Duration),
-    /// The same after a limit of the provider.
+    /// Base and maximum delay after the provider throttles a call.
     pub limited: (Duration, Duration),
-    /// Random part of the pauses.
+    /// How delays are randomized.
     pub jitter: Jitter,
 }
 
@@ -37,26 +37,26 @@ impl Default for RetryRules {
     }
 }
 
-/// The attempts of one call.
+/// The retry state of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     rules: RetryRules,
-    /// Attempts that count, the one under way among them.
+    /// Attempts counted toward the maximum, including the one in flight.
     attempts: u32,
     /// Pauses so far.
     pauses: u32,
-    /// The last one, without what a provider has asked for.
+    /// The previous delay, ignoring `Retry-After`.
     last: Duration,
 }
 
 impl Backoff {
-    /// The first attempt.
+    /// Creates the state for a call's first attempt.
     pub fn new(rules: RetryRules) -> Self {
         Self { rules, attempts: 1, pauses: 0, last: Duration::ZERO }
     }
 
-    /// True if another attempt may follow this failure. None was made where the provider has named a time to wait for, or is left alone. A time so
-    /// short that it may be stale is none.
+    /// Returns whether the call may be retried. An open circuit breaker consumes no attempt. Neither does throttling
+    /// with a `Retry-After`, unless the delay is so short that it may be stale.
     pub fn may_retry(&mut self, failure: Failure, asked: Option<Duration>) -> bool {
         let is_wait = asked.is_some_and(|asked| asked >= self.rules.limited.0);
         let is_free = failure == Failure::LeftAlone || (failure == Failure::Limited && is_wait);
@@ -67,8 +67,8 @@ impl Backoff {
         true
     }
 
-    /// The pause before the next attempt at the same providers: what the provider has `asked` for at least. `None` if that is not over in the time
-    /// that is `left`. `chance` is from 0 to 1.
+    /// Returns the delay before retrying the same providers, or `None` if it does not fit in the time `left`. The delay
+    /// is at least `asked`, the provider's `Retry-After`. `chance` is a random number from 0 to 1.
     pub fn pause(
         &mut self,
         failure: Failure,
@@ -76,7 +76,7 @@ impl Backoff {
         left: Duration,
         chance: f64,
     ) -> Option<Duration> {
-        debug_assert!((0.0..=1.0).contains(&chance), "{chance} is no chance");
+        debug_assert!((0.0..=1.0).contains(&chance), "chance {chance} is not between 0 and 1");
         let (first, longest) = if failure == Failure::Limited { self.rules.limited } else { self.rules.passing };
         let (least, most) = match self.rules.jitter {
             Jitter::Full => (Duration::ZERO, first.saturating_mul(1 << self.pauses.min(16)).min(longest)),
@@ -85,7 +85,7 @@ impl Backoff {
         let spread = least + (most - least).mul_f64(chance.clamp(0.0, 1.0));
         (self.pauses, self.last) = (self.pauses.saturating_add(1), spread);
 
-        // Where the time is known, a little jitter is enough to spread those who wait for it.
+        // If the provider specified a delay, a little jitter is enough to spread the retries.
         let asked = asked.unwrap_or_default();
         let pause = if asked >= self.rules.limited.0 { asked + spread.min(asked / 10) } else { asked.max(spread) };
         (pause < left).then_some(pause)

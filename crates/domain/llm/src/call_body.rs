@@ -1,4 +1,4 @@
-//! Bodies of calls: read as far as Tollgate must, and passed on as they are otherwise.
+//! LLM request bodies. Tollgate parses the fields it needs and forwards the rest unchanged.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use serde_json::{Map, Value, json};
 
 use crate::Operation;
 
-/// Runs of base64 from this length on are pictures or files, and no text.
+/// Base64 runs of at least this length count as images or files, not text.
 const MIN_ATTACHMENT_BYTES: usize = 1_024;
 
-/// Text that costs as much as a picture or a file usually does.
+/// The text length that costs about as many tokens as a typical image or file.
 const BYTES_FOR_ATTACHMENT: usize = 3_200;
 
-/// The longest name of a model, which labels and records have to hold.
+/// Maximum length of a model name, which must fit in labels and call records.
 const MAX_MODEL_BYTES: usize = 256;
 
 /// Fields that bound the output, the newest first.
@@ -23,50 +23,50 @@ const MAX_OUTPUT: [&str; 3] = ["max_completion_tokens", "max_output_tokens", "ma
 /// Fields that a model reads.
 const INPUT: [&str; 7] = ["functions", "input", "instructions", "messages", "prompt", "system", "tools"];
 
-/// The body of a call, whose fields are kept as they were written.
+/// A request body that preserves the raw JSON of each field.
 #[derive(Clone, Debug)]
 pub struct CallBody {
     fields: BTreeMap<String, Box<RawValue>>,
     text_bytes: usize,
 }
 
-/// A body that is no call.
+/// An invalid request body.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CallBodyError {
-    /// The body is no JSON, or no object.
+    /// The body is not a JSON object.
     #[error("the body is not a JSON object: {0}")]
     NotAnObject(String),
-    /// It names no model.
-    #[error("`model` is missing, or is no text of 1 to 256 bytes: name a model or a route")]
+    /// The `model` field is missing or invalid.
+    #[error("`model` is missing or is not a string of 1 to 256 bytes; specify a model or route")]
     NoModel,
 }
 
 impl CallBody {
-    /// Reads a body.
+    /// Parses a request body.
     ///
     /// # Errors
-    /// One that is no JSON object.
+    /// Fails if the body is not a JSON object.
     pub fn parse(body: &[u8]) -> Result<Self, CallBodyError> {
         let fields = serde_json::from_slice(body).map_err(|error| CallBodyError::NotAnObject(error.to_string()))?;
         Ok(Self { fields, text_bytes: texts(body).map(text_bytes).sum() })
     }
 
-    /// Name of the model that is asked for, or of a route.
+    /// Returns the requested model or route.
     ///
     /// # Errors
-    /// A body that names none.
+    /// Fails if `model` is missing or invalid.
     pub fn model(&self) -> Result<String, CallBodyError> {
         self.field::<String>("model")
             .filter(|model| (1..=MAX_MODEL_BYTES).contains(&model.len()))
             .ok_or(CallBodyError::NoModel)
     }
 
-    /// True if the answer is to come as a stream of events.
+    /// Returns whether the client requested a streaming response.
     pub fn is_streamed(&self) -> bool {
         self.field("stream").unwrap_or(false)
     }
 
-    /// True if the client wants to be told of the usage at the end of a stream.
+    /// Returns whether the client requested a usage event at the end of the stream.
     pub fn wants_usage(&self) -> bool {
         #[derive(Deserialize)]
         struct Options {
@@ -76,13 +76,13 @@ impl CallBody {
         self.field("stream_options").is_some_and(|options: Options| options.include_usage)
     }
 
-    /// The most tokens that the answer may have, if the client bounds it.
+    /// Maximum output tokens across all choices, if the client set a bound.
     pub fn max_output(&self) -> Option<u64> {
         let bound = MAX_OUTPUT.iter().find_map(|name| self.field::<u64>(name))?;
         Some(bound.saturating_mul(self.choices()))
     }
 
-    /// Number of answers that are asked for at once.
+    /// Number of choices requested (`n`).
     pub fn choices(&self) -> u64 {
         self.field::<u64>("n").unwrap_or(1).max(1)
     }
@@ -103,8 +103,8 @@ impl CallBody {
         self.text_bytes
     }
 
-    /// The beginning of all that the model reads, in lines, for its tokenizer; and the length of all of it in bytes, pictures and files as
-    /// [`text_bytes`](Self::text_bytes) counts them.
+    /// Returns the start of the model's input for tokenizing, one string per line, and the total input length in bytes.
+    /// Images and files count as in [`text_bytes`](Self::text_bytes).
     pub fn input_text(&self, most_bytes: usize) -> (String, usize) {
         let (mut beginning, mut all_bytes) = (String::new(), 0);
         let mut add = |text: &str| {
@@ -120,23 +120,23 @@ impl CallBody {
         (beginning, all_bytes)
     }
 
-    /// The same body for a provider, which knows the model by this name and is to tell the usage.
+    /// Serializes the body for a provider, with the provider's model name and usage reporting enabled.
     pub fn for_provider(&self, operation: Operation, model: &str) -> Vec<u8> {
-        let model = to_raw_value(model).expect("a text is JSON");
+        let model = to_raw_value(model).expect("a string serializes to JSON");
         let mut fields: BTreeMap<&str, &RawValue> =
             self.fields.iter().map(|(name, value)| (name.as_str(), &**value)).collect();
         fields.insert("model", &model);
 
-        // In OpenAI's older forms a stream tells of its usage only if it is asked to.
+        // OpenAI's completions and chat completions streams report usage only on request.
         let is_silent = matches!(operation, Operation::ChatCompletions | Operation::Completions);
         let options;
         if is_silent && self.is_streamed() {
             let mut wanted = self.field::<Map<String, Value>>("stream_options").unwrap_or_default();
             wanted.insert("include_usage".to_owned(), json!(true));
-            options = to_raw_value(&wanted).expect("a map is JSON");
+            options = to_raw_value(&wanted).expect("a map serializes to JSON");
             fields.insert("stream_options", &options);
         }
-        serde_json::to_vec(&fields).expect("JSON stays JSON")
+        serde_json::to_vec(&fields).expect("raw JSON fields serialize")
     }
 
     fn field<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Option<T> {
@@ -153,7 +153,7 @@ fn each_text(value: &Value, act: &mut impl FnMut(&str)) {
     }
 }
 
-/// All texts of a JSON document but names of fields, as they are written there.
+/// Iterates over the raw string values of a JSON document, skipping field names.
 fn texts(json: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = json;
     std::iter::from_fn(move || {

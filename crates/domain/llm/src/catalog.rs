@@ -1,4 +1,4 @@
-//! The providers and routes of a cluster.
+//! Stores a cluster's providers and routes, and resolves model names to providers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CacheEpochs, CacheScope, Candidate, OnLimit, Provider, Route, RouteProvider};
 
-/// The most providers of a cluster.
+/// Maximum number of providers in a cluster.
 pub const MAX_PROVIDERS: usize = 256;
 
-/// The most routes of a cluster.
+/// Maximum number of routes in a cluster.
 pub const MAX_ROUTES: usize = 1_000;
 
 /// Entries of a node's configuration, each with its fingerprint.
@@ -23,13 +23,13 @@ pub struct Catalog {
     providers: BTreeMap<String, Arc<Provider>>,
     routes: BTreeMap<String, Route>,
     epochs: CacheEpochs,
-    /// Entries that each node has applied of its configuration last.
+    /// The configuration entries that each node last applied.
     configured: BTreeMap<u64, Configured>,
 }
 
-/// There are as many as there may be.
+/// The cluster has reached its maximum number of providers or routes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("there are {MAX_PROVIDERS} providers or {MAX_ROUTES} routes already")]
+#[error("the cluster has reached its maximum of {MAX_PROVIDERS} providers or {MAX_ROUTES} routes")]
 pub struct CatalogFull;
 
 /// The providers that can serve a call.
@@ -41,7 +41,7 @@ pub struct Resolved {
     pub settings: Route,
     /// The model, as clients know it.
     pub model: String,
-    /// One at least.
+    /// The providers that serve the model. Never empty.
     pub candidates: Vec<Candidate>,
 }
 
@@ -53,27 +53,27 @@ impl Resolved {
     }
 }
 
-/// A name that leads to no provider.
+/// Why a model name could not be resolved to a provider.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ResolveError {
     /// No route and no provider serves a model of this name.
-    #[error("no provider serves the model `{0}`: `tollgate providers` lists them")]
+    #[error("no provider serves the model `{0}`; list the providers with `tollgate providers`")]
     Unknown(String),
-    /// Several do.
-    #[error("several serve the model `{model}`: name one of them, such as `{example}/{model}`")]
+    /// Several routes or providers serve the model.
+    #[error("several routes or providers serve the model `{model}`; specify one, such as `{example}/{model}`")]
     Ambiguous {
         /// The model.
         model: String,
         /// One of them.
         example: String,
     },
-    /// A route was named alone, and neither it nor its providers list a model.
+    /// The request names only a route, and neither the route nor its providers list a model.
     #[error(
-        "the route `{0}` lists no models: name one with it, as in `{0}/MODEL`, or list them with `tollgate routes put`"
+        "the route `{0}` lists no models; use `{0}/MODEL`, or add models with `tollgate routes put`"
     )]
     NoModel(String),
-    /// There is none at all.
-    #[error("there is no provider yet: `tollgate providers add --help` shows how to add one")]
+    /// No providers are configured.
+    #[error("no providers are configured; see `tollgate providers add --help`")]
     Empty,
 }
 
@@ -83,12 +83,12 @@ impl Catalog {
         self.version
     }
 
-    /// Epochs of answers that are kept.
+    /// The invalidation epochs of the response cache.
     pub fn epochs(&self) -> &CacheEpochs {
         &self.epochs
     }
 
-    /// Has no call get an answer of before any more.
+    /// Invalidates the cached responses in `scope`.
     pub fn invalidate(&mut self, scope: &CacheScope) {
         self.epochs.invalidate(scope);
         self.version += 1;
@@ -99,7 +99,7 @@ impl Catalog {
         self.configured.get(&node)
     }
 
-    /// The same of each node that did.
+    /// The applied configuration entries of all nodes.
     pub fn all_configured(&self) -> impl Iterator<Item = &Configured> {
         self.configured.values()
     }
@@ -125,10 +125,10 @@ impl Catalog {
         &self.routes
     }
 
-    /// Adds or replaces a provider, whose answers of before are given no more if it is another one now; returns the one before, if there was one.
+    /// Adds or replaces a provider and returns the old one. Changing its kind, URL or models invalidates the cache.
     ///
     /// # Errors
-    /// Too many.
+    /// Fails if the cluster already has the maximum number of providers.
     pub fn put_provider(&mut self, id: &str, provider: Provider) -> Result<Option<Arc<Provider>>, CatalogFull> {
         if !self.providers.contains_key(id) && self.providers.len() >= MAX_PROVIDERS {
             return Err(CatalogFull);
@@ -143,7 +143,7 @@ impl Catalog {
         Ok(self.providers.insert(id.to_owned(), Arc::new(provider)))
     }
 
-    /// Removes a provider, also from the routes that name it. Another one of its name begins without answers.
+    /// Removes a provider from the catalog and from all routes, and invalidates the cache.
     pub fn remove_provider(&mut self, id: &str) -> Option<Arc<Provider>> {
         let removed = self.providers.remove(id)?;
         self.epochs.invalidate(&CacheScope::All);
@@ -152,10 +152,10 @@ impl Catalog {
         Some(removed)
     }
 
-    /// Adds or replaces a route; true if it is new.
+    /// Adds or replaces a route. Returns whether it is new.
     ///
     /// # Errors
-    /// Too many.
+    /// Fails if the cluster already has the maximum number of routes.
     pub fn put_route(&mut self, name: &str, route: Route) -> Result<bool, CatalogFull> {
         if !self.routes.contains_key(name) && self.routes.len() >= MAX_ROUTES {
             return Err(CatalogFull);
@@ -187,11 +187,11 @@ impl Catalog {
         models.into_iter().collect()
     }
 
-    /// Finds the providers for a call that names `wanted`: a route, `route/model`, or a model that one route alone serves. The id of a provider
-    /// stands for a route to it, unless a route has that name.
+    /// Finds the providers for `wanted`: a route, `route/model`, or a model that exactly one route serves. A provider
+    /// ID acts as a route to that provider, unless a route has the same name.
     ///
     /// # Errors
-    /// A name that leads nowhere, or to several routes.
+    /// Fails if the name is unknown or ambiguous.
     pub fn resolve(&self, wanted: &str) -> Result<Resolved, ResolveError> {
         if self.providers.is_empty() {
             return Err(ResolveError::Empty);
@@ -216,13 +216,13 @@ impl Catalog {
             return Err(ResolveError::NoModel(wanted.to_owned()));
         }
 
-        // What is meant for a route or a provider goes nowhere else, whoever takes any model.
+        // A call that names a route or provider must not fall through to a provider that accepts any model.
         let is_named = |name: &str| self.routes.contains_key(name) || self.providers.contains_key(name);
         if self.routes.contains_key(wanted) || wanted.split_once('/').is_some_and(|(name, _)| is_named(name)) {
             return Err(ResolveError::Unknown(wanted.to_owned()));
         }
 
-        // Routes before the providers that they lead to; those that take any model only where nobody lists it.
+        // Prefer an explicitly listed model to a catch-all, then routes to providers.
         let of_routes = self.routes.iter().filter_map(|(name, route)| self.served(name, route, wanted));
         let of_providers = self.public_providers().filter_map(|id| self.served(id, &route_to(id), wanted));
         let (listed_routes, any_routes): (Vec<_>, Vec<_>) = of_routes.partition(Resolved::lists_model);
@@ -239,11 +239,11 @@ impl Catalog {
         Err(ResolveError::Unknown(wanted.to_owned()))
     }
 
-    /// Finds those of some providers that serve a model: the first is asked first, and the others where it fails or has no units left. Limits know
-    /// them as the route `name`.
+    /// Builds a route called `name` from the `providers` that serve `model`. They are tried in order, with fallback
+    /// when one fails or reaches a limit.
     ///
     /// # Errors
-    /// A model that none of them serves.
+    /// Fails if none of them serves the model.
     pub fn resolve_among(&self, name: &str, providers: &[String], model: &str) -> Result<Resolved, ResolveError> {
         let provider = |(priority, id): (u32, &String)| RouteProvider { id: id.clone(), priority, weight: 1 };
         let providers = (0..).zip(providers).map(provider).collect();

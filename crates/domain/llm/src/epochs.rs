@@ -1,24 +1,24 @@
-//! Answers that must not be given any more.
+//! Invalidates cached responses by advancing an epoch that is part of the cache key.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The most contexts and tags that are told apart. Beyond them, all answers are invalidated at once.
+/// Maximum number of tracked contexts and tags. Exceeding it invalidates the entire cache.
 const MAX_SCOPES: usize = 10_000;
 
-/// Answers to invalidate.
+/// The cached responses to invalidate.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum CacheScope {
-    /// All.
+    /// All responses.
     All,
-    /// Those to calls of a context.
+    /// Responses to calls with this context.
     Context(String),
-    /// Those to calls with a tag.
+    /// Responses to calls with this tag.
     Tag(String),
 }
 
-/// Counts invalidations. An answer belongs to the epoch in which its call was made, and is found by no call of a later one.
+/// Invalidation counters. A cached response is visible only to calls in the same epoch.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct CacheEpochs {
     all: u64,
@@ -26,10 +26,10 @@ pub struct CacheEpochs {
 }
 
 impl CacheEpochs {
-    /// Begins a new epoch for some answers.
+    /// Starts a new epoch for the responses in `scope`.
     pub fn invalidate(&mut self, scope: &CacheScope) {
         if *scope == CacheScope::All || self.scopes.len() >= MAX_SCOPES {
-            // Later than any sum of before, whatever contexts and tags a call has.
+            // The new epoch must exceed every earlier sum, for any combination of context and tags.
             self.all += 1 + self.scopes.values().sum::<u64>();
             self.scopes.clear();
         } else {

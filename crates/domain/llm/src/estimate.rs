@@ -1,30 +1,30 @@
-//! Estimates of what a call will cost, before it is made.
+//! Estimates the token usage of a call before it is sent.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::Usage;
 
-/// Bytes of a token, where nothing is known of the model.
+/// Default bytes per token for a model without history.
 const BYTES_PER_TOKEN: f64 = 3.2;
 
-/// The fewest and the most that are believed: a provider that counts a hundred tokens for a byte is wrong, and would block its limits.
+/// Plausible range of bytes per token. Without it, a provider that misreports usage would block its own limits.
 const BELIEVED: (f64, f64) = (0.5, 20.0);
 
-/// Tokens that the assumption weighs beside the first calls.
+/// Weight of the default ratio against the first calls, in tokens.
 const ASSUMED_TOKENS: f64 = 50.0;
 
-/// Tokens of an answer that nobody bounds, where nothing is known of the model.
+/// Default output tokens for an unbounded call to a model without history.
 const USUAL_OUTPUT: u64 = 1_024;
 
-/// Answers of a model that are remembered, and how many of them say something.
+/// Number of output lengths stored per model.
 const REMEMBERED: usize = 100;
-/// See [`REMEMBERED`].
+/// Minimum number of samples for an estimate from history.
 const ENOUGH: usize = 10;
 
-/// Share of a call in what is known of the input.
+/// Weight of each call in the moving averages of input size.
 const SMOOTHING: f64 = 0.1;
 
-/// The most models that are remembered.
+/// Maximum number of tracked models.
 const MAX_MODELS: usize = 1_000;
 
 /// Tokens that a call will probably cost.
@@ -42,8 +42,8 @@ impl Estimate {
         self.input.saturating_add(self.output)
     }
 
-    /// The estimate with less output, so that a limit of so many units can hold it; `None` if that does not help. A model may write less than
-    /// anybody expects, but reads all of its input.
+    /// Reduces the output estimate to fit a limit of `capacity` units, or returns `None` if that does not help. The
+    /// input cannot be reduced because the model always reads all of it.
     #[must_use]
     pub fn within(self, unit: &str, capacity: u64) -> Option<Self> {
         let output = match unit {
@@ -55,7 +55,7 @@ impl Estimate {
     }
 }
 
-/// Learns from each call what the next will cost.
+/// Estimates token usage from earlier calls to the same model.
 #[derive(Clone, Debug, Default)]
 pub struct Estimator {
     models: BTreeMap<String, Learned>,
@@ -63,7 +63,8 @@ pub struct Estimator {
 
 #[derive(Clone, Debug)]
 struct Learned {
-    /// Bytes and tokens of the usual call. Each has some tokens that are no text, so long calls tell more than short ones.
+    /// Moving averages of bytes and tokens per call. Long calls weigh more because per-call overhead distorts them
+    /// less.
     text_bytes: f64,
     tokens: f64,
     outputs: VecDeque<u64>,
@@ -75,10 +76,9 @@ impl Estimator {
         (text_bytes as f64 / BYTES_PER_TOKEN).ceil() as u64
     }
 
-    /// The estimate for a call with so much text, whose answer may have `max_output` tokens. Nine of ten answers are no longer, as far as those
-    /// of this model tell.
+    /// Estimates the tokens of a call. The output is the model's recent 90th percentile, capped at `max_output`.
     pub fn estimate(&self, model: &str, text_bytes: usize, max_output: Option<u64>) -> Estimate {
-        // Of a unit of which nothing is reserved, nothing can be charged.
+        // Reserve at least one token: a unit without a reservation cannot be charged.
         let Some(learned) = self.models.get(model) else {
             let (input, output) = (Self::tokens_of(text_bytes), max_output.unwrap_or(USUAL_OUTPUT));
             return Estimate { input: input.max(1), output: output.max(1) };
@@ -92,12 +92,12 @@ impl Estimator {
         Estimate { input: input.max(1), output: output.max(1) }
     }
 
-    /// True if the calls to a model so far tell how many tokens a text has.
+    /// Returns whether the model has enough history to estimate its tokens.
     pub fn knows(&self, model: &str) -> bool {
         self.models.get(model).is_some_and(|learned| learned.outputs.len() >= ENOUGH)
     }
 
-    /// Learns what a call with so much text has cost.
+    /// Records the actual usage of a call with `text_bytes` of input.
     pub fn learn(&mut self, model: &str, text_bytes: usize, usage: Usage) {
         if !self.models.contains_key(model) && self.models.len() >= MAX_MODELS {
             return;

@@ -1,4 +1,4 @@
-//! Answers that come as a stream of events (Server-Sent Events, WHATWG HTML, 9.2).
+//! Splits and meters streaming responses (Server-Sent Events, WHATWG HTML, 9.2).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::usage::PartialUsage;
 use crate::{Estimator, Operation, Usage};
 
-/// The longest event that is held back until it is whole. Longer ones are passed on in parts.
+/// Maximum size of a buffered event. Longer events are forwarded in parts.
 const MAX_EVENT_BYTES: usize = 8 << 20;
 
 /// Cuts a stream into its events, each with the blank line at its end.
@@ -25,7 +25,7 @@ impl EventSplitter {
         self.buffer.extend_from_slice(part);
     }
 
-    /// The next event, if it is here whole.
+    /// Returns the next complete event, if there is one.
     pub fn next_event(&mut self) -> Option<Bytes> {
         let from = self.searched.saturating_sub(3);
         let ends = self.buffer[from..].iter().enumerate().filter(|(_, byte)| **byte == b'\n');
@@ -55,12 +55,12 @@ fn is_blank_line(text: &[u8]) -> bool {
     text.ends_with(b"\n\n") || text.ends_with(b"\n\r\n")
 }
 
-/// Learns from events what a call has cost, and whether its answer has come to its end.
+/// Tracks the token usage and completion of a streaming response.
 #[derive(Debug)]
 pub struct EventMeter {
     operation: Operation,
     hides_usage: bool,
-    /// Number of answers that were asked for at once, and those that are complete.
+    /// Number of requested choices. `complete` holds the indexes of the finished ones.
     choices: u64,
     complete: BTreeSet<u64>,
     usage: PartialUsage,
@@ -68,20 +68,20 @@ pub struct EventMeter {
     has_failed: bool,
     events: usize,
     data_bytes: usize,
-    /// Length of the shortest event: as much of each is no text.
+    /// Length of the shortest event, used as the per-event overhead.
     shortest: usize,
 }
 
 impl EventMeter {
-    /// A meter of so many answers to a call of this kind, which come in one stream. Hides the event that tells the usage alone from a client that has not
-    /// asked for it.
+    /// Creates a meter for a stream with `choices` choices. `hides_usage` drops the usage-only event, for clients that
+    /// did not request it.
     pub fn new(operation: Operation, choices: u64, hides_usage: bool) -> Self {
         let (usage, shortest, complete) = (PartialUsage::default(), usize::MAX, BTreeSet::new());
         let (has_ended, has_failed, events, data_bytes) = (false, false, 0, 0);
         Self { operation, hides_usage, choices, complete, usage, has_ended, has_failed, events, data_bytes, shortest }
     }
 
-    /// Learns from the next event; false if the client is not to have it.
+    /// Processes an event. Returns whether to forward it to the client.
     pub fn read(&mut self, event: &[u8]) -> bool {
         let Some(data) = data_of(event) else { return true };
         if data == b"[DONE]" {
@@ -93,7 +93,7 @@ impl EventMeter {
         self.data_bytes += data.len();
         self.shortest = self.shortest.min(data.len());
 
-        // Texts of the model have their quotes escaped, so that none is taken for one of these marks.
+        // Quotes in model output are escaped, so the output cannot match these markers.
         let text = str::from_utf8(data).unwrap_or_default();
         let (last, errors) = self.marks();
         let has = |marks: &[&str]| marks.iter().any(|mark| text.contains(mark));
@@ -107,7 +107,7 @@ impl EventMeter {
         !(self.hides_usage && is_usage_alone)
     }
 
-    /// True if the event with this data, which has the mark of a last one, is whole, and ends the last of all choices.
+    /// Given an event with an end marker, returns whether it is valid JSON and all choices have finished.
     fn is_last(&mut self, data: &[u8]) -> bool {
         #[derive(Deserialize)]
         struct Event {
@@ -130,7 +130,7 @@ impl EventMeter {
         self.complete.len() as u64 == self.choices
     }
 
-    /// Marks of the events that end a stream in order, and of those that say that it failed.
+    /// The markers of a normal end of stream, and those of a failure.
     fn marks(&self) -> (&'static [&'static str], &'static [&'static str]) {
         const ERROR: [&str; 2] = [r#""type":"error""#, r#""type": "error""#];
         const FAILED: [&str; 4] = [ERROR[0], ERROR[1], r#""type":"response.failed""#, r#""type": "response.failed""#];
@@ -154,12 +154,12 @@ impl EventMeter {
         }
     }
 
-    /// True if the provider has said that the answer failed.
+    /// Returns whether the stream contained an error event.
     pub fn has_failed(&self) -> bool {
         self.has_failed
     }
 
-    /// True if something of the answer has come, not only comments.
+    /// Returns whether a data event has arrived. Comments do not count.
     pub fn has_begun(&self) -> bool {
         self.events > 0
     }
@@ -169,21 +169,22 @@ impl EventMeter {
         self.has_ended
     }
 
-    /// The usage, if the provider has told it. Until the end it may have told only the beginning, so that what came counts, too.
+    /// The reported usage, if any. Until the stream completes, the output is at least the estimate from received
+    /// events.
     pub fn usage(&self) -> Option<Usage> {
         let told = self.usage.complete()?;
         let output = if self.has_ended && !self.has_failed { told.output } else { told.output.max(self.produced()) };
         Some(Usage { output, ..told })
     }
 
-    /// About how many tokens have been produced, for an answer that broke off before its usage came: a token an event at least.
+    /// Estimates the output tokens of a stream that was interrupted before its usage event: at least one per event.
     pub fn produced(&self) -> u64 {
         let text_bytes = self.data_bytes.saturating_sub(self.events.saturating_mul(self.shortest));
         Estimator::tokens_of(text_bytes).max(self.events as u64)
     }
 }
 
-/// The data of an event of one line of data, as all of these are.
+/// Returns the event's first `data:` line. Providers send only one per event.
 fn data_of(event: &[u8]) -> Option<&[u8]> {
     let data = event.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data:"))?;
     Some(data.trim_ascii())

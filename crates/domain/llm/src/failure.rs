@@ -1,4 +1,4 @@
-//! Calls that failed: what was wrong, and whether another attempt can help.
+//! Classifies provider failures and parses retry delays.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -8,38 +8,38 @@ use jiff::fmt::rfc2822::DateTimeParser;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-/// The longest pause that a provider can ask for.
+/// Maximum retry delay that a provider can request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
 
-/// Why a provider has not answered a call.
+/// Why an attempt failed. Determines whether and where the call is retried.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Failure {
-    /// The request is at fault: no provider would answer it.
+    /// The request is invalid, so no provider would accept it.
     Request,
-    /// The provider's key is wrong, or it has nothing left to spend: another provider may answer.
+    /// The API key is invalid or the account's quota is exhausted. Another provider may succeed.
     Account,
-    /// The provider fails so often that it is not called for a while: another one may answer.
+    /// The provider's circuit breaker is open. Another provider may succeed.
     LeftAlone,
-    /// The client's own time was over before the provider's.
+    /// The client's deadline passed before the provider's timeout.
     Late,
-    /// A limit of the provider.
+    /// The call was rate limited.
     Limited,
-    /// It may answer the next time.
+    /// A transient failure. A retry may succeed.
     Passing,
 }
 
 impl Failure {
-    /// The failure that an answer tells of; `None` for one that is none.
+    /// Classifies a response. Returns `None` for a success.
     pub fn of_answer(status: u16, body: &[u8]) -> Option<Self> {
         let says = |text: &str| beginning(body).contains(text);
         Some(match status {
             200..=299 => return None,
-            // A call with more tokens than a minute has fits at no time.
+            // A call that exceeds the per-minute token limit on its own can never succeed.
             429 if says("Request too large") => Self::Request,
             401..=403 => Self::Account,
-            // So does Gemini tell of a key that is wrong.
+            // Gemini returns 400 for an invalid key.
             400 if says("API_KEY_INVALID") => Self::Account,
-            // OpenAI answers so, too, when the account has nothing left.
+            // OpenAI also returns 429 when the account's quota is exhausted.
             429 if says("insufficient_quota") => Self::Account,
             429 => Self::Limited,
             408 | 409 | 425 | 500..=599 => Self::Passing,
@@ -53,9 +53,9 @@ fn beginning(body: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&body[..body.len().min(4_096)])
 }
 
-/// True if an error says that the call does not fit into the context window of the model: a larger one may answer it.
+/// Returns whether an error reports that the call exceeds the model's context window.
 pub fn exceeds_context(status: u16, body: &[u8]) -> bool {
-    // OpenAI and those that speak its form, Anthropic, and Gemini.
+    // The messages of OpenAI-compatible providers, Anthropic and Gemini.
     const MARKS: [&str; 4] = [
         "context_length_exceeded",
         "maximum context length",
@@ -65,12 +65,12 @@ pub fn exceeds_context(status: u16, body: &[u8]) -> bool {
     matches!(status, 400 | 413 | 422) && MARKS.iter().any(|mark| beginning(body).contains(mark))
 }
 
-/// Fault in an answer that says that all is well.
+/// A defect in the body of a 2xx response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Fault {
-    /// It is no JSON object.
+    /// The body is not a JSON object.
     NotJson,
-    /// It tells of an error.
+    /// The body has an `error` field.
     Error,
 }
 
@@ -89,13 +89,13 @@ impl Fault {
     }
 }
 
-/// A span of so many seconds times `unit`, as a provider writes it.
+/// Parses a duration in multiples of `unit` seconds.
 fn span(text: &str, unit: f64) -> Option<Duration> {
     let figure = text.trim().parse::<f64>().ok().filter(|figure| figure.is_finite() && *figure >= 0.0)?;
     Some(Duration::from_secs_f64((figure * unit).min(LONGEST_PAUSE.as_secs_f64())))
 }
 
-/// The time for which Gemini wants to be left alone, such as `"retryDelay": "34s"` in the details of its errors (`google.rpc.RetryInfo`).
+/// Parses the retry delay in a Gemini error, such as `"retryDelay": "34s"` (`google.rpc.RetryInfo`).
 pub fn retry_delay(body: &[u8]) -> Option<Duration> {
     let text = beginning(body);
     let (_, after) = text.split_once("\"retryDelay\"")?;
@@ -103,8 +103,8 @@ pub fn retry_delay(body: &[u8]) -> Option<Duration> {
     span(delay, 1.0)
 }
 
-/// The time for which a provider wants to be left alone, by the headers `retry-after-ms` and `retry-after` (seconds or a date; RFC 9110, 10.2.3).
-/// `now_ms` is in Unix milliseconds.
+/// Parses the retry delay from `retry-after-ms` or `retry-after` (seconds or a date; RFC 9110, 10.2.3). `now_ms` is in
+/// Unix milliseconds.
 pub fn retry_after<'a>(header: impl Fn(&str) -> Option<&'a str>, now_ms: i64) -> Option<Duration> {
     if let Some(pause) = header("retry-after-ms").and_then(|text| span(text, 0.001)) {
         return Some(pause);

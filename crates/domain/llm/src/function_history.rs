@@ -1,16 +1,16 @@
-//! Recent calls of one function to one model: how often they fail, and how long they take.
+//! Tracks the failure rate and latency of one client function's calls to one model, to tune retries and hedging.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::RetryRules;
 
-/// Share of a call in the share of those that fail.
+/// Weight of each call in the moving average of the failure rate.
 const SMOOTHING: f64 = 0.1;
 
-/// Latencies that are remembered, and how many of them say something.
+/// Number of latency samples stored.
 const REMEMBERED: usize = 100;
-/// See [`REMEMBERED`].
+/// Minimum number of samples for a percentile.
 const ENOUGH: usize = 20;
 
 /// Failures and latencies of a function's recent calls.
@@ -21,12 +21,12 @@ pub struct FunctionHistory {
 }
 
 impl FunctionHistory {
-    /// Notes that a call has failed, with all its attempts, or has not.
+    /// Records the outcome of a call after all its attempts.
     pub fn ended(&mut self, has_failed: bool) {
         self.failing += SMOOTHING * (f64::from(u8::from(has_failed)) - self.failing);
     }
 
-    /// Notes that a provider took so long to answer.
+    /// Records the latency of a provider response.
     pub fn answered(&mut self, latency: Duration) {
         self.latencies.push_back(latency);
         if self.latencies.len() > REMEMBERED {
@@ -34,8 +34,8 @@ impl FunctionHistory {
         }
     }
 
-    /// The rules for the next call: where a share `p` of the calls fails, `1 − p` of the attempts, after pauses that are `1 + 4p` times as long. Each of
-    /// its providers is asked once all the same, or one that works again would not be found.
+    /// Adapts the retry policy to the failure rate `p`: scales attempts by `1 − p` and the base delay by `1 + 4p`.
+    /// Keeps one attempt per provider, up to the usual maximum, so that a recovered provider is noticed.
     pub fn adapt(&self, usual: RetryRules, providers: usize) -> RetryRules {
         let least = u32::try_from(providers).unwrap_or(u32::MAX).clamp(1, usual.attempts);
         let attempts = ((f64::from(usual.attempts) * (1.0 - self.failing)).round() as u32).max(least);
@@ -44,7 +44,7 @@ impl FunctionHistory {
         RetryRules { attempts, passing: longer(usual.passing), ..usual }
     }
 
-    /// The time within which 95 of 100 answers begin; `None` as long as too few calls tell.
+    /// The 95th percentile of response latency, or `None` if there are too few samples.
     pub fn usually_within(&self) -> Option<Duration> {
         let mut latencies: Vec<Duration> = self.latencies.iter().copied().collect();
         latencies.sort_unstable();

@@ -1,8 +1,8 @@
-//! Calls to AI providers, as far as they are decisions: which provider serves a model, what a call will cost and did cost, and what follows from
-//! a call that failed. Pure: time and chance are passed in.
+//! Decision logic for LLM calls: routing, cost estimation, usage metering and retries. The crate performs no I/O.
+//! Callers pass in time and randomness.
 //!
-//! The providers and routes of a cluster are a [`Catalog`], which group 0 replicates. The limits of a provider are limits like any other
-//! ([`Provider::limits`]), so they are exact over the whole cluster.
+//! The metadata group replicates the [`Catalog`] of providers and routes. A provider's limits are ordinary Tollgate
+//! limits ([`Provider::limits`]), so they are exact across the cluster.
 
 #![warn(missing_docs)]
 

@@ -1,6 +1,6 @@
-//! Kinds of calls, and the wire forms that they have.
+//! The supported LLM API operations and their wire formats.
 
-/// Form of requests, answers and errors: that of one provider, which others have taken over.
+/// The API format of requests, responses and errors.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum WireForm {
     /// OpenAI's, which most providers speak.
@@ -10,7 +10,7 @@ pub enum WireForm {
 }
 
 impl WireForm {
-    /// The body of an error, as clients of this form read it. `field` is the field of the request at fault.
+    /// Builds an error body in this format. `field` names the invalid request field.
     pub fn error(self, status: u16, message: &str, field: Option<&str>) -> Vec<u8> {
         let body = match self {
             Self::OpenAi => {
@@ -42,7 +42,7 @@ impl WireForm {
         body.to_string().into_bytes()
     }
 
-    /// The event by which a stream of this form ends in an error.
+    /// Builds the event that ends a stream with an error.
     pub fn error_event(self, status: u16, message: &str) -> Vec<u8> {
         let lead = match self {
             Self::OpenAi => "data: ",
@@ -52,7 +52,7 @@ impl WireForm {
     }
 }
 
-/// Kind of a call.
+/// An LLM API operation.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Operation {
     /// OpenAI's `chat/completions`.
@@ -78,7 +78,7 @@ impl Operation {
         }
     }
 
-    /// Path below the address of a provider that speaks its form.
+    /// The path relative to the provider's base URL.
     pub fn path(self) -> &'static str {
         match self {
             Self::ChatCompletions => "chat/completions",
@@ -90,7 +90,7 @@ impl Operation {
         }
     }
 
-    /// Endpoint by which limits know it.
+    /// The endpoint name that limits match on.
     pub fn endpoint(self) -> &'static str {
         match self {
             Self::ChatCompletions => "llm/chat/completions",

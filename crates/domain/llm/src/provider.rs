@@ -1,4 +1,4 @@
-//! Providers of AI models, as the cluster keeps them.
+//! Provider definitions: URL, API key, models, prices and limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,17 +9,18 @@ use tollgate_limiter::{Algorithm, Limit, LimitError, LimitName, Pace, Pattern, S
 
 use crate::WireForm;
 
-/// Labels of a call by which limits match and count: the provider, the model as the client named it, and the route.
+/// The label that holds a call's provider ID.
 pub const PROVIDER_LABEL: &str = "provider";
-/// See [`PROVIDER_LABEL`].
+/// The label that holds the model name that the client requested.
 pub const MODEL_LABEL: &str = "model";
-/// See [`PROVIDER_LABEL`].
+/// The label that holds a call's route.
 pub const ROUTE_LABEL: &str = "route";
 
-/// A permit outlives the longest call by as long as that may take, within these bounds, so that it is not given twice while an answer is on its way.
+/// Bounds of a permit's grace period, which otherwise equals the provider's timeout. The grace period keeps a permit
+/// from being reissued while a response is in flight.
 const PERMIT_GRACE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
-/// Kind of a provider: decides where it is, how it takes its key, and which forms of calls it speaks.
+/// The kind of a provider, which determines its default URL, authentication and API formats.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum ProviderKind {
     /// OpenAI.
@@ -37,7 +38,7 @@ pub enum ProviderKind {
 }
 
 impl ProviderKind {
-    /// Its address, as its own client takes it; `None` for one that has no address of its own.
+    /// The default base URL, as the provider's SDK expects it, if there is one.
     pub fn base_url(self) -> Option<&'static str> {
         match self {
             Self::OpenAi => Some("https://api.openai.com/v1"),
@@ -48,7 +49,7 @@ impl ProviderKind {
         }
     }
 
-    /// Returns whether it answers calls of this form.
+    /// Returns whether the provider supports this API format.
     pub fn speaks(self, form: WireForm) -> bool {
         match form {
             // Anthropic has an API in this form, too.
@@ -63,20 +64,20 @@ impl ProviderKind {
 pub struct StoredKey {
     /// The key.
     pub sealed: SealedSecret,
-    /// Identity that it was sealed under, which no other key has.
+    /// The unique name under which the key was encrypted.
     pub name: String,
-    /// As much of it as people may see, such as `sk-…last4`.
+    /// A masked form that is safe to display, such as `sk-…last4`.
     pub hint: String,
 }
 
 /// Prices of a million tokens, in millionths of a dollar.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Prices {
-    /// Of the input.
+    /// Price of input tokens.
     pub input: u64,
-    /// Of the part of the input that the provider had in its cache; `None`: as any other.
+    /// Price of input tokens read from the provider's cache. Defaults to `input`.
     pub cached_input: Option<u64>,
-    /// Of the output.
+    /// Price of output tokens.
     pub output: u64,
 }
 
@@ -102,32 +103,32 @@ pub struct ProviderLimits {
     pub itpm: Option<u64>,
     /// Tokens of the output a minute.
     pub otpm: Option<u64>,
-    /// Calls at once.
+    /// Maximum concurrent calls.
     pub concurrency: Option<u64>,
-    /// The most requests in a window, and the window's length in seconds.
+    /// Maximum requests per window, and the window's length in seconds.
     pub per_window: Option<(u64, u64)>,
 }
 
-/// A provider.
+/// An upstream LLM API.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Provider {
     /// Its kind.
     pub kind: ProviderKind,
-    /// Its address, as its own client takes it, without a slash at the end.
+    /// The base URL, as the provider's SDK expects it, without a trailing slash.
     pub base_url: String,
     /// Its key, if it needs one.
     pub api_key: Option<StoredKey>,
-    /// Its models, by the names that clients use; none for all that it has, by its own names.
+    /// Models by client-facing name. If empty, any model name is forwarded unchanged.
     pub models: BTreeMap<String, Model>,
     /// Its limits.
     pub limits: ProviderLimits,
-    /// Sizes of its limits as it tells them itself, by their names, where these are smaller.
+    /// Capacities that the provider reported, by limit name. Holds only those below the configured value.
     pub told_limits: BTreeMap<String, u64>,
-    /// Longest time for a whole call.
+    /// Timeout of a complete call.
     pub timeout: Duration,
-    /// Headers that it is sent beside those that every call has.
+    /// Extra headers sent with every request.
     pub headers: BTreeMap<String, String>,
-    /// Whatever else its owner notes with it, as JSON.
+    /// Free-form user data, as JSON.
     pub config: String,
     /// Only calls that name it reach it.
     pub is_private: bool,
@@ -142,15 +143,15 @@ impl Provider {
         self.models.get(name).cloned()
     }
 
-    /// Scheme, host and port of its address: a key for it is for no other.
+    /// The scheme, host and port of the base URL. An API key is valid for one origin only.
     pub fn origin(&self) -> Vec<&str> {
         self.base_url.split('/').take(3).collect()
     }
 
-    /// The limits of Tollgate that keep this provider's. Calls of all prefixes share them.
+    /// Builds the Tollgate limits that enforce this provider's limits. All prefixes share them.
     ///
     /// # Errors
-    /// A figure that no limit can have.
+    /// Fails if a value is invalid for a limit.
     pub fn limits(&self, id: &str) -> Result<Vec<Limit>, LimitError> {
         const MINUTE: u64 = 60;
         let ProviderLimits { rpm, tpm, itpm, otpm, concurrency, per_window } = self.limits;
@@ -188,8 +189,8 @@ impl Provider {
 }
 
 impl Provider {
-    /// The provider after it has told the size of one of its limits, which holds if it is smaller than the configured one; `None` if that changes nothing.
-    /// Providers tell the limits of the model that was called, so one with several models tells nothing of its own.
+    /// Applies a capacity that the provider reported, up to the configured one. Returns `None` if nothing changes.
+    /// Providers report limits per model, so this applies only to a provider with exactly one model.
     #[must_use]
     pub fn with_told_limit(&self, limit: &str, told: u64) -> Option<Self> {
         let ProviderLimits { rpm, tpm, itpm, otpm, .. } = self.limits;

@@ -1,42 +1,42 @@
-//! Records of calls, and what follows from many of them.
+//! Call records and their aggregate statistics.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The most models whose calls are counted apart.
+/// Maximum number of models with their own statistics.
 const MAX_MODELS: usize = 1_000;
 
-/// Name of all others.
+/// The name under which all other models are counted.
 const OTHER: &str = "other";
 
-/// Share of a call in the averages of its latency: of the last few, and of the last hundreds.
+/// Weights of each call in the short-term and long-term latency averages.
 const FAST: f64 = 0.1;
 const SLOW: f64 = 0.005;
 
-/// Calls before their average says something.
+/// Number of calls before degradation detection starts.
 const MIN_CALLS: u64 = 20;
 
-/// A latency counts as a rise from half as much again as usual on, and rises that add up to five times the usual are a degradation (CUSUM;
-/// E. S. Page, Continuous Inspection Schemes, 1954).
+/// Latency above 1.5 times the long-term average accumulates. A total of five times the average signals degradation
+/// (CUSUM; E. S. Page, Continuous Inspection Schemes, 1954).
 const SLACK: f64 = 0.5;
 const ALARM: f64 = 5.0;
 
-/// The most that one call counts for: a single long answer is no degradation.
+/// Maximum contribution of one call, so that a single slow response does not signal degradation.
 const MAX_RISE: f64 = 2.0;
 
-/// Origin of an answer.
+/// The source of a response.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerSource {
-    /// A provider made it for this call.
+    /// A provider.
     #[default]
     Provider,
-    /// It was made for another call at the same time.
+    /// An identical concurrent call.
     Shared,
-    /// It was kept.
+    /// A fresh cache entry.
     Cache,
-    /// It was kept longer than it is fresh.
+    /// A stale cache entry.
     StaleCache,
 }
 
@@ -44,22 +44,22 @@ pub enum AnswerSource {
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CallFailure {
-    /// The call makes no sense, or the provider finds fault with it.
+    /// Tollgate or the provider rejected the request as invalid.
     Invalid,
-    /// A limit has denied it, of Tollgate or of the provider.
+    /// A Tollgate or provider limit denied the call.
     Limited,
-    /// The provider was not reached, failed, or is left alone.
+    /// The provider was unreachable or failed, or its circuit breaker is open.
     Provider,
-    /// It was not answered in time.
+    /// The call timed out.
     Timeout,
-    /// The answer broke off.
+    /// The response was interrupted.
     BrokenOff,
-    /// The client has gone.
+    /// The client disconnected.
     Abandoned,
 }
 
 impl CallFailure {
-    /// As it stands in records and metrics.
+    /// The name used in records and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Invalid => "invalid",
@@ -72,7 +72,7 @@ impl CallFailure {
     }
 }
 
-/// Record of a call. Says nothing of what was asked or answered.
+/// The record of one call. Contains no request or response content.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct CallRecord {
     /// When it was made, in Unix milliseconds.
@@ -101,7 +101,7 @@ pub struct CallRecord {
     pub error: Option<CallFailure>,
 }
 
-/// Sums over the calls of a model at a provider.
+/// Aggregate statistics for one provider and model.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModelStats {
     /// Calls.
@@ -112,7 +112,7 @@ pub struct ModelStats {
     pub sources: BTreeMap<AnswerSource, u64>,
     /// Tokens that providers have counted.
     pub tokens: u64,
-    /// Tokens of answers that cost nothing.
+    /// Tokens of cached and shared responses.
     pub tokens_saved: u64,
     /// Price, in millionths of a dollar.
     pub cost_micros: u64,
@@ -167,7 +167,7 @@ impl LatencyTrend {
     }
 }
 
-/// Sums over calls, by provider and model.
+/// Call statistics by provider and model.
 #[derive(Clone, Debug, Default)]
 pub struct CallStats {
     models: BTreeMap<(String, String), ModelStats>,
@@ -178,7 +178,7 @@ impl CallStats {
     pub fn add(&mut self, record: &CallRecord) -> &ModelStats {
         let key = (record.provider.clone(), record.model.clone());
 
-        // A model is known once a provider has answered for it: clients may name whatever they like.
+        // Track a model only after a successful call, because clients can send arbitrary names.
         let is_unknown = !self.models.contains_key(&key) && (record.error.is_some() || self.models.len() >= MAX_MODELS);
         let key = if is_unknown { (key.0, OTHER.to_owned()) } else { key };
         let stats = self.models.entry(key).or_default();

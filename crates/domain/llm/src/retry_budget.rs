@@ -8,10 +8,10 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// Retries in a window that are always allowed.
 const MIN_RETRIES: u64 = 10;
 
-/// One retry is allowed for so many first attempts.
+/// Number of first attempts that earn one retry.
 const FIRST_ATTEMPTS: u64 = 10;
 
-/// One second call beside a slow one is allowed for so many first attempts, and so many at once.
+/// Number of first attempts that earn one hedged request, and the maximum burst of hedged requests.
 const CALLS_FOR_HEDGE: u64 = 20;
 const HEDGES_AT_ONCE: u64 = 10;
 
@@ -21,12 +21,12 @@ pub struct RetryBudget {
     window: u64,
     first_attempts: u64,
     retries: u64,
-    /// First attempts for which no second call was made yet, whenever that was.
+    /// First attempts not yet spent on a hedged request. Carries over between windows.
     unhedged: u64,
 }
 
 impl RetryBudget {
-    /// Counts the first attempt for a call. `now` is counted from any time that does not change.
+    /// Counts the first attempt of a call. `now` is measured from any fixed instant.
     pub fn begin(&mut self, now: Duration) {
         self.advance(now);
         self.first_attempts += 1;
@@ -41,7 +41,7 @@ impl RetryBudget {
         is_allowed
     }
 
-    /// Takes a second call beside one that is slow; false if there were too many already.
+    /// Consumes budget for a hedged request. Returns `false` if the budget is exhausted.
     pub fn hedge(&mut self) -> bool {
         let left = self.unhedged.checked_sub(CALLS_FOR_HEDGE);
         self.unhedged = left.unwrap_or(self.unhedged);

@@ -10,24 +10,24 @@ use crate::{Jitter, Model, Provider};
 /// Order in which a route's providers are tried.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Strategy {
-    /// By priority; those of the same priority by chance, as their weights say.
+    /// By priority, with weighted random order among equal priorities.
     #[default]
     Priority,
-    /// By chance, as their weights say.
+    /// In weighted random order.
     Weighted,
-    /// The one with the fewest calls under way first.
+    /// Fewest calls in flight first.
     LeastLoaded,
     /// The cheapest first. One whose prices are not known comes last.
     LowestCost,
 }
 
-/// Reaction to a limit that has no units left.
+/// The action to take when a limit is exhausted.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum OnLimit {
     /// The call waits for its turn.
     #[default]
     Wait,
-    /// The next provider is asked.
+    /// The call falls back to the next provider.
     Fallback,
     /// The call is denied.
     Fail,
@@ -38,36 +38,36 @@ pub enum OnLimit {
 pub struct RouteProvider {
     /// Its id.
     pub id: String,
-    /// 0 first.
+    /// Lower values are tried first.
     pub priority: u32,
-    /// Its share among those of the same priority; 0 for none as long as another can serve.
+    /// Its share among providers of the same priority. A provider with weight 0 is only a fallback.
     pub weight: u32,
 }
 
-/// A route.
+/// A set of providers and the policy for calling them.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Route {
     /// Its providers.
     pub providers: Vec<RouteProvider>,
-    /// Names of the models that it serves; none for all of its providers'.
+    /// The models that it serves. If empty, all models of its providers.
     pub models: Vec<String>,
     /// Order in which they are tried.
     pub strategy: Strategy,
     /// Reaction to a limit that has no units left.
     pub on_limit: OnLimit,
-    /// The most attempts for a call; `None` for the usual number.
+    /// Maximum attempts per call, or `None` for the default.
     pub attempts: Option<u32>,
-    /// Longest time for a call with all its attempts; `None` for as long as its provider may take.
+    /// Timeout of a call including retries. Defaults to the sum of the providers' timeouts.
     pub deadline: Option<Duration>,
-    /// Random part of the pauses between attempts.
+    /// How retry delays are randomized.
     pub jitter: Jitter,
-    /// False if answers are neither kept nor taken; `None`: as the node is configured.
+    /// `Some(false)` disables the response cache. Otherwise the node's configuration applies.
     pub cache: Option<bool>,
-    /// False if each identical call is made; `None`: as the node is configured.
+    /// `Some(false)` disables deduplication. Otherwise the node's configuration applies.
     pub deduplication: Option<bool>,
-    /// The model, by the name that clients use, for calls that do not fit into the context window of the one that they ask for.
+    /// The client-facing name of the fallback model for calls that exceed the context window.
     pub larger_model: Option<String>,
-    /// True if a call that takes unusually long is made a second time, at the next provider if there is one.
+    /// Whether an unusually slow call triggers a hedged request, to the next provider if there is one.
     pub hedge: bool,
 }
 
@@ -84,7 +84,8 @@ pub struct Candidate {
     pub(crate) weight: u32,
 }
 
-/// Puts candidates in the order in which they are tried. `chance` gives numbers from 0 to 1, and `load` the calls that a provider answers now.
+/// Sorts candidates into the order in which to try them. `chance` returns random numbers from 0 to 1, and `load` a
+/// provider's calls in flight.
 pub fn order(
     mut candidates: Vec<Candidate>,
     strategy: Strategy,
@@ -106,7 +107,7 @@ pub fn order(
     ordered
 }
 
-/// Each next one is drawn by its weight.
+/// Weighted random shuffle.
 fn shuffle(mut tied: Vec<Candidate>, chance: &mut impl FnMut() -> f64) -> Vec<Candidate> {
     let mut shuffled = Vec::with_capacity(tied.len());
     while !tied.is_empty() {

@@ -1,4 +1,4 @@
-//! Calls that share one answer: their identity, and for how long the answer may be given again.
+//! Cache keys and cache directives: which calls may share a response, and for how long.
 
 use std::time::Duration;
 
@@ -6,45 +6,45 @@ use serde_json::Value;
 
 use crate::{CallBody, Operation};
 
-/// Time for which an answer is kept unless the client says otherwise.
+/// Default TTL of a cached response.
 const USUAL_TTL: Duration = Duration::from_secs(3_600);
 
-/// The longest time for which one is kept.
+/// Maximum TTL of a cached response.
 const MAX_TTL: Duration = Duration::from_secs(86_400);
 
-/// Answers above this temperature are meant to differ, so they are not kept unless the client says so.
+/// Responses above this temperature are meant to vary, so they are cached only on request.
 const MAX_TEMPERATURE: f64 = 0.3;
 
-/// Fields that tell who asks, and not what.
+/// Fields that identify the caller. They are not part of the cache key.
 const OF_CALLER: [&str; 4] = ["metadata", "prompt_cache_key", "safety_identifier", "user"];
 
-/// Wishes of a client for an answer that others may have got before, or may get later.
+/// The cache directives of a request.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CacheControl {
-    /// Time for which the answer is kept; `None` for the usual.
+    /// How long to cache the response, or `None` for the default.
     pub ttl: Option<Duration>,
-    /// Greatest age of an answer that is taken; `None` for any.
+    /// Maximum acceptable age of a cached response, or `None` for any age.
     pub max_age: Option<Duration>,
-    /// No answer of before is taken.
+    /// Do not serve a cached response.
     pub no_cache: bool,
-    /// The answer is not kept.
+    /// Do not cache the response.
     pub no_store: bool,
-    /// Answers of another namespace are not taken.
+    /// Only calls in the same namespace share responses.
     pub namespace: String,
 }
 
-/// A text that holds no wishes.
+/// A cache directive is unknown or malformed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
-    "must be some of `ttl=SECONDS`, `s-maxage=SECONDS`, `no-cache`, `no-store` and `namespace=NAME`, with commas between them"
+    "must be a comma-separated list of `ttl=SECONDS`, `s-maxage=SECONDS`, `no-cache`, `no-store` and `namespace=NAME`"
 )]
 pub struct CacheControlError;
 
 impl CacheControl {
-    /// Reads wishes such as `ttl=600, namespace=beta`.
+    /// Parses directives such as `ttl=600, namespace=beta`.
     ///
     /// # Errors
-    /// One that there is not.
+    /// Fails if a directive is unknown or malformed.
     pub fn parse(text: &str) -> Result<Self, CacheControlError> {
         let mut control = Self::default();
         for wish in text.split(',').map(str::trim).filter(|wish| !wish.is_empty()) {
@@ -62,7 +62,7 @@ impl CacheControl {
         Ok(control)
     }
 
-    /// Time for which the answer to this call is kept; `None` if it is given only to those who ask at the same time.
+    /// Returns the TTL of this call's response, or `None` if only concurrent calls may share it.
     pub fn keeps(&self, body: &CallBody, operation: Operation) -> Option<Duration> {
         // Providers answer at temperature 1 where none is given.
         let is_steady = !operation.produces_text() || body.temperature().is_some_and(|heat| heat <= MAX_TEMPERATURE);
@@ -71,24 +71,24 @@ impl CacheControl {
     }
 }
 
-/// Caller and place of a call, as far as they matter to who shares its answer.
+/// The parts of a cache key that do not come from the request body.
 #[derive(Clone, Copy, Debug)]
 pub struct Sharers<'a> {
     /// The owner of the answer, which no other tenant is given.
     pub tenant: &'a str,
     /// Route and model.
     pub served_by: (&'a str, &'a str),
-    /// Whatever else the provider is told, such as versions of its API.
+    /// Headers forwarded to the provider, such as the API version.
     pub terms: &'a str,
     /// Context of the call, such as the function that makes it.
     pub context: &'a str,
     /// Tags of the call.
     pub tags: &'a [String],
-    /// Counts what was invalidated of it.
+    /// The call's invalidation epoch.
     pub epoch: u64,
 }
 
-/// Identity of all calls that may have the same answer: 128 bits of BLAKE3 over what is asked and by whom, whatever the order of its fields.
+/// Computes a call's cache key: 128 bits of BLAKE3 over the caller and the request. Field order does not matter.
 pub fn call_identity(sharers: Sharers<'_>, control: &CacheControl, operation: Operation, body: &CallBody) -> u128 {
     let mut hasher = blake3::Hasher::new();
     let mut add = |text: &str| {
@@ -105,7 +105,7 @@ pub fn call_identity(sharers: Sharers<'_>, control: &CacheControl, operation: Op
         add(name);
         text.clear();
         write_canonical(&value, &mut text);
-        add(str::from_utf8(&text).expect("JSON is text"));
+        add(str::from_utf8(&text).expect("JSON is valid UTF-8"));
     }
     u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
@@ -118,7 +118,7 @@ fn write_canonical(value: &Value, text: &mut Vec<u8>) {
             fields.sort_unstable_by_key(|(name, _)| *name);
             text.push(b'{');
             for (name, value) in fields {
-                serde_json::to_writer(&mut *text, name).expect("a name is JSON");
+                serde_json::to_writer(&mut *text, name).expect("a field name serializes to JSON");
                 text.push(b':');
                 write_canonical(value, text);
                 text.push(b',');
@@ -133,7 +133,7 @@ fn write_canonical(value: &Value, text: &mut Vec<u8>) {
             }
             text.push(b']');
         }
-        scalar => serde_json::to_writer(text, scalar).expect("a value is JSON"),
+        scalar => serde_json::to_writer(text, scalar).expect("a scalar serializes to JSON"),
     }
 }
 

@@ -1,19 +1,19 @@
-//! Tokens that a call has cost, as its provider tells.
+//! Parses the token usage that providers report.
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// More tokens than any call has: a provider that tells of more is wrong.
+/// Maximum plausible token count. Larger reported values are ignored.
 const MAX_TOKENS: u64 = 100_000_000;
 
-/// Tokens of a call.
+/// The token usage of a call.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Usage {
-    /// Of the input, those from the provider's cache among them.
+    /// Input tokens, including cached ones.
     pub input: u64,
     /// Those of the input that came from the provider's cache.
     pub cached_input: u64,
-    /// Of the output.
+    /// Output tokens.
     pub output: u64,
 }
 
@@ -24,7 +24,7 @@ impl Usage {
     }
 }
 
-/// Figures of a usage, any of which may be missing: a stream tells them one after the other.
+/// Usage with optional fields, because a stream reports them in separate events.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct PartialUsage {
     input: Option<u64>,
@@ -40,7 +40,7 @@ impl PartialUsage {
             details.and_then(|details| details.get("cached_tokens")?.as_u64()).filter(|tokens| *tokens <= MAX_TOKENS)
         };
 
-        // Anthropic counts what it reads from its cache, or writes there, apart.
+        // Anthropic reports cache reads and writes separately from input tokens.
         let [read, written] = ["cache_read_input_tokens", "cache_creation_input_tokens"].map(figure);
         let apart = read.unwrap_or(0) + written.unwrap_or(0);
         let cached = read.or_else(|| detail(["prompt_tokens_details", "input_tokens_details"]));
@@ -51,7 +51,7 @@ impl PartialUsage {
         }
     }
 
-    /// Takes over what a later part of the stream tells.
+    /// Merges the usage from a later event.
     pub(crate) fn update(&mut self, event: &[u8]) {
         let Some(later) = usage_in(event).map(|usage| Self::read(&usage)) else { return };
         if later.input.is_some() {
@@ -67,7 +67,7 @@ impl PartialUsage {
     }
 }
 
-/// Places of a usage: in an answer or event itself, in Anthropic's first event, and in the last of OpenAI's responses.
+/// Where usage can appear: at the top level, in Anthropic's first event, or in the last event of OpenAI's `responses`.
 #[derive(Deserialize)]
 struct WithUsage {
     usage: Option<Value>,
@@ -92,9 +92,9 @@ fn usage_in(text: &[u8]) -> Option<Value> {
     found.filter(Value::is_object)
 }
 
-/// Usage that a whole answer tells of; `None` if it tells of none, or of one that cannot be.
+/// Returns the usage in a non-streaming response, or `None` if it is missing or implausible.
 pub fn usage_of_answer(answer: &[u8]) -> Option<Usage> {
-    // Counting alone has no usage: its answer is the number itself.
+    // A `count_tokens` response has no usage field.
     PartialUsage::read(&usage_in(answer)?).complete()
 }
 
