@@ -1,10 +1,10 @@
-//! Answers of providers, for clients.
+//! The response that the proxy returns to a client.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use tollgate_llm::exceeds_context;
 
-/// An answer for a client.
+/// A response to a client.
 pub struct Answer {
     /// HTTP status.
     pub status: u16,
@@ -12,7 +12,7 @@ pub struct Answer {
     pub content_type: &'static str,
     /// Other headers.
     pub headers: Vec<(&'static str, String)>,
-    /// Costs at the prices of the provider, in millionths of a dollar; 0 if it was not called, and for a stream, which goes on.
+    /// Cost in millionths of a dollar. Zero for streams, and if no provider was called.
     pub cost_micros: u64,
     /// The body.
     pub body: AnswerBody,
@@ -25,10 +25,10 @@ impl Answer {
     }
 }
 
-/// Body of an answer.
+/// A response body.
 pub enum AnswerBody {
-    /// One that is here whole.
+    /// A fully buffered body.
     Whole(Bytes),
-    /// A stream of events. One that breaks off ends in an error, which is an event of the client's form.
+    /// An event stream. If interrupted, it ends with an error event in the client's API format.
     Events(BoxStream<'static, Result<Bytes, Bytes>>),
 }

@@ -1,4 +1,5 @@
-//! Answers and calls under way of which this node is the owner: of calls with the same identity only one is made at a time, in the whole cluster.
+//! Holds the cached responses and in-flight calls whose cache keys this node owns. Of several identical calls in the
+//! cluster, only one goes to a provider at a time.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,49 +16,49 @@ use crate::fair_cache::FairCache;
 use crate::millis;
 use crate::shared_answer::{Origin, SharedAnswer};
 
-/// Bytes and number of the answers that are kept for those who ask at the same time, where others are not kept.
+/// Maximum bytes and number of responses stored for deduplication when the cache is disabled.
 const LEAST: (u64, u64) = (10 << 20, 1_000);
 
-/// Time for which an answer is kept that is no longer fresh: while providers fail, an old one is better than none.
+/// How long a stale response is retained, to be served while providers fail.
 const STALE: Duration = Duration::from_secs(86_400);
 
-/// Interval at which whoever waits looks whether the node is alive that makes the call.
+/// Interval at which a waiting call checks that the calling node is alive.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Longest time for which a call waits before it asks again: its question, or the reply, may be lost.
+/// Maximum wait before a join request is repeated, because the request or its reply may be lost.
 pub(crate) const ROUND: Duration = Duration::from_secs(5);
 
 /// Time after which a call that is not renewed counts as failed, and the interval at which calls are renewed.
 const LEASE: Duration = Duration::from_secs(15);
 pub(crate) const RENEWAL: Duration = Duration::from_secs(5);
 
-/// A call that asks for an answer, and its wishes for one that is there already.
+/// A call's ID and its conditions for accepting an existing response.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Wishes {
-    /// Tells the call from all others, so that it can ask again.
+    /// Unique ID of the call, which makes repeated join requests safe.
     pub(crate) call: u64,
-    /// It takes an answer that is made for another call at the same time.
+    /// Whether it accepts the response to an identical concurrent call.
     pub(crate) shares: bool,
     /// Greatest age, in milliseconds; `None` for any.
     pub(crate) max_age_ms: Option<i64>,
-    /// Time for which an answer may be given that is no longer fresh, in milliseconds.
+    /// How long past its TTL a response is acceptable, in milliseconds.
     pub(crate) stale_ms: i64,
     /// By the clock of the asking node, in Unix milliseconds.
     pub(crate) now_ms: i64,
 }
 
-/// Reply to a call that asks for an answer.
+/// The reply to a join request.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) enum Joined {
-    /// There is one.
+    /// A response is available.
     Answered(SharedAnswer, Origin),
-    /// The call is to be made by the asking node, which tells of its end by this number.
+    /// The requesting node must call the provider, and report the outcome under this number.
     Lead(u64),
-    /// Another call is being made. To be asked again.
+    /// An identical call is in flight. Repeat the join request.
     Wait,
-    /// Another call has a stream as its answer, which can be read while it comes.
+    /// An identical call is streaming its response, and this call can follow the stream.
     Follow(Followed),
-    /// The answer is too large to be shared: everybody is to make the call.
+    /// The response is too large to share, so each call must go to the provider.
     Apart,
 }
 
@@ -81,14 +82,14 @@ pub(crate) enum Progress {
     TooLarge,
 }
 
-/// A call under way, or one whose answer has not yet reached all who have waited for it.
+/// A call that is in flight, or whose response has not reached all waiters yet.
 struct Flight {
     number: u64,
     leader: NodeId,
     call: u64,
     renewed: Instant,
     progress: watch::Sender<Option<Progress>>,
-    /// Calls that wait for it, also between two of their questions. See [`Wishes::call`].
+    /// The waiting calls, including those between two join requests. See [`Wishes::call`].
     waiting: BTreeSet<u64>,
 }
 
@@ -98,7 +99,7 @@ impl Flight {
     }
 }
 
-/// A call that asks for an answer. Dropped, it waits no more, and no answer is kept for it.
+/// Removes a call from the waiters when dropped.
 struct Waiter<'a> {
     flights: &'a Mutex<Flights>,
     identity: u128,
@@ -116,7 +117,7 @@ pub(crate) struct AnswerDesk {
     kept: Mutex<FairCache<Arc<SharedAnswer>>>,
     /// The least weight of a cached response, so that the bound on bytes also bounds their number.
     least_bytes: u64,
-    /// Time for which an answer is there for those who ask at the same time, in milliseconds.
+    /// The deduplication window, in milliseconds.
     window_ms: i64,
     flights: Mutex<Flights>,
 }
@@ -135,7 +136,8 @@ impl AnswerDesk {
         Self { kept, least_bytes, window_ms, flights: Mutex::default() }
     }
 
-    /// Waits for the answer to a call, or has the asking node make it. When the node that makes it dies or fails, one of those who wait does.
+    /// Waits for a shared response, or assigns the call to the requesting node. If the calling node fails, a waiter
+    /// takes over.
     pub(crate) async fn join(
         &self,
         identity: u128,
@@ -174,7 +176,7 @@ impl AnswerDesk {
                 changed = progress.changed() => {
                     let last = progress.borrow().clone().filter(|_| changed.is_ok());
                     match last {
-                        // Whatever was wanted of older answers: this one was made for this call, too.
+                        // Age limits do not apply: this call waited for the response.
                         Some(Progress::Answered(answer)) => return Joined::Answered(answer, Origin::Shared),
                         Some(Progress::TooLarge) => return Joined::Apart,
                         Some(Progress::Streams(_) | Progress::Failed) | None => {}
@@ -184,7 +186,7 @@ impl AnswerDesk {
             }
         }
 
-        // It waits on, between this question and its next.
+        // Stay registered as a waiter until the next join request.
         std::mem::forget(waiter);
         Joined::Wait
     }
@@ -220,12 +222,12 @@ impl AnswerDesk {
         }
     }
 
-    /// Forgets the calls that a node was making. Of those who wait for each, one makes it.
+    /// Drops a node's in-flight calls, so that a waiter takes over each.
     pub(crate) fn forget_calls_of(&self, node: NodeId) {
         self.flights.lock().by_identity.retain(|_, flight| flight.leader != node || !flight.is_under_way());
     }
 
-    /// Forgets calls that nobody has renewed: the node that made them is gone, nobody has told of their end, or those who waited have left.
+    /// Drops expired responses, and calls whose lease expired because their node, final report or waiters were lost.
     pub(crate) fn sweep(&self) {
         self.kept.lock().sweep(Instant::now());
         self.flights.lock().by_identity.retain(|_, flight| flight.renewed.elapsed() < LEASE);

@@ -1,4 +1,4 @@
-//! One attempt at one provider: reserve, call, settle.
+//! Runs one attempt at one provider: reserves units, sends the request and settles the usage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,10 +31,10 @@ const MAX_ANSWER_BYTES: usize = 64 << 20;
 /// Largest body of an error that is passed on.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 
-/// Headers of an answer that clients and the support of a provider go by.
+/// Response headers that are forwarded because clients and provider support rely on them.
 const PASSED_BACK: [&str; 4] = ["request-id", "x-request-id", "openai-processing-ms", "openai-version"];
 
-/// A call, as all of its attempts know it.
+/// The parameters shared by all attempts of a call.
 #[derive(Clone, Copy)]
 pub(crate) struct Plan<'a> {
     pub(crate) call: &'a Call<'a>,
@@ -47,14 +47,14 @@ pub(crate) struct Plan<'a> {
     pub(crate) on_limit: OnLimit,
     /// Longest wait for a limit.
     pub(crate) limit_wait: Duration,
-    /// Time after which the first attempt gets company; `None` for never.
+    /// Delay before a hedged request is sent, or `None` to disable hedging.
     pub(crate) hedge_after: Option<Duration>,
     pub(crate) deadline: Instant,
     pub(crate) trace: &'a Trace,
 }
 
 impl Plan<'_> {
-    /// The request by which limits know the call, at whatever provider.
+    /// Builds the call's acquire request, without the provider label.
     pub(crate) fn request(&self) -> AcquireRequest<'_> {
         let mut request = AcquireRequest::new(self.call.operation.endpoint());
         request.prefix = self.call.prefix.as_str().into();
@@ -64,22 +64,22 @@ impl Plan<'_> {
         request
     }
 
-    /// Longest wait for a limit, as a request for its units has it.
+    /// The `wait_ms` of the call's acquire request.
     pub(crate) fn limit_wait_ms(&self) -> u64 {
         let left = self.deadline.saturating_duration_since(Instant::now());
         left.min(self.limit_wait).min(Duration::from_millis(MAX_WAIT_MS)).as_millis() as u64
     }
 }
 
-/// A call that is on its way.
+/// A call in flight.
 pub(crate) struct Sent {
     pub(crate) estimate: Estimate,
     pub(crate) reserved: Reserved,
-    #[expect(dead_code, reason = "it counts as long as it is there")]
+    #[expect(dead_code, reason = "counts the call as in flight until dropped")]
     pub(crate) counted: Counted,
 }
 
-/// An attempt without an answer.
+/// A failed attempt.
 pub(crate) struct Failed {
     pub(crate) failure: Failure,
     /// Pause that the provider has asked for.
@@ -95,12 +95,12 @@ impl Failed {
 }
 
 impl Caller {
-    /// Calls a provider once, unless it is to be left alone, and has the cluster know how it went.
+    /// Calls a provider once, unless it is paused or its circuit breaker is open, and reports the outcome.
     pub(crate) async fn attempt(&self, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
         let Candidate { id, provider, model, .. } = candidate;
         let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: [id, "/", &model.name].concat() };
 
-        // A pause is for a key at an address: with another one the provider may have units.
+        // A pause applies to one key and URL. The provider may have capacity under another.
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
         let paused = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
         if let Some(left) = self.sharing.paused(&paused) {
@@ -114,7 +114,7 @@ impl Caller {
         let key = match provider.api_key.as_ref().map(|key| self.gateway.secrets().open(key)).transpose() {
             Ok(key) => key,
             Err(error) => {
-                tracing::error!(provider = %id, %error, "the key of a provider cannot be read");
+                tracing::error!(provider = %id, %error, "failed to decrypt provider API key");
                 return Err(Failed::new(Failure::Account, CallError::NeedsReconfiguration(id.clone())));
             }
         };
@@ -126,7 +126,7 @@ impl Caller {
         let tenant = plan.call.is_bound.then(|| Tenant::new([plan.call.entitled().as_str()]));
         let lane = lane.for_tenant(tenant.as_ref());
 
-        // With its units at hand, so that each call that is let through to a provider that failed is made.
+        // Check the breaker after reserving, so that every permitted probe is actually sent.
         let permitted = Permitted::ask(&self.gateway, lane).await;
         let permitted = permitted.map_err(|left| Failed::new(Failure::LeftAlone, CallError::Open(id.clone(), left)))?;
         let (started, key) = (Instant::now(), CallKey(key));
@@ -137,7 +137,7 @@ impl Caller {
 
         match &mut answered {
             Ok(_) => plan.history.lock().answered(started.elapsed()),
-            // A client that is in a hurry says nothing of the provider.
+            // A short client deadline is not a provider failure.
             Err(failed) if matches!(failed.told, Err(CallError::Timeout(_))) && given < provider.timeout / 2 => {
                 failed.failure = Failure::Late;
             }
@@ -147,7 +147,7 @@ impl Caller {
         answered
     }
 
-    /// Has the cluster know how a call went.
+    /// Reports the outcome to the circuit breaker, and broadcasts any `Retry-After` pause.
     fn observe(
         &self,
         (permitted, paused): (Permitted, String),
@@ -161,7 +161,7 @@ impl Caller {
         }
         let pause = failed.filter(|_| failure == Some(Failure::Limited)).and_then(|failed| failed.asked);
         let report = CallReport {
-            // A provider that finds fault with a request works.
+            // A provider that rejects an invalid request is healthy.
             succeeded: u32::from(!matches!(failure, Some(Failure::Passing | Failure::Limited))),
             failed: u32::from(failure == Some(Failure::Passing)),
             throttled: u32::from(failure == Some(Failure::Limited)),
@@ -197,7 +197,7 @@ impl Caller {
         let sending = self.client.request(request);
         let sent_at = Instant::now();
 
-        // A stream begins at once, or never.
+        // A stream must start within the idle timeout.
         let begins = if plan.body.is_streamed() { plan.deadline.min(sent_at + IDLE) } else { plan.deadline };
         let response = match timeout_at(begins, sending).await {
             Ok(Ok(response)) => response,
@@ -206,7 +206,7 @@ impl Caller {
                     reserved.never_left();
                 }
 
-                tracing::debug!(provider = %id, %error, "a provider was not reached");
+                tracing::debug!(provider = %id, %error, "failed to reach provider");
                 return Err(Failed::new(Failure::Passing, CallError::Unreachable(id.clone())));
             }
             Err(_) => return Err(Failed::new(Failure::Passing, CallError::Timeout(id.clone()))),
@@ -249,11 +249,11 @@ impl Caller {
             on_usage: Box::new(self.learn_from(plan, candidate)),
         };
 
-        // Until the first event is here, another attempt can take this one's place. Comments are none.
+        // The call can be retried until the first data event arrives. Comments do not count.
         let mut first = BytesMut::new();
         while !streamed.meter.has_begun() {
             let events = streamed.events().await.map_err(|problem| {
-                tracing::debug!(provider = %candidate.id, problem, "a stream broke off before its first event");
+                tracing::debug!(provider = %candidate.id, problem, "provider stream failed before its first event");
                 Failed::new(Failure::Passing, CallError::Unreachable(candidate.id.clone()))
             })?;
             let Some(events) = events else { break };
@@ -263,7 +263,7 @@ impl Caller {
             return Err(Failed::new(Failure::Passing, CallError::Failing(candidate.id.clone())));
         }
 
-        // Others may read on whose time is longer than this client's.
+        // Clients that share the stream may have later deadlines than this one.
         streamed.deadline = plan.trace.sent().unwrap_or_else(Instant::now) + candidate.provider.timeout;
         let body = AnswerBody::Events(streamed.into_body(first.freeze()));
         Ok(Answer { status, content_type: "text/event-stream", headers, cost_micros: 0, body })
@@ -304,7 +304,7 @@ impl Caller {
         Ok(Answer { status, content_type: "application/json", headers, cost_micros, body })
     }
 
-    /// The failure that an answer of a provider tells of.
+    /// Converts a provider's error response into a failed attempt.
     async fn refused(&self, plan: &Plan<'_>, id: &str, key: &CallKey, response: Response) -> Failed {
         let status = response.status().as_u16();
         let asked = retry_after(|name| response.headers().get(name)?.to_str().ok(), self.now_ms());
@@ -314,22 +314,22 @@ impl Caller {
         let asked = asked.or_else(|| retry_delay(&body));
         headers.extend(asked.map(|asked| ("retry-after", asked.as_secs_f64().ceil().to_string())));
         let failure = Failure::of_answer(status, &body).unwrap_or(Failure::Passing);
-        tracing::debug!(provider = %id, status, ?failure, "a provider refused a call");
+        tracing::debug!(provider = %id, status, ?failure, "provider returned an error");
 
-        // Of a key that is wrong the client knows nothing, and some providers quote it.
+        // Do not forward authentication errors: the key is not the client's, and some providers echo it.
         let told = match status {
             401 | 403 => Err(CallError::KeyRefused(id.to_owned())),
             300..=399 => Err(CallError::Redirected(id.to_owned())),
             400 | 413 | 422 if !is_json => {
-                // Whatever stands before a provider has its own form of saying so.
+                // A proxy in front of the provider may use its own error format.
                 let text = if is_text { key.redact(body) } else { Bytes::new() };
                 let problem =
-                    format!("the provider `{id}` refuses the call ({status}) {}", String::from_utf8_lossy(&text));
+                    format!("the provider `{id}` rejected the request ({status}) {}", String::from_utf8_lossy(&text));
                 Ok(plan.call.operation.form().error(status, problem.trim_end(), None).into())
             }
-            // Whatever stands before a provider has its own form of saying so.
+            // A 429 may come from such a proxy too.
             429 if !is_json => {
-                let problem = format!("the provider `{id}` has no room for the call");
+                let problem = format!("the provider `{id}` rate limited the request");
                 Ok(plan.call.operation.form().error(status, &problem, None).into())
             }
             _ if !is_json && failure == Failure::Passing => Err(CallError::Failing(id.to_owned())),

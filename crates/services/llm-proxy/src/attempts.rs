@@ -1,4 +1,4 @@
-//! The attempts of a call: at one provider after the other, with pauses, until one answers or there is no time left.
+//! Retries, fallback and hedging: tries a call's providers until one responds, or attempts or time run out.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::call::CallError;
 use crate::caller::Caller;
 
 impl Caller {
-    /// Makes attempts until one has an answer, or none may follow. Returns the provider, too.
+    /// Retries until an attempt succeeds or no retry is allowed. Returns the response and the provider's ID.
     pub(crate) async fn until_answered(
         &self,
         plan: &Plan<'_>,
@@ -21,14 +21,14 @@ impl Caller {
         mut backoff: Backoff,
     ) -> Result<(Answer, String), CallError> {
         let (mut place, mut made) = (0, 0_u32);
-        // What a provider has answered counts more than that another has no units left: the call was made.
+        // Prefer a provider's response to a later limit denial, because the call was actually sent.
         let mut answered = None;
-        // Of the providers that were not asked, the one that can be asked first.
+        // The error of the skipped provider that becomes available first.
         let mut soonest: Option<CallError> = None;
         self.budgets.begin(&plan.call.entitled(), &candidates[0].id);
         loop {
             made += 1;
-            // Where another provider may have room, a limit is not waited for.
+            // Do not wait for a limit if another provider may have capacity.
             let has_another = plan.on_limit == OnLimit::Fallback && place + 1 < candidates.len();
             let plan = &Plan { limit_wait: if has_another { Duration::ZERO } else { plan.limit_wait }, ..*plan };
             let attempted = match plan.hedge_after.filter(|_| made == 1) {
@@ -49,7 +49,7 @@ impl Caller {
             };
             let told = told.map(|answer| (with_origin(answer, &id, made), id));
 
-            // Limits of Tollgate have been waited for already, if they were to be.
+            // Any wait for a Tollgate limit has already happened.
             let is_denied = matches!(told, Err(CallError::Denied(_)));
             let told = told.map_err(|error| sooner(error, soonest.take()));
             let stays = failure == Failure::Limited && plan.on_limit != OnLimit::Fallback;
@@ -59,7 +59,7 @@ impl Caller {
                 return if is_asked { told } else { answered.unwrap_or(told) };
             }
 
-            // Another provider is asked at once. One whose account is at fault is not asked again.
+            // Fall back immediately. Do not retry a provider with an account error or an open breaker.
             if matches!(failure, Failure::Account | Failure::LeftAlone) {
                 candidates.remove(place);
             } else if !stays {
@@ -78,14 +78,15 @@ impl Caller {
                 continue;
             }
 
-            // All have been asked: the same ones only after a pause, and only if few calls fail. One that no limit has decided yet was not made.
+            // No fallback remains, so retry after a backoff, within the retry budget. An undecided call was never sent
+            // and uses no budget.
             let again = if stays { place } else { 0 };
             let is_made = !matches!(told, Err(CallError::NotDecided(_)));
             if failure == Failure::Passing
                 && is_made
                 && !self.budgets.retry(&plan.call.entitled(), &candidates[again].id)
             {
-                tracing::debug!(provider = %candidates[again].id, "no retry: too many calls fail");
+                tracing::debug!(provider = %candidates[again].id, "not retrying: retry budget exhausted");
                 return told;
             }
             let left = plan.deadline.saturating_duration_since(Instant::now());
@@ -95,8 +96,8 @@ impl Caller {
         }
     }
 
-    /// Makes the first attempt, and another beside it if no answer has begun within `patience` after the provider was asked. The first answer counts, and
-    /// the other call is given up, which settles what it has cost. Returns which candidate it is of.
+    /// Makes the first attempt, and sends a hedged request if no response starts within `patience` of sending. The
+    /// first response wins. The other call is cancelled and settled. Returns the winning candidate's index.
     async fn attempt_twice(
         &self,
         plan: &Plan<'_>,
@@ -105,7 +106,7 @@ impl Caller {
     ) -> (usize, Result<Answer, Failed>) {
         let mut first = pin!(self.attempt(plan, &candidates[0]));
         let is_slow = async {
-            // Until then the call may wait for its units, of which the second would take more.
+            // Measure from sending: until then the call may be waiting for units, and a hedge would need more.
             while plan.trace.sent().is_none_or(|sent| sent.elapsed() < patience) {
                 sleep_until(plan.trace.sent().unwrap_or_else(Instant::now) + patience).await;
             }
@@ -120,7 +121,7 @@ impl Caller {
         let without_waiting = Plan { limit_wait: Duration::ZERO, ..*plan };
         let second = pin!(self.attempt(&without_waiting, &candidates[other]));
 
-        // No other provider finds less fault with the request.
+        // An invalid request fails at every provider.
         let may_help = |failed: &Failed| failed.failure != Failure::Request;
         match select(first, second).await {
             Either::Left((Err(failed), second)) if may_help(&failed) => (other, second.await),
@@ -131,7 +132,7 @@ impl Caller {
     }
 }
 
-/// The error to be told of two providers in a row: that of the one that can be asked first, if neither was asked.
+/// Picks the error to return. If both providers were skipped, prefers the one that becomes available first.
 fn sooner(later: CallError, earlier: Option<CallError>) -> CallError {
     match earlier {
         Some(earlier) if earlier.left().zip(later.left()).is_some_and(|(earlier, later)| earlier < later) => earlier,
@@ -139,7 +140,7 @@ fn sooner(later: CallError, earlier: Option<CallError>) -> CallError {
     }
 }
 
-/// Tells the client who has answered, and after how many attempts.
+/// Adds the response headers for cache status, provider and attempt count.
 fn with_origin(mut answer: Answer, provider: &str, attempts: u32) -> Answer {
     answer.headers.push(("x-tollgate-cache", "miss".to_owned()));
     answer.headers.push(("x-tollgate-provider", provider.to_owned()));

@@ -1,4 +1,4 @@
-//! Retry budgets of clients at providers.
+//! Retry budgets per tenant and provider.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_llm::RetryBudget;
 
-/// The most budgets; the rest share one.
+/// Maximum number of budgets. While the table is full, all calls share one budget.
 const MAX_BUDGETS: usize = 10_000;
 
 /// Budgets by client and provider.
@@ -33,7 +33,7 @@ impl Budgets {
         self.with(tenant, provider, RetryBudget::retry)
     }
 
-    /// Takes a second call beside one that is slow; false if there were too many already.
+    /// Consumes budget for a hedged request. Returns `false` if the budget is exhausted.
     pub(crate) fn hedge(&self, tenant: &str, provider: &str) -> bool {
         self.with(tenant, provider, |budget, _| budget.hedge())
     }

@@ -1,4 +1,4 @@
-//! Calls of clients.
+//! A client's LLM call and the errors that it can return.
 
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use tollgate_limiter::TenantId;
 use tollgate_llm::{CacheControl, CallBodyError, CallFailure, Operation, ResolveError};
 use tollgate_node::Verdict;
 
-/// A call of a client.
+/// A client's LLM call.
 #[derive(Debug)]
 pub struct Call<'a> {
     /// Its kind.
     pub operation: Operation,
     /// Its body.
     pub body: &'a [u8],
-    /// Ids of the providers that may be asked, in their order, and the name by which limits know them as a route. `None`: the model finds its own.
+    /// A route name for limits to match, and the provider IDs to try in order. If `None`, the model selects the route.
     pub among: Option<(&'a str, &'a [String])>,
-    /// Headers that mean something to the provider.
+    /// Headers to forward to the provider.
     pub headers: Vec<(&'static str, String)>,
-    /// Namespace by which limits know it.
+    /// The prefix that limits match on.
     pub prefix: String,
-    /// Labels by which limits know it.
+    /// The labels that limits match on.
     pub labels: Labels<'static>,
     /// The caller as records show it.
     pub tenant: String,
@@ -31,13 +31,13 @@ pub struct Call<'a> {
     pub context: String,
     /// Tags by which its answers can be invalidated.
     pub tags: Vec<String>,
-    /// Wishes for an answer that others may have got before.
+    /// The cache directives.
     pub cache: CacheControl,
-    /// It comes from a client that may use some prefixes or labels only: it changes no mode, which holds for all.
+    /// Whether the client is bound to certain prefixes or labels. Such calls do not affect the cluster's mode.
     pub is_bound: bool,
     /// 1, the highest, to 5; `None` for a call that is made in every mode of the cluster.
     pub priority: Option<u8>,
-    /// Longest time for all of it; `None` for that of its route.
+    /// Overall timeout, or `None` for the route's.
     pub patience: Option<Duration>,
     /// Attempts to be made.
     pub attempts: Attempts,
@@ -60,70 +60,70 @@ impl Call<'_> {
     }
 }
 
-/// Attempts of a call.
+/// The retry behavior of a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Attempts {
-    /// As many as the route allows, with its waits for limits and its pauses.
+    /// Use the route's attempts, backoff and limit waits.
     OfRoute,
-    /// One at most at each provider, without a pause, for a caller that tries again itself.
+    /// Try each provider at most once, without backoff. For callers that retry on their own.
     Single {
         /// Longest wait for a limit, where no other provider is left.
         limit_wait: Duration,
     },
 }
 
-/// Why a call has no answer of a provider. Names providers by their ids, and never a key or an address.
+/// Why a call has no provider response. Messages contain provider IDs, but never keys or URLs.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The body is no call.
+    /// The request body is invalid.
     #[error(transparent)]
     Body(#[from] CallBodyError),
     /// The model leads to no provider.
     #[error(transparent)]
     Model(#[from] ResolveError),
-    /// No provider of the route speaks the client's form.
-    #[error("the providers of `{0}` speak OpenAI's form alone: call it by /openai/v1")]
+    /// No provider of the route supports the client's API format.
+    #[error("the providers of `{0}` support only the OpenAI API; use /openai/v1")]
     Form(String),
     /// A limit denies it.
     #[error("denied by a limit")]
     Denied(Box<Verdict>),
-    /// The limits were not asked.
+    /// The limits could not be checked.
     #[error(transparent)]
     NotDecided(#[from] NotDecided),
-    /// No node can read the provider's key.
+    /// This node cannot decrypt the provider's key.
     #[error(
-        "the provider `{0}` needs reconfiguration: its key cannot be read with this node's master key (`secrets.master_key_file`)"
+        "the provider `{0}` needs reconfiguration: its API key cannot be decrypted with this node's master key (`secrets.master_key_file`)"
     )]
     NeedsReconfiguration(String),
-    /// The provider refuses the key that is stored for it.
-    #[error("the provider `{0}` refuses the key that is stored for it")]
+    /// The provider rejected the stored key.
+    #[error("the provider `{0}` rejected the stored API key")]
     KeyRefused(String),
     /// The provider was not reached, or closed the connection.
-    #[error("the provider `{0}` was not reached, or closed the connection")]
+    #[error("the provider `{0}` is unreachable or closed the connection")]
     Unreachable(String),
     /// The mode of the cluster admits no call of its priority.
-    #[error("providers fail, and calls of this priority are not made: `tollgate mode` shows for how long")]
+    #[error("the cluster's current mode rejects calls of this priority; see `tollgate mode`")]
     Mode,
-    /// The node stops.
-    #[error("the node stops: ask again, at another one")]
+    /// The node is shutting down.
+    #[error("the node is shutting down; retry on another node")]
     Stopping,
-    /// The provider has asked to be left alone.
-    #[error("the provider `{0}` has no units left at present: ask again in {seconds} s", seconds = .1.as_secs() + 1)]
+    /// The provider's `Retry-After` delay has not elapsed.
+    #[error("the provider `{0}` is rate limiting requests; retry in {seconds} s", seconds = .1.as_secs() + 1)]
     Paused(String, Duration),
-    /// The provider fails so often that it is not called.
-    #[error("the provider `{0}` fails, and is not called for {seconds} s", seconds = .1.as_secs() + 1)]
+    /// The provider's circuit breaker is open.
+    #[error("the circuit breaker of provider `{0}` is open; retry in {seconds} s", seconds = .1.as_secs() + 1)]
     Open(String, Duration),
-    /// The provider has answered with an error in the place of a stream.
-    #[error("the provider `{0}` has answered with an error")]
+    /// The provider returned an error in a 2xx response, or a transient error that is not JSON.
+    #[error("the provider `{0}` returned an error")]
     Failing(String),
-    /// The provider has not answered in time.
-    #[error("the provider `{0}` has not answered in time")]
+    /// The provider timed out.
+    #[error("the provider `{0}` timed out")]
     Timeout(String),
-    /// The provider has answered with something else than JSON.
-    #[error("the provider `{0}` has answered with something else than JSON: is its `base_url` right?")]
+    /// The provider's response is not JSON.
+    #[error("the provider `{0}` returned a response that is not JSON; check its `base_url`")]
     Garbled(String),
-    /// The provider leads elsewhere, where its key must not go.
-    #[error("the provider `{0}` redirects, which is not followed: give the `base_url` that it leads to")]
+    /// The provider returned a redirect. Following it could leak the key.
+    #[error("the provider `{0}` returned a redirect, which is not followed; set its `base_url` to the target")]
     Redirected(String),
 }
 
@@ -133,7 +133,7 @@ impl CallError {
         matches!(self, Self::Denied(_) | Self::NotDecided(_) | Self::Paused(..) | Self::Open(..) | Self::Mode)
     }
 
-    /// Time before a provider that was not asked can be; `None` for other errors.
+    /// Time until a skipped provider becomes available, or `None` for other errors.
     pub(crate) fn left(&self) -> Option<Duration> {
         match self {
             Self::Denied(verdict) => Some(verdict.wait()),

@@ -1,4 +1,4 @@
-//! The HTTP client, the estimates and the budgets that all attempts at providers share.
+//! State shared by all provider calls: the HTTP client, token estimates and retry budgets.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(crate) struct Caller {
     pub(crate) tracker: Arc<Tracker>,
     /// True once the node stops.
     pub(crate) stopping: watch::Sender<bool>,
-    /// Held by whoever has something to settle.
+    /// Cloned by each unsettled reservation, so that shutdown can wait for settlement.
     pub(crate) unsettled: Arc<()>,
     clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,

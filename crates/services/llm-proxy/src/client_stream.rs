@@ -1,4 +1,4 @@
-//! The stream of an answer, as long as its client may wait for it.
+//! Ends a client's response stream at its deadline or on shutdown.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -18,8 +18,8 @@ pub(crate) fn bounded(
 ) -> BoxStream<'static, Result<Bytes, Bytes>> {
     let end = Box::pin(async move {
         tokio::select! {
-            () = sleep_until(deadline) => (504, "the answer was not complete in time", CallFailure::Timeout),
-            _ = stopping.wait_for(|stopping| *stopping) => (503, "the node stops", CallFailure::BrokenOff),
+            () = sleep_until(deadline) => (504, "timed out before the response was complete", CallFailure::Timeout),
+            _ = stopping.wait_for(|stopping| *stopping) => (503, "the node is shutting down", CallFailure::BrokenOff),
         }
     });
     let bounded = stream::unfold(Some((events, end, trace)), move |stream| async move {

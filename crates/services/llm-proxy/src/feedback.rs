@@ -1,4 +1,5 @@
-//! Limits as providers themselves know them. Where others use the same account, less is left of it than the cluster thinks.
+//! Adjusts provider limits to the rate limit headers in responses. If other applications share the provider account,
+//! fewer units remain than the cluster has counted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use tollgate_node::{Author, Node, acting_for};
 
 use crate::reserved::Reserved;
 
-/// The longest call. Nothing that was sent before can still be answered.
+/// Maximum call duration. Older calls can produce no more responses.
 const LONGEST_CALL: Duration = Duration::from_secs(3_600);
 
-/// Pauses before a limit is lowered again. Other requests may hold its units meanwhile, such as the lowering before a call's settlement.
+/// Retry delays for lowering a bucket. Another request, such as an earlier lowering, may be holding its units.
 const PAUSES: [Duration; 3] = [Duration::from_millis(50), Duration::from_millis(250), Duration::from_secs(1)];
 
-/// Lowers the limits of providers to what these say is left.
+/// Lowers provider limits to the values that the providers report.
 #[derive(Clone)]
 pub(crate) struct Feedback {
     node: Arc<Node>,
@@ -35,7 +36,7 @@ struct Heeded {
     is_changing: bool,
 }
 
-/// A limit of which its provider had less than the cluster.
+/// A limit for which the provider reported fewer remaining units than the cluster had.
 #[derive(Clone)]
 pub(crate) struct Lowered {
     limit: Arc<Limit>,
@@ -49,7 +50,7 @@ impl Feedback {
         Self { node, heeded: Arc::default() }
     }
 
-    /// Heeds the headers of an answer to a call that was `reserved`, and sent at `sent`: now, and when it is settled, for that gives units back.
+    /// Applies a response's rate limit headers. They are applied again after settlement, which refunds units.
     pub(crate) fn heed(&self, candidate: &Candidate, headers: &HeaderMap, reserved: &mut Reserved, sent: Instant) {
         let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value)).collect();
         let told: Vec<Allowance> =
@@ -62,8 +63,8 @@ impl Feedback {
             let Ok(name) = LimitName::of_provider(&candidate.id, allowance.limit) else { continue };
             let Some((limit, left)) = reserved.left_of(&name) else { continue };
 
-            // A limit that is smaller than the cluster's is that of one model of several, or the cluster's is just becoming as small. Units that
-            // are taken from it before that would be missing from the smaller one.
+            // A smaller reported capacity is either per model, or the cluster's limit is about to shrink to it. Units
+            // removed before the resize would be missing from the smaller bucket.
             let is_smaller = allowance.whole.is_some_and(|whole| whole < limit.algorithm.capacity());
             let is_less = !is_smaller && allowance.remaining < *left;
             if self.is_newest(name.as_str(), sent, is_less) && is_less {
@@ -80,7 +81,7 @@ impl Feedback {
 
     /// Changes the limits of a provider to the sizes in its headers.
     fn resize(&self, Candidate { id, provider: asked, .. }: &Candidate, told: &[Allowance], sent: Instant) {
-        // Another one may have its name by now.
+        // The provider may have been replaced since the call.
         let catalog = self.node.catalog();
         let is_it = |provider: &&Provider| (&provider.base_url, &provider.models) == (&asked.base_url, &asked.models);
         let Some(before) = catalog.provider(id).filter(is_it) else { return };
@@ -92,18 +93,18 @@ impl Feedback {
         let is_newest = self.is_newest(id, sent, resized.is_some());
         let Some((limits, after)) = resized.filter(|_| is_newest) else { return };
 
-        tracing::info!(provider = id, limits = ?after.told_limits, "a provider tells of other limits than are configured");
+        tracing::info!(provider = id, limits = ?after.told_limits, "adjusting limits to provider headers");
         let author = Author { name: format!("headers of provider {id}"), address: None, token: None };
         let (feedback, id, before) = (self.clone(), id.clone(), before.clone());
         tokio::spawn(acting_for(author, async move {
             if let Err(error) = feedback.node.put_provider(id.clone(), (Some(before), after), limits).await {
-                tracing::debug!(%error, "the limits of a provider are not changed to what it tells");
+                tracing::debug!(%error, "failed to adjust limits to provider headers");
             }
             feedback.changed(&id);
         }));
     }
 
-    /// False if a call that was sent later is answered already, or a limit or provider is being changed. Notes the answer, and whether it changes it.
+    /// Records a response. Returns `false` if a later call already has one, or if `subject` is being changed.
     fn is_newest(&self, subject: &str, sent: Instant, changes: bool) -> bool {
         let mut heeded = self.heeded.lock();
         heeded.retain(|_, last| last.sent.elapsed() < LONGEST_CALL);
@@ -120,13 +121,13 @@ impl Feedback {
         }
     }
 
-    /// Leaves no more of a limit than its provider has.
+    /// Lowers a bucket to the provider's remaining units.
     pub(crate) async fn lower(&self, lowered: &Lowered) {
         let (name, mut pauses) = (lowered.limit.name.as_str(), PAUSES.into_iter());
-        tracing::debug!(limit = name, lowered.remaining, "a provider has less left than the cluster knows of");
+        tracing::debug!(limit = name, lowered.remaining, "lowering bucket to provider's remaining units");
         while let Err(error) = self.node.lower_bucket(name, lowered.remaining_now()).await {
             let Some(pause) = pauses.next() else {
-                return tracing::warn!(limit = name, %error, "a limit is not lowered to what its provider has left");
+                return tracing::warn!(limit = name, %error, "failed to lower bucket to provider's remaining units");
             };
             tokio::time::sleep(pause).await;
         }
@@ -134,7 +135,7 @@ impl Feedback {
 }
 
 impl Lowered {
-    /// The provider has said what was left when it took the call. Some has come back since.
+    /// The reported remaining units, plus the refill since the call was sent.
     fn remaining_now(&self) -> u64 {
         let back = match self.limit.algorithm {
             Algorithm::TokenBucket(pace) => {

@@ -1,4 +1,4 @@
-//! Histories of the functions that call, at this node.
+//! This node's failure and latency history for each caller, context and model.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tollgate_llm::FunctionHistory;
 use crate::call::Call;
 use crate::fair_cache::{FairCache, tenant_key};
 
-/// The most functions that are remembered, and for how long after their last calls.
+/// Maximum number of histories, and how long an idle one is retained.
 const MAX_FUNCTIONS: u64 = 10_000;
 const MEMORY: Duration = Duration::from_secs(3_600);
 
-/// No text has this byte.
+/// This byte never occurs in UTF-8.
 const SEPARATOR: u8 = 0xff;
 
 /// Histories by function: the caller, its context and the model.

@@ -1,8 +1,7 @@
-//! Calls to AI providers on behalf of clients.
+//! Calls LLM providers on behalf of clients.
 //!
-//! A call reserves what it will probably cost of all limits that it meets, those of its client and those of its provider, in one request. Then it
-//! is made, and what it did cost is settled, however it ended: see the module `reserved`. Who is called, and what follows from a failure, is decided in
-//! `tollgate_llm`.
+//! A call reserves its estimated cost from all matching client and provider limits in one request. Its actual cost is
+//! settled however the call ends (see the `reserved` module). `tollgate_llm` holds the routing and retry logic.
 
 #![warn(missing_docs)]
 
@@ -40,7 +39,7 @@ pub use call::{Attempts, Call, CallError};
 pub use options::{ProxyOptions, RecordOptions};
 pub use proxy::LlmProxy;
 
-/// A span in whole milliseconds, as records and nodes tell it to each other.
+/// Converts a duration to whole milliseconds, for records and peer messages.
 fn millis(span: std::time::Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
 }

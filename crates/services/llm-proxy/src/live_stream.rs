@@ -1,4 +1,4 @@
-//! Streams of events that several clients read while they come.
+//! Fans out one in-flight event stream to several clients.
 
 use std::sync::Arc;
 
@@ -19,16 +19,16 @@ use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
 use crate::sharing::Lead;
 use crate::trace::Trace;
 
-/// The most bytes that a reader gets at once: they may go to another node in one message. Only a single event may be larger.
+/// Maximum bytes per read, so that it fits in one peer message. Only a single event may be larger.
 const MAX_READ_BYTES: usize = 256 << 10;
 
-/// The most bytes that are kept for readers who are behind.
+/// Maximum bytes buffered for slow readers.
 const MAX_KEPT_BYTES: usize = 64 << 20;
 
 /// Blank lines, by either of which an event ends.
 const ENDS_OF_EVENTS: [&[u8]; 2] = [b"\n\n", b"\n\r\n"];
 
-const LOST: &str = "the call whose answer this one shares has ended early";
+const LOST: &str = "the response stream shared with an identical request ended early";
 
 /// Result of reading a stream.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -68,7 +68,7 @@ struct Source {
     begun: Instant,
     /// True while new readers can join.
     is_joinable: bool,
-    /// The right to give the answer to others, and all of it but its body and tokens; `None` for a stream of another node.
+    /// The handle that publishes the response, and the response's metadata. `None` for a stream from another node.
     lead: Option<(Lead, SharedAnswer)>,
 }
 
@@ -85,7 +85,7 @@ impl LiveStream {
                 return read;
             }
 
-            // Whoever had the source before may have read on.
+            // Another reader may have advanced the source while this one waited for the lock.
             let mut source = self.source.lock().await;
             if self.written.lock().after(place).is_none() {
                 let next = source.events.next().await.unwrap_or(Read::Lost);
@@ -107,7 +107,7 @@ impl LiveStream {
             }
             Read::Nothing => {}
             end => {
-                // Without an answer the right goes to another of those who wait.
+                // On failure, dropping the lead lets a waiter take over.
                 if let (&Read::End(input, output), Some((lead, answer))) = (&end, source.lead.take()) {
                     lead.end(Progress::Answered(SharedAnswer {
                         body: written.bytes.clone().into(),
@@ -118,7 +118,7 @@ impl LiveStream {
                 }
                 written.end = Some(end);
 
-                // Whatever the call still holds is free, though some are still reading.
+                // Release the call's resources without waiting for slow readers.
                 source.events = stream::empty().boxed();
             }
         }
@@ -139,7 +139,7 @@ impl LiveStream {
         Answer { status: 200, content_type: "text/event-stream", headers, cost_micros: 0, body }
     }
 
-    /// The stream for one client, in whose form an error is told. `on_end` learns how it ends, unless the client leaves.
+    /// Returns one client's stream, with errors in its API format. Calls `on_end` unless the client disconnects.
     pub(crate) fn to_body(
         self: &Arc<Self>,
         form: WireForm,
@@ -184,7 +184,7 @@ impl Written {
             return self.end.clone();
         }
 
-        // An event is given whole, for an error may follow it.
+        // Return only complete events, because an error event may follow.
         let until = match unread.get(..MAX_READ_BYTES) {
             Some(most) => last_end(most).or_else(|| first_end(unread)).unwrap_or(unread.len()),
             None => unread.len(),

@@ -1,4 +1,4 @@
-//! The streams of a node that clients may follow, here and at other nodes.
+//! The registry of this node's in-flight streams, which clients on any node can follow.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::answer_desk::ROUND;
 use crate::live_stream::{LiveStream, Read};
 
-/// Time for which a stream goes on for another node that asks for nothing: its clients are slow, or have gone.
+/// How long a stream stays open for a remote node that has stopped reading.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Streams by the numbers of their calls.
@@ -19,7 +19,7 @@ pub(crate) struct LiveStreams(Mutex<BTreeMap<u64, Live>>);
 
 struct Live {
     stream: Weak<LiveStream>,
-    /// The stream for other nodes, and when one has asked last.
+    /// Keeps the stream alive for other nodes, with the time of their last read.
     followed: Option<(Arc<LiveStream>, Instant)>,
 }
 
@@ -49,7 +49,7 @@ impl LiveStreams {
         read
     }
 
-    /// Forgets streams that nobody reads any more.
+    /// Drops streams that have no readers.
     pub(crate) fn sweep(&self) {
         self.0.lock().retain(|_, live| {
             live.followed.take_if(|(_, asked)| asked.elapsed() >= PATIENCE);

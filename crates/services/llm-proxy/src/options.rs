@@ -1,16 +1,16 @@
-//! Settings of calls to providers.
+//! Configuration of the LLM proxy.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Settings of calls to providers. Each feature can be off; without all of them, calls are only limited.
+/// Configuration of the LLM proxy. With all features disabled, it only enforces limits.
 #[derive(Clone, Debug)]
 pub struct ProxyOptions {
-    /// Bytes of all answers that a node keeps, and the most answers; `None` to keep none.
+    /// Maximum bytes and number of cached responses per node, or `None` to disable the cache.
     pub cache: Option<(u64, u64)>,
-    /// Time after an answer in which identical calls get it, too; `None` to make each call.
+    /// How long after a response identical calls still share it, or `None` to disable deduplication.
     pub deduplication: Option<Duration>,
-    /// True if calls that fail are made again.
+    /// Whether failed calls are retried.
     pub retries: bool,
     /// Records of calls.
     pub records: RecordOptions,

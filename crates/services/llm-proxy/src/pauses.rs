@@ -1,4 +1,4 @@
-//! Providers that want to be left alone for a while.
+//! Tracks the `Retry-After` delays during which a provider's model must not be called.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 pub(crate) struct Pauses(Mutex<BTreeMap<String, Instant>>);
 
 impl Pauses {
-    /// Leaves a model alone for so long. A shorter pause than the one that lasts changes nothing: its answer came late.
+    /// Pauses calls to a model. Never shortens an active pause, because responses can arrive out of order.
     pub(crate) fn begin(&self, model: String, pause: Duration) {
         let now = Instant::now();
         let mut ends = self.0.lock();

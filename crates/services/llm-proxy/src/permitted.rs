@@ -1,4 +1,4 @@
-//! Calls that a circuit breaker has let through.
+//! Obtains a circuit breaker's permission for a call and reports the outcome.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -9,8 +9,8 @@ use tollgate_adaptive::CallKind;
 use tollgate_gateway::Gateway;
 use tollgate_upstreams::{CallReport, LaneName};
 
-/// A call that the circuit breaker of its lane has let through. Dropped before it has ended, as when its client leaves, it says nothing of the
-/// provider, and another may find out whether that works again.
+/// A circuit breaker's permission for one call. If dropped without a report, for example on client disconnect, it
+/// records no outcome and releases any probe slot.
 pub(crate) struct Permitted {
     gateway: Arc<Gateway>,
     lane: LaneName,
@@ -19,10 +19,10 @@ pub(crate) struct Permitted {
 }
 
 impl Permitted {
-    /// Asks for a call.
+    /// Requests permission for a call.
     ///
     /// # Errors
-    /// The breaker is open: the time until it may not be.
+    /// Returns the retry delay if the breaker is open.
     pub(crate) async fn ask(gateway: &Arc<Gateway>, lane: LaneName) -> Result<Self, Duration> {
         let gateway = Arc::clone(gateway);
         let mut asking = Box::pin(async move {
@@ -33,7 +33,7 @@ impl Permitted {
             return permitted;
         }
 
-        // Another node may let it through after the client has left, and hears of that, too.
+        // Use a task, so that a permission that arrives after the client disconnects is still released.
         tokio::spawn(asking).await.unwrap_or(Err(Duration::ZERO))
     }
 

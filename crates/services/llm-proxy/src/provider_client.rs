@@ -1,7 +1,7 @@
-//! Requests to providers.
+//! The HTTP client for providers.
 //!
-//! Redirects are not followed, for they may lead anywhere and a request holds a key. Proxies of the environment are not used, because nobody would
-//! see from the configuration where keys go.
+//! It does not follow redirects, which could send an API key anywhere. It also ignores proxy environment variables, so
+//! that the configuration alone determines where keys go.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,7 +21,7 @@ use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use tollgate_llm::{Operation, Provider, ProviderKind, WireForm};
 use tower_service::Service;
 
-/// Longest time for a connection: names, TCP and TLS.
+/// Connect timeout, including DNS, TCP and TLS.
 const CONNECT: Duration = Duration::from_secs(10);
 
 /// Time for which a connection without a call is kept.
@@ -73,7 +73,7 @@ pub(crate) fn client() -> Result<Client, rustls::Error> {
     let tls = match HttpsConnectorBuilder::new().with_provider_and_platform_verifier(Arc::clone(&crypto)) {
         Ok(tls) => tls,
         Err(error) => {
-            tracing::warn!(%error, "providers cannot be called by https: no certificates are trusted here");
+            tracing::warn!(%error, "failed to load trusted CA certificates; HTTPS calls to providers will fail");
             let config = ClientConfig::builder_with_provider(crypto).with_safe_default_protocol_versions()?;
             HttpsConnectorBuilder::new()
                 .with_tls_config(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
@@ -88,7 +88,7 @@ pub(crate) fn client() -> Result<Client, rustls::Error> {
 
 /// The next bytes of a response's body; `None` at its end.
 pub(crate) async fn next_chunk(response: &mut Response) -> Result<Option<Bytes>, hyper::Error> {
-    // Only trailers are no data, and they come last.
+    // The only non-data frames are trailers, which come last.
     Ok(response.body_mut().frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
 }
 

@@ -1,4 +1,4 @@
-//! From the call of a client to its answer: one that is there, that to the same call of somebody else, or one of its own.
+//! Serves a call from the cache, from an identical in-flight call, or from a provider.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +30,11 @@ use crate::shared_answer::SharedAnswer;
 use crate::sharing::Part;
 use crate::trace::Trace;
 
-/// Time for which answers that are no longer fresh are given while providers fail, by the mode of the cluster.
+/// How long past its TTL a cached response may be served in reduced and emergency mode.
 const STALE_IN_REDUCED: Duration = Duration::from_secs(600);
 const STALE_IN_EMERGENCY: Duration = Duration::from_secs(86_400);
 
-/// Longest time in which calls are settled when the node stops, and the pause between two looks.
+/// Timeout and poll interval for settling calls at shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(2);
 const STOP_PAUSE: Duration = Duration::from_millis(10);
 
@@ -45,10 +45,10 @@ pub struct LlmProxy {
 }
 
 impl LlmProxy {
-    /// A proxy whose calls `gateway` limits, with the features of `options`. Made once for a node.
+    /// Creates a proxy that enforces limits through `gateway`. Call once per node.
     ///
     /// # Errors
-    /// The operating system has no source of random numbers.
+    /// Fails if the TLS client cannot be configured.
     pub fn new(
         gateway: Arc<Gateway>,
         clock: Arc<dyn Clock>,
@@ -58,16 +58,15 @@ impl LlmProxy {
         Ok(Self { caller: Caller::new(gateway, clock, entropy, &options)?, options })
     }
 
-    /// The front whose limits it keeps.
+    /// The gateway that enforces the proxy's limits.
     pub fn gateway(&self) -> &Arc<Gateway> {
         &self.caller.gateway
     }
 
-    /// Answers a call: with an answer that is there, with that to the same call of somebody else, or by making it, with as many attempts as its
-    /// route allows.
+    /// Serves a call from the cache, from an identical in-flight call, or from a provider with the route's retries.
     ///
     /// # Errors
-    /// A call that makes no sense, that limits deny, or that no provider has answered.
+    /// Fails if the call is invalid, a limit denies it, or no provider returns a usable response.
     pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<Answer, CallError>> {
         Box::pin(async move {
             let record = CallRecord {
@@ -86,7 +85,7 @@ impl LlmProxy {
                 Err(error) => trace.end(Some(error.class())),
                 Ok(answer) if answer.status >= 400 => trace.end(Some(class_of(answer.status))),
                 Ok(Answer { body: AnswerBody::Whole(_), .. }) => trace.end(None),
-                // The stream tells its end.
+                // A stream records its own outcome.
                 Ok(_) => {}
             }
             answered
@@ -109,7 +108,7 @@ impl LlmProxy {
             return Err(CallError::Form(route));
         }
 
-        // Time for each, or a first one that hangs would be the last.
+        // Sum the timeouts, so that a hanging provider leaves time for fallback.
         let all: Duration = candidates.iter().map(|candidate| candidate.provider.timeout).sum();
         if !admits(self.caller.gateway.node().mode(), call.priority) {
             return Err(CallError::Mode);
@@ -144,7 +143,7 @@ impl LlmProxy {
         Ok(answer)
     }
 
-    /// An answer that is there already, that somebody else is about to get, or one of its own.
+    /// Returns a cached or shared response, or else calls a provider.
     async fn answer_as_planned(
         &self,
         plan: &Plan<'_>,
@@ -153,7 +152,7 @@ impl LlmProxy {
     ) -> Result<Answer, CallError> {
         let (call, trace, form) = (plan.call, plan.trace, plan.call.operation.form());
 
-        // Before anything is reserved: an answer that is there costs no tokens.
+        // Check before reserving, because a cached or shared response costs no tokens.
         let lead = match self.join(plan, catalog.epochs(), settings).await {
             Part::Answered(answer, origin) => {
                 self.charge_request(plan).await?;
@@ -170,7 +169,7 @@ impl LlmProxy {
 
         let (answer, provider) = self.make_fitting(plan, candidates, (catalog, settings)).await?;
 
-        // Errors that nobody else would be spared are shared with those who wait, too, and not kept.
+        // Errors that any identical call would get are shared with waiters, but not cached.
         let is_final = matches!(answer.status, 200..=299 | 400 | 404 | 413 | 422);
         let Some(lead) = lead.filter(|_| is_final) else { return Ok(answer) };
         let is_kept = self.keeps(settings) && answer.status < 300;
@@ -187,7 +186,8 @@ impl LlmProxy {
         Ok(lead.share(answer, trace.clone(), (shared, form)))
     }
 
-    /// The answer of the larger model of a route, if the one that is asked for has no room for the call. Returns the provider, too.
+    /// Makes the call, and falls back to the route's larger model if it exceeds the context window. Returns the
+    /// response and the provider's ID.
     async fn make_fitting(
         &self,
         plan: &Plan<'_>,
@@ -204,7 +204,7 @@ impl LlmProxy {
             let history = &self.caller.histories.of(plan.call, larger);
             let plan = Plan { model: larger, history, hedge_after: None, ..*plan };
 
-            // Where that one does not answer, the client is told what is wrong with the call.
+            // If the larger model returns no response, the client gets the original error.
             if let Ok(made) = self.make(&plan, candidates, settings).await {
                 plan.trace.asks(larger);
                 return Ok(made);
@@ -236,7 +236,7 @@ impl LlmProxy {
         let answered = self.caller.until_answered(plan, candidates, Backoff::new(rules)).await;
         let has_failed = match &answered {
             Ok((answer, _)) => answer.status >= 500,
-            // Nobody was asked.
+            // No request was sent.
             Err(CallError::Open(..)) => return answered,
             Err(error) => matches!(error.class(), CallFailure::Provider | CallFailure::Timeout),
         };
@@ -244,23 +244,23 @@ impl LlmProxy {
         answered
     }
 
-    /// True if a call may be made a second time while it is slow. Both are paid for, so their answers must be worth the same.
+    /// Returns whether the call may be hedged. Both requests are billed, so their responses must be interchangeable.
     fn may_hedge(&self, call: &Call<'_>, body: &CallBody, settings: &Route) -> bool {
         let is_normal = || self.caller.gateway.node().mode() == Mode::Normal;
         settings.hedge && is_normal() && call.cache.keeps(body, call.operation).is_some()
     }
 
-    /// True if answers of a route are kept, and those of before are given.
+    /// Returns whether the route uses the response cache.
     fn keeps(&self, settings: &Route) -> bool {
         self.options.cache.is_some() && settings.cache != Some(false)
     }
 
-    /// Takes part in all calls that ask the same.
+    /// Looks up the cache and joins any identical in-flight call.
     async fn join(&self, plan: &Plan<'_>, epochs: &CacheEpochs, settings: &Route) -> Part {
         let call = plan.call;
         let window = self.options.deduplication.filter(|_| settings.deduplication != Some(false));
         let (keeps, shares) = (self.keeps(settings), window.is_some());
-        // Messages of a batch that ask the same at a high temperature want as many answers.
+        // Identical batch messages at a high temperature are samples, so each needs its own response.
         let is_sample = call.is_single() && call.cache.keeps(plan.body, call.operation).is_none();
         if call.cache.no_cache || is_sample || !(keeps || shares) {
             return Part::Alone;
@@ -299,7 +299,7 @@ impl LlmProxy {
             return Err(CallError::Denied(Box::new(verdict)));
         }
 
-        // It is over at once, so it holds no permit.
+        // The call is already complete, so release its permits.
         if verdict.holds_permit() {
             let node = Arc::clone(self.caller.gateway.node());
             let reservation = verdict.reservation(self.caller.entropy.bits(), costs_of(&request));
@@ -308,7 +308,7 @@ impl LlmProxy {
         Ok(())
     }
 
-    /// Ends all calls that are under way, and settles what they have cost: permits of a node that is gone would be missed until they expire.
+    /// Cancels and settles all calls in flight. Otherwise their permits would stay taken until they expire.
     pub async fn stop(&self) {
         self.caller.stopping.send_replace(true);
         self.caller.sharing.stop();
@@ -323,10 +323,10 @@ impl LlmProxy {
         self.caller.tracker.stats(read)
     }
 
-    /// Removes the records whose time is over; returns how many files that were. Blocks.
+    /// Deletes expired call records and returns the number of files removed. Blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Fails on an I/O error.
     pub fn clean_up(&self) -> std::io::Result<usize> {
         self.caller.tracker.clean_up(self.caller.now_ms())
     }

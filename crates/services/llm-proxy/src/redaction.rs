@@ -1,4 +1,4 @@
-//! Keys of providers, kept out of what clients get: some providers quote them.
+//! Redacts API keys from responses, because some providers echo them.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -6,7 +6,8 @@ use zeroize::Zeroizing;
 
 const IN_ITS_PLACE: &[u8] = b"(secret)";
 
-/// The shortest key that is a secret, in bytes. Servers of one's own often take any word for a key, such as `none`, which may stand in an answer.
+/// Minimum length of a redacted key, in bytes. Self-hosted servers often accept a dummy key such as `none`, which can
+/// also occur in normal output.
 const SHORTEST_KEY: usize = 12;
 
 /// The key of a call, if its provider needs one.

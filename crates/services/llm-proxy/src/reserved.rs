@@ -1,5 +1,5 @@
-//! Units that a call has reserved. They are settled when this is dropped: a call that ends in whatever way, a client that goes away among them,
-//! costs what it has cost by then.
+//! A call's reservation, settled on drop. However the call ends, even by client disconnect, it is charged for its usage
+//! so far.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tollgate_node::{Node, RenewError, Reservation, SettleReservationError};
 
 use crate::feedback::{Feedback, Lowered};
 
-/// Attempts to settle, and the first pause between them; it doubles. What is not settled counts in full.
+/// Settlement attempts and the initial backoff, which doubles. An unsettled reservation is charged in full.
 const ATTEMPTS: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RENEWALS_PER_TTL: u32 = 3;
 const SHORTEST_RENEWAL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Units beside requests that calls have costs in.
+/// The units that a call is charged in, besides requests.
 pub(crate) const UNITS: [&str; 4] = ["cost_micros", "input_tokens", "output_tokens", "tokens"];
 
 /// A unit and its cost.
@@ -30,7 +30,7 @@ pub(crate) type UnitCost = (Cow<'static, str>, u64);
 /// Units that a call has reserved.
 pub(crate) struct Reserved {
     node: Arc<Node>,
-    /// `None` if no limit was met.
+    /// `None` if no limit matched.
     reservation: Option<Reservation>,
     /// Costs that were reserved.
     costs: Vec<UnitCost>,
@@ -84,13 +84,13 @@ impl Reserved {
         self.lowered.push((feedback.clone(), lowered));
     }
 
-    /// The call is on its way, and counts as estimated until more is known. Of a stream the output is known as it comes.
+    /// Marks the call as sent and charges the estimate until usage is known. Streamed output is counted as it arrives.
     pub(crate) fn sent(&mut self, estimate: Estimate, is_streamed: bool) {
         let output = if is_streamed { 0 } else { estimate.output };
         self.spent = Some(Usage { input: estimate.input, cached_input: 0, output });
     }
 
-    /// The call has cost so much.
+    /// Records the call's usage so far.
     pub(crate) fn cost(&mut self, usage: Usage) {
         self.spent = Some(usage);
     }
@@ -126,7 +126,7 @@ impl Drop for Reserved {
     }
 }
 
-/// Gives back the permits of a call that is over at once, and keeps its request.
+/// Releases the permits of a completed call. Its request stays charged.
 pub(crate) async fn release(node: &Node, reservation: &Reservation) {
     settle(node, reservation, (&[], Vec::new()), 1).await;
 }
@@ -163,7 +163,7 @@ async fn settle(
                 tokio::time::sleep(pause).await;
                 pause *= 2;
             }
-            // A provider that tells of absurd figures is charged as much as the limit allows at once.
+            // Cap implausible usage at the limit's maximum debt.
             Err(SettleReservationError::TooMuchDebt { unit, max_debt, .. }) => {
                 attempts += 1;
                 let most = reserved.iter().find(|(name, _)| *name == unit.as_str()).map_or(0, |(_, cost)| *cost);
@@ -171,13 +171,13 @@ async fn settle(
                 cost.into_iter().for_each(|(_, cost)| *cost = most.saturating_add(max_debt));
             }
             Err(error) => {
-                tracing::warn!(%error, "a call to a provider counts as estimated: its cost cannot be settled");
+                tracing::warn!(%error, "settlement of provider call was rejected; charging the estimate");
                 drop(node.router().settle_own(reservation, Costs::new(None, &[])).await);
                 return;
             }
         }
     }
-    tracing::warn!("a call to a provider counts as estimated: it could not be settled");
+    tracing::warn!("failed to settle provider call after retries; charging the estimate");
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Units that a call reserves of all limits that it meets, before it is made.
+//! Estimates a call's cost and reserves it from all matching limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,7 @@ use crate::tokenizer::count_tokens;
 /// A reservation outlives its call by this, so that it can be settled when a shard is slow.
 const SETTLE_GRACE: Duration = Duration::from_secs(60);
 
-/// Tokens of the input that are reserved beyond the estimate. What is left of them comes back at no cost, but a call that has cost more than it
-/// had reserved needs another grant.
+/// Extra input tokens to reserve. A refund is free, but exceeding the reservation requires another grant.
 const MARGIN: u64 = 8;
 
 impl Caller {
@@ -27,7 +26,7 @@ impl Caller {
     pub(crate) async fn estimate(&self, plan: &Plan<'_>, Candidate { provider, model, .. }: &Candidate) -> Estimate {
         let Plan { body, call, .. } = plan;
         if call.operation == Operation::CountTokens {
-            // Nobody bills for that.
+            // Token counting is free.
             return Estimate::default();
         }
         let (mut estimate, is_known) = {
@@ -35,7 +34,7 @@ impl Caller {
             (estimator.estimate(&model.name, body.text_bytes(), body.max_output()), estimator.knows(&model.name))
         };
 
-        // What a provider has told of its model's calls says more than any tokenizer, and costs less.
+        // Once a model has history, its reported usage is more accurate and cheaper than a tokenizer.
         if !is_known
             && matches!(provider.kind, ProviderKind::OpenAi | ProviderKind::AzureOpenAi)
             && let Some(input) = count_tokens(&model.name, body).await
@@ -49,14 +48,15 @@ impl Caller {
         estimate
     }
 
-    /// Has the next estimates know what this call has cost.
+    /// Returns a callback that feeds the call's usage to the estimator.
     pub(crate) fn learn_from(&self, plan: &Plan<'_>, candidate: &Candidate) -> impl FnOnce(Usage) + Send + use<> {
         let (estimator, model) = (Arc::clone(&self.estimator), candidate.model.name.clone());
         let text_bytes = plan.body.text_bytes();
         move |usage| estimator.lock().learn(&model, text_bytes, usage)
     }
 
-    /// Reserves what the call will probably cost of all limits that it meets. Returns the estimate, too, which is less where a limit is smaller.
+    /// Reserves the estimated cost from all matching limits. Also returns the estimate, reduced if needed to fit a
+    /// limit.
     pub(crate) async fn reserve(
         &self,
         plan: &Plan<'_>,
@@ -114,7 +114,7 @@ impl Caller {
     }
 }
 
-/// A call that no limit has decided. Where the cluster was too busy, or elects a leader, it can be asked again: nobody has called a provider yet.
+/// Classifies a failed limit check. After overload or an election, a retry is safe because no provider was called.
 fn undecided(error: NotDecided) -> Failed {
     let is_at_fault = matches!(error, NotDecided::Invalid(_) | NotDecided::Refused(AcquireError::NeverFits { .. }));
     let failure = if is_at_fault { Failure::Request } else { Failure::Passing };

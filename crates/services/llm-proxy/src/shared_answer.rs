@@ -1,4 +1,4 @@
-//! Answers that several calls get.
+//! Responses that are cached or shared between identical calls.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -10,7 +10,7 @@ use crate::answer::{Answer, AnswerBody};
 /// The largest answer that is shared, in bytes. It goes from node to node in one message.
 pub(crate) const MAX_SHARED_BYTES: usize = 1 << 20;
 
-/// An answer that came whole.
+/// A complete response.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct SharedAnswer {
     pub(crate) status: u16,
@@ -21,18 +21,18 @@ pub(crate) struct SharedAnswer {
     pub(crate) tokens: (u64, u64),
     /// When it came, in Unix milliseconds.
     pub(crate) made_ms: i64,
-    /// Time for which it is fresh, in milliseconds; 0 if it is only for those who ask at the same time.
+    /// Its TTL in milliseconds. Zero if only concurrent calls may share it.
     pub(crate) fresh_ms: i64,
 }
 
-/// Relation of an answer to the call that gets it.
+/// The source of a reused response.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum Origin {
     /// It was made for another call at the same time.
     Shared,
-    /// It was kept.
+    /// A fresh cache entry.
     Hit,
-    /// It was kept longer than it is fresh, while providers fail.
+    /// A stale cache entry, served while providers fail.
     Stale,
 }
 

@@ -1,7 +1,7 @@
-//! One call for all who ask the same at the same time, at whichever node, and answers that are kept.
+//! Cluster-wide call deduplication and response caching.
 //!
-//! Each identity has an owner, one of the nodes that are alive (rendezvous hashing; Thaler and Ravishankar, 1998). It says who makes the call, and
-//! keeps the answer. When it dies, the answers that it kept are lost, and nothing else.
+//! Each cache key is owned by one live node (rendezvous hashing; Thaler and Ravishankar, 1998). The owner chooses the
+//! node that calls the provider, and caches the response. If the owner fails, only its cached responses are lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -30,7 +30,7 @@ use crate::trace::Trace;
 const NOTE_DEADLINE: Duration = Duration::from_secs(5);
 const NOTE_ATTEMPTS: u32 = 3;
 
-/// Pause before a call whose stream has gone asks again, which doubles, and the longest: by then the owner has heard of it. Then it goes alone.
+/// Initial and maximum backoff before rejoining after a lost stream. Beyond the maximum, the call runs unshared.
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
 
@@ -38,12 +38,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(4);
 enum Question {
     Join(u128, Wishes),
     Note(u128, u64, Progress),
-    /// These calls, by their identities and numbers, are still being made. Without any, it says that the node has just started, in a
-    /// form that all versions read.
+    /// Renews these calls, by cache key and number. An empty list announces a node start, in a form that all versions
+    /// read.
     Renew(Vec<(u128, u64)>),
     /// Reads the stream of this call after this offset.
     Read(u64, u64),
-    /// A model of a provider is to be left alone for so long.
+    /// Pauses calls to a provider's model for this duration.
     Pause(String, Duration),
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Sharing {
     pauses: Arc<Pauses>,
 }
 
-/// The right to make a call for all who ask the same. Dropped before it has an answer, it goes to another of them.
+/// The right to call the provider for all identical calls. If dropped without a response, a waiter takes over.
 pub(crate) struct Lead {
     sharing: Arc<Sharing>,
     identity: u128,
@@ -78,15 +78,15 @@ pub(crate) struct Lead {
     number: Option<u64>,
 }
 
-/// The part of a call in its answer.
+/// A call's role in deduplication.
 pub(crate) enum Part {
     /// The answer to an identical call.
     Answered(SharedAnswer, Origin),
-    /// An identical call has a stream of this provider as its answer, which this one reads, too.
+    /// It follows an identical call's stream from this provider.
     Follows(Arc<LiveStream>, String),
-    /// This one makes it for all.
+    /// It calls the provider and shares the response.
     Leads(Lead),
-    /// It makes it for itself.
+    /// It calls the provider without sharing.
     Alone,
 }
 
@@ -104,10 +104,11 @@ impl Sharing {
             pauses: Arc::default(),
         });
 
-        // The node keeps what answers its peers, so this must not keep the node.
+        // The node owns the peer handler, so a strong reference would form a cycle.
         sharing.node.serve_peers(PeerPart::Llm, Arc::new(PeerSharing(Arc::downgrade(&sharing))));
 
-        // A restart can be quicker than a node is taken for dead. Said before any call is made here, so that none is taken for an old one.
+        // A restart can be faster than failure detection. Announce it before the first call, so that peers drop only
+        // old calls.
         let started = PeerMessage::<Question, Reply>::Ask(0, Box::new(Question::Renew(Vec::new())));
         for other in sharing.node.cluster_status().nodes.iter().filter(|other| other.id != sharing.node.number()) {
             sharing.node.tell_peer(PeerPart::Llm, other.id, &started);
@@ -124,12 +125,12 @@ impl Sharing {
         sharing
     }
 
-    /// The rest of the time for which a model is to be left alone.
+    /// Returns the remaining pause of a model.
     pub(crate) fn paused(&self, model: &str) -> Option<Duration> {
         self.pauses.left(model)
     }
 
-    /// Has all nodes leave a model alone for a while.
+    /// Pauses calls to a model on all nodes.
     pub(crate) async fn pause(&self, model: &str, pause: Duration) {
         self.pauses.begin(model.to_owned(), pause);
         let others = self.node.alive_nodes().into_iter().filter(|node| *node != self.node.number());
@@ -146,16 +147,16 @@ impl Sharing {
             .unwrap_or_else(|| self.node.number())
     }
 
-    /// Returns a test that is true until the node dies or starts anew, and so forgets what it was asked.
+    /// Returns a predicate that is true until the node fails or restarts, which loses its pending requests.
     fn while_running(&self, node: NodeId) -> impl Fn() -> bool {
         let starts = move || self.starts.lock().get(&node).copied();
         let before = starts();
         move || starts() == before && self.node.alive_nodes().contains(&node)
     }
 
-    /// Another node has started: the calls that it made are over, and it is to be asked again.
+    /// Handles a peer's restart: drops its calls and causes pending requests to it to be resent.
     fn has_started(&self, node: NodeId) {
-        // Its questions end first, or one of them would be given a call to make.
+        // Cancel its join requests first, or one of them could be assigned a call.
         self.calls.forget(node);
         self.desk.forget_calls_of(node);
         *self.starts.lock().entry(node).or_default() += 1;
@@ -216,7 +217,7 @@ impl Sharing {
                     pause *= 2;
                 }
                 Some(Joined::Wait) => {}
-                // The calls of this node at least share one.
+                // Fall back to deduplicating within this node.
                 None if owner != me => owner = me,
                 Some(Joined::Apart) | None => break,
             }
@@ -224,7 +225,7 @@ impl Sharing {
         Part::Alone
     }
 
-    /// Asks the owner of a call, which is another node; `None` if it is alive and says nothing, and so is not waited for again.
+    /// Sends a join request to a remote owner. Returns `None` if the owner is alive but does not respond.
     async fn join_at(&self, owner: NodeId, identity: u128, wishes: Wishes, left: Duration) -> Option<Joined> {
         let (question, is_running) = (Question::Join(identity, wishes), self.while_running(owner));
         match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), &is_running).await {
@@ -233,7 +234,7 @@ impl Sharing {
             // The call's own time is over.
             _ if left < 2 * ROUND => None,
             _ => {
-                tracing::warn!(owner, "the owner of a call to a provider does not answer: only this node shares it");
+                tracing::warn!(owner, "owner of LLM cache key did not respond; deduplicating on this node only");
                 None
             }
         }
@@ -260,7 +261,7 @@ impl Sharing {
     async fn read_at(&self, node: NodeId, question: Question) -> Read {
         match self.calls.ask(&self.node, node, question, 2 * ROUND, self.while_running(node)).await {
             Some(Reply::Read(read)) => read,
-            // A message was lost, and what it asks for is there still, or the node says that it is not.
+            // A message was lost. The retry returns the events, or reports that they are gone.
             _ if self.node.alive_nodes().contains(&node) => Read::Nothing,
             _ => Read::Lost,
         }
@@ -290,7 +291,7 @@ fn owner_among(nodes: impl IntoIterator<Item = NodeId>, identity: u128) -> Optio
 }
 
 impl Lead {
-    /// Has all who ask the same get this answer, too. `answer` has all of it but its body and tokens.
+    /// Shares the response with identical calls. `answer` holds everything except the body and tokens.
     pub(crate) fn share(self, mut made: Answer, trace: Trace, (mut answer, form): (SharedAnswer, WireForm)) -> Answer {
         made.body = match made.body {
             AnswerBody::Whole(body) if body.len() > MAX_SHARED_BYTES => {
@@ -312,7 +313,7 @@ impl Lead {
                 });
                 let events = parts.chain(end).boxed();
                 let stream = sharing.live.find_or_add(call, || {
-                    // Whoever hears of it looks for it here, and waits until it is added.
+                    // Announce under the registry's lock, so that followers block until the stream is added.
                     self.tell(Progress::Streams(provider));
                     LiveStream::new(events, Some((self, answer)))
                 });
@@ -361,7 +362,7 @@ impl PeerService for PeerSharing {
             Ok(PeerMessage::<Question, Reply>::Ask(number, question)) => (number, *question),
             Ok(PeerMessage::Answer(number, reply)) => return sharing.calls.answered(from, number, *reply),
             Ok(PeerMessage::Leave(number)) => return sharing.calls.left(from, number),
-            Err(error) => return tracing::warn!(from, %error, "cannot decode a message about calls to providers"),
+            Err(error) => return tracing::warn!(from, %error, "failed to decode LLM proxy peer message"),
         };
         if matches!(&question, Question::Renew(calls) if calls.is_empty()) {
             return sharing.has_started(from);

@@ -1,4 +1,4 @@
-//! Answers that come as a stream of events.
+//! Relays a provider's event stream and meters its usage.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::provider_client::{Response, next_chunk};
 use crate::redaction::CallKey;
 use crate::trace::Trace;
 
-const BROKEN_OFF: &str = "the provider closed the stream before its end";
+const BROKEN_OFF: &str = "the provider closed the stream before the response was complete";
 
-/// Longest pause before a stream, and between two parts of one.
+/// Idle timeout before the first chunk and between chunks.
 pub(crate) const IDLE: Duration = Duration::from_secs(120);
 
 /// The rest of a stream, with what it has cost.
@@ -45,7 +45,7 @@ impl Streamed {
             let until = self.deadline.min(Instant::now() + IDLE);
             let part = tokio::select! {
                 part = timeout_at(until, next_chunk(&mut self.response)) => part,
-                _ = self.stopping.wait_for(|stopping| *stopping) => return Err("the node stops".to_owned()),
+                _ = self.stopping.wait_for(|stopping| *stopping) => return Err("the node is shutting down".to_owned()),
             };
             let part = match part {
                 Ok(Ok(Some(part))) => part,
@@ -60,7 +60,7 @@ impl Streamed {
                     return Ok(is_shown.then(|| self.key.redact(rest)));
                 }
                 Ok(Err(_)) => return Err(BROKEN_OFF.to_owned()),
-                Err(_) => return Err("the provider went silent in the middle of its answer".to_owned()),
+                Err(_) => return Err("timed out reading the provider's response stream".to_owned()),
             };
 
             self.splitter.push(&part);
@@ -78,7 +78,7 @@ impl Streamed {
         }
     }
 
-    /// Notes what the answer has cost until now: whenever it ends, or its client goes away, that is settled.
+    /// Records the usage so far, which is settled when the stream ends or the client disconnects.
     fn note_cost(&mut self) {
         let produced = Usage { input: self.sent.estimate.input, cached_input: 0, output: self.meter.produced() };
         let usage = self.meter.usage().unwrap_or(produced);
@@ -91,7 +91,7 @@ impl Streamed {
         let rest = stream::unfold(Some(self), |streamed| async move {
             let mut streamed = streamed?;
             match streamed.events().await {
-                // What the provider says of its failure is for this client, and no answer for others.
+                // Forward the provider's error event as a failure, so that it is not cached.
                 Ok(Some(events)) if streamed.meter.has_failed() => {
                     streamed.trace.0.end(Some(CallFailure::Provider));
                     Some((Err(events), None))

@@ -1,13 +1,13 @@
-//! Tokens of a call's input, as OpenAI's models count them.
+//! Counts input tokens with OpenAI's tokenizers.
 
 use tiktoken_rs::bpe_for_model;
 use tollgate_llm::CallBody;
 
-/// Text that is counted. A longer one is taken to go on as it begins.
+/// Maximum bytes to tokenize. The count for longer input is extrapolated.
 const MAX_COUNTED_BYTES: usize = 32 << 10;
 
-/// Counts the tokens of an input; `None` if nobody knows how the model does. That takes milliseconds, and the first time as long as it takes to
-/// read the tokenizer's words.
+/// Counts the input tokens, or returns `None` if the model has no known tokenizer. Takes milliseconds, and longer on
+/// first use, which loads the vocabulary.
 #[expect(clippy::disallowed_methods, reason = "a long text must not hold up other calls")]
 pub(crate) async fn count_tokens(model: &str, body: &CallBody) -> Option<u64> {
     let (model, (text, all_bytes)) = (model.to_owned(), body.input_text(MAX_COUNTED_BYTES));

@@ -1,4 +1,4 @@
-//! Records of calls, as these go on.
+//! Builds the record of a call while it runs.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Prices, Usage};
 use crate::reserved::price;
 use crate::tracker::Tracker;
 
-/// The record of a call, which is kept when nobody works on the call any more: the last of its clones is dropped.
+/// A call record in progress. It is stored when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Trace(Arc<Inner>);
 
@@ -22,18 +22,18 @@ struct Inner {
 }
 
 impl Trace {
-    /// A call that ends as one whose client has gone, unless something else is told.
+    /// Starts a record. The call counts as abandoned until another outcome is set.
     pub(crate) fn new(tracker: Arc<Tracker>, record: CallRecord) -> Self {
         let record = CallRecord { error: Some(CallFailure::Abandoned), ..record };
         Self(Arc::new(Inner { tracker, started: Instant::now(), sent: Mutex::default(), record: Mutex::new(record) }))
     }
 
-    /// The call asks this model.
+    /// Sets the model.
     pub(crate) fn asks(&self, model: &str) {
         model.clone_into(&mut self.0.record.lock().model);
     }
 
-    /// A provider is asked.
+    /// Counts an attempt at a provider.
     pub(crate) fn attempt(&self, provider: &str) {
         self.0.record.lock().attempts += 1;
         *self.0.sent.lock() = Some(Instant::now());
@@ -45,19 +45,19 @@ impl Trace {
         *self.0.sent.lock()
     }
 
-    /// The call is this provider's.
+    /// Sets the provider.
     pub(crate) fn provider(&self, provider: &str) {
         provider.clone_into(&mut self.0.record.lock().provider);
     }
 
-    /// The call has cost so much until now.
+    /// Sets the usage and cost so far.
     pub(crate) fn cost(&self, usage: Usage, prices: Option<Prices>) {
         let mut record = self.0.record.lock();
         (record.input_tokens, record.output_tokens) = (usage.input, usage.output);
         record.cost_micros = price(usage, prices.unwrap_or_default());
     }
 
-    /// The answer of somebody else's call is given.
+    /// Records that a cached or shared response was served.
     pub(crate) fn answered_by(&self, source: AnswerSource, provider: &str, usage: Usage) {
         let mut record = self.0.record.lock();
         (record.source, record.error) = (source, None);
@@ -65,7 +65,7 @@ impl Trace {
         provider.clone_into(&mut record.provider);
     }
 
-    /// The call has ended like this.
+    /// Sets the outcome.
     pub(crate) fn end(&self, error: Option<CallFailure>) {
         self.0.record.lock().error = error;
     }

@@ -1,4 +1,4 @@
-//! Records of calls: summed up in memory, and kept on disk for a while, a file an hour.
+//! Aggregates call records in memory and writes them to hourly files with limited retention.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use tollgate_telemetry::LlmCall;
 use crate::millis;
 use crate::options::RecordOptions;
 
-/// The most records that wait to be written. More are counted, and not kept.
+/// Maximum number of buffered records. Further records are counted but not written.
 const MAX_WAITING: usize = 10_000;
 
 /// Interval at which records are written, and at which files are removed whose time is over.
@@ -35,7 +35,7 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
-    /// Begins to keep records, as long as somebody has the tracker.
+    /// Starts the writer task, which runs until the tracker is dropped.
     pub(crate) fn start(gateway: Arc<Gateway>, clock: Arc<dyn Clock>, options: RecordOptions) -> Arc<Self> {
         let gateway = Some(gateway);
         let tracker = Arc::new(Self { gateway, stats: Mutex::default(), waiting: Mutex::default(), options });
@@ -74,7 +74,7 @@ impl Tracker {
         Ok(removed)
     }
 
-    /// Writes what waits.
+    /// Writes the buffered records.
     fn write(&self) -> io::Result<()> {
         let records = std::mem::take(&mut *self.waiting.lock());
         let Some(last) = records.last() else { return Ok(()) };
@@ -120,7 +120,7 @@ async fn write_on(tracker: Weak<Tracker>, clock: Arc<dyn Clock>) {
             if is_cleanup { tracker.clean_up(now_ms) } else { Ok(0) }
         });
         if let Ok(Err(error)) = written.await {
-            tracing::warn!(%error, "records of calls to providers are not kept");
+            tracing::warn!(%error, "failed to write or clean up LLM call records");
         }
     }
 }

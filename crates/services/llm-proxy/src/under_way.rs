@@ -1,11 +1,11 @@
-//! Calls that providers answer now.
+//! Counts the calls in flight to each provider.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Counts the calls of each provider that are under way at this node.
+/// This node's calls in flight, by provider.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnderWay(Arc<Mutex<BTreeMap<String, u64>>>);
 
