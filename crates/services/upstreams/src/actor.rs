@@ -1,4 +1,4 @@
-//! The batch actor: gives those who wait their turns, and looks after lanes and the mode as time passes.
+//! The background task that wakes queued requests, expires lane state and updates the cluster's mode.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use crate::decider::Decider;
 use crate::modes::Modes;
 
-/// Interval at which queues are looked at while somebody waits.
+/// Poll interval of the queues while requests are waiting.
 const TURNS_EVERY: Duration = Duration::from_millis(10);
 
 /// Interval at which lanes and the mode are looked at.

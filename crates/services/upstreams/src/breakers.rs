@@ -1,4 +1,4 @@
-//! Circuit breakers of the lanes, each change of which is written down.
+//! Checks the lanes' circuit breakers and commits their state changes to the metadata group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use crate::owner_permits::OwnerPermits;
 use crate::request::LaneName;
 use crate::table::LaneTable;
 
-/// Pause before a breaker may half open again whose change could not be written down.
+/// Backoff after a failed commit, before a breaker may try to half-open again.
 const UNWRITTEN: Duration = Duration::from_secs(1);
 
 /// The most breakers that a new one evicts. Two shrink a table that concurrent proposals have overfilled.
 const MAX_EVICTIONS: usize = 2;
 
-/// Asks breakers, and writes their changes down.
+/// Checks breakers and commits their changes.
 pub(crate) struct Breakers {
     table: Arc<LaneTable>,
     /// Orders the commits of each owner's changes.
     writing: OwnerPermits,
-    /// Until then nothing can be written down, as far as is known.
+    /// The end of the backoff after a failed commit.
     unwritable_until: Mutex<Duration>,
 }
 
@@ -33,7 +33,7 @@ impl Breakers {
         Self { table, writing: OwnerPermits::new(1), unwritable_until: Mutex::default() }
     }
 
-    /// Asks the lane's breaker for a call, or says when to ask again.
+    /// Requests permission for a call. Returns the retry delay if the breaker rejects it.
     pub(crate) async fn permission(&self, lane: &LaneName) -> Result<CallKind, Duration> {
         match self.ask(lane) {
             Permission::Granted(kind) => return Ok(kind),
@@ -41,7 +41,7 @@ impl Breakers {
             Permission::AfterHalfOpening => self.check_writable()?,
         }
 
-        // Somebody else may have half opened it meanwhile, or have found that nothing can be written down.
+        // Check again under the lock: another request may have half-opened the breaker, or failed to commit.
         let _writing = self.writing.of(lane).acquire_owned().await;
         match self.ask(lane) {
             Permission::Granted(kind) => return Ok(kind),
@@ -49,8 +49,8 @@ impl Breakers {
             Permission::AfterHalfOpening => self.check_writable()?,
         }
 
-        // Written down before the first probe: the probes of each entry are bounded, whichever node decides next.
-        // A breaker that opened without a quorum has no entry, and must be able to close without one.
+        // Commit before the first probe, so that probes per entry stay bounded across a failover. A breaker that opened
+        // without a quorum has no entry, and must be able to close without one.
         let node = &self.table.node;
         let is_local = node.lacks_metadata_quorum() && node.breaker(&lane.to_string()).is_none();
         if !Planted::ProbesPerNode.is_made()
@@ -68,7 +68,7 @@ impl Breakers {
         }
     }
 
-    /// Writes down that a report has changed the lane's breaker.
+    /// Commits the lane's breaker after a report changed its state.
     pub(crate) async fn changed(&self, lane: &LaneName) {
         let _writing = self.writing.of(lane).acquire_owned().await;
         self.write(lane, None).await;
@@ -84,7 +84,8 @@ impl Breakers {
         if left.is_zero() { Ok(()) } else { Err(left) }
     }
 
-    /// Writes a breaker down as it is, or as it is `about` to be for some time; `false` if that is not known to be done.
+    /// Commits the breaker's current state, or the state and duration in `about`. Returns whether the commit is
+    /// confirmed.
     async fn write(&self, name: &LaneName, about: Option<(BreakerState, Duration)>) -> bool {
         let table = &self.table;
         let (state, left, openings, calls) = table.with(name, |lane, now| {
@@ -93,12 +94,12 @@ impl Breakers {
             (state, left, lane.breaker.openings(), lane.breaker.recent_calls(now))
         });
 
-        tracing::info!(lane = %name, ?state, failed = calls.failed, calls = calls.made, "circuit breaker changes");
+        tracing::info!(lane = %name, ?state, failed = calls.failed, calls = calls.made, "changing circuit breaker state");
         let left_ms = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
         let to = BreakerRecord { state, openings, until_ms: table.wall_ms().saturating_add(left_ms) };
         let is_committed = self.commit(&name.to_string(), to, calls).await;
 
-        // Without an entry this node goes on by what it knows, until another one writes.
+        // If the commit failed, this node uses its local state until another node commits a change.
         let of_entry = Some(to).filter(|to| to.state != BreakerState::Closed);
         let known = if is_committed { of_entry } else { table.node.breaker(&name.to_string()) };
         table.with(name, |lane, _| (lane.is_unwritten, lane.written) = (false, known));

@@ -1,4 +1,4 @@
-//! Decisions of the node that leads a lane's shard: how many items may be sent, and what their outcomes change.
+//! Grants batch items and processes call reports on the leader of a lane's shard.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl Decider {
         Self { turns: Turns::new(Arc::clone(&table)), breakers: Breakers::new(Arc::clone(&table)), table, modes }
     }
 
-    /// Grants units for as many items as fit, waiting for its turn as long as the request is patient.
+    /// Grants units for as many items as fit, queuing up to the request's maximum wait.
     pub(crate) async fn acquire(&self, request: &BatchRequest) -> Result<BatchGrant, BatchError> {
         let lane_name = request.tenant_lane();
         let lacks_quorum = self.table.node.lacks_quorum_for(key_of(&lane_name));
@@ -84,7 +84,7 @@ impl Decider {
         })
     }
 
-    /// Takes units for the items, again and again as long as the request is patient.
+    /// Acquires units for the items, retrying up to the request's maximum wait.
     async fn take_in_turn(
         &self,
         request: &BatchRequest,
@@ -108,12 +108,12 @@ impl Decider {
                     break;
                 }
 
-                // What was granted before is the caller's.
+                // Return the items that were already granted.
                 Err(_) if !items.granted.is_empty() => break,
                 Err(error) => return Err(error),
             };
 
-            // Asked in its turn: much may have changed while it waited.
+            // Check after queuing, because the state may have changed during the wait.
             let kind = match self.admit(request, lane, user).await {
                 Ok(kind) => kind,
                 Err(pass) => {
@@ -129,7 +129,7 @@ impl Decider {
             if items.granted.len() > granted {
                 decided.kind = kind;
             } else {
-                // No call will tell how the upstream is.
+                // No call will be made, so release any probe slot.
                 self.table.with(lane, |lane, _| lane.breaker.give_back(kind));
             }
 
@@ -141,7 +141,7 @@ impl Decider {
                 Err(_) => break,
             };
 
-            // Nobody waits for a time that it will not live to see.
+            // Wait only if the retry falls within the deadline.
             match decided.pass.retry_after.and_then(|wait| self.table.now().checked_add(wait)) {
                 Some(later) if items.left() > 0 && later <= until && kind == CallKind::Usual => {
                     denied = Some((turn, later));
@@ -169,8 +169,8 @@ impl Decider {
         self.table.with(lane, |lane, _| lane.advice().size) as usize
     }
 
-    /// Learns how a call ended; returns the advised size of the next. In a task of its own: what it changes is written down whether or not
-    /// somebody waits for the answer.
+    /// Records a call's outcome and returns the advised size of the next. Runs in its own task, so that changes are
+    /// committed even if the caller cancels.
     pub(crate) async fn report(self: &Arc<Self>, id: BatchId, report: CallReport) -> Result<u32, ReportError> {
         let decider = Arc::clone(self);
         let reporting = tokio::spawn(async move { decider.take_report(&id, &report).await });
@@ -228,7 +228,7 @@ impl Decider {
         }
     }
 
-    /// State of a lane; `None` if nobody has used it.
+    /// The state of a lane, or `None` if it is unused.
     pub(crate) fn status(&self, lane: &LaneName) -> Option<LaneStatus> {
         let node: &Node = &self.table.node;
         if !self.table.has(lane) && node.breaker(&lane.to_string()).is_none() {
@@ -254,7 +254,7 @@ impl Decider {
     }
 }
 
-/// Whose turn a request takes: its user's, or, if it names none, that of all requests with its labels.
+/// The fair queuing key of a request: its `user` label, or else all its labels.
 fn user_of(request: &BatchRequest) -> Cow<'_, str> {
     match request.labels.iter().find(|(name, _)| name == USER) {
         Some((_, user)) => user.into(),
@@ -290,7 +290,7 @@ fn attempts(mode: Mode, asked: u32) -> u32 {
     }
 }
 
-/// A size as a multiple of a tile, at least one, unless that is more than the most.
+/// Rounds a size down to a multiple of `tile`: at least one tile, capped at `most`.
 fn tiled(size: u32, tile: u32, most: u32) -> u32 {
     let tile = tile.max(1);
     (size / tile).max(1).saturating_mul(tile).min(most)

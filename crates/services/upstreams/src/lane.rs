@@ -1,4 +1,4 @@
-//! State of one lane on the node that decides for it. Pure: time and chance come as arguments.
+//! The state of one lane on its leader. Performs no I/O: callers pass in time and randomness.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use crate::request::{BatchCounts, CallReport, LaneName, ReportError};
 /// Time in which the calls of a batch can be reported.
 pub(crate) const REPORT_WITHIN: Duration = Duration::from_secs(600);
 
-/// The most batches of a lane whose calls are awaited. With one more, the oldest counts as never reported.
+/// Maximum number of open batches per lane. Beyond it, the oldest counts as unreported.
 const MAX_OPEN: usize = 65_536;
 
 /// Settings of lanes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LaneOptions {
-    /// Algorithm of the sizes.
+    /// The algorithm that sizes calls.
     pub sizing: Sizing,
-    /// Items of the first call, and the most of any.
+    /// Number of items in the first call.
     pub initial_size: u32,
-    /// See `initial_size`.
+    /// Maximum number of items in a call.
     pub max_size: u32,
     /// Latency up to which an item counts as done in time.
     pub latency: Duration,
-    /// The most requests that wait in one lane.
+    /// Maximum number of queued requests per lane.
     pub max_queued: usize,
-    /// Shares of users in a queue, by the label `tier`: a tier of 2 is served twice as many units as one of 1, which all others have.
+    /// Queue weights by `tier` label. Weight 2 receives twice as many units as the default of 1.
     pub weights: BTreeMap<String, u64>,
     /// Settings of the circuit breakers.
     pub breaker: BreakerOptions,
-    /// When users who are denied often are sent away; `None` for never.
+    /// When to temporarily block users who are often denied, or `None` for never.
     pub penalty: Option<PenaltyRule>,
 }
 
@@ -70,7 +70,7 @@ impl LaneOptions {
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct BatchId {
     pub(crate) lane: LaneName,
-    /// Tells the lane's state from that on a node that decided for it before.
+    /// Distinguishes this lane state from that of an earlier leader.
     pub(crate) instance: u64,
     pub(crate) number: u64,
     /// Items that were granted.
@@ -97,7 +97,7 @@ struct OpenBatch {
     permits: Vec<String>,
 }
 
-/// A lane; `W` is whoever waits for its turn.
+/// A lane. `W` is the handle that wakes a queued request.
 pub(crate) struct Lane<W> {
     options: Arc<LaneOptions>,
     controller: Box<dyn Controller + Send>,
@@ -108,9 +108,9 @@ pub(crate) struct Lane<W> {
     /// Calls do not change the advice.
     pub(crate) has_frozen_size: bool,
     pub(crate) breaker: Breaker,
-    /// The breaker as it was written down last, as far as this lane knows; `None` if it was closed.
+    /// The last known committed state of the breaker, or `None` if it was closed.
     pub(crate) written: Option<BreakerRecord>,
-    /// It has changed, and that is not written down yet.
+    /// Whether the breaker has an uncommitted change.
     pub(crate) is_unwritten: bool,
     pub(crate) trips: u64,
     pub(crate) queue: FairQueue<W>,
@@ -161,7 +161,7 @@ impl<W> Lane<W> {
         }
     }
 
-    /// Follows what another node has written down of the breaker, which decided for the lane meanwhile.
+    /// Adopts a breaker state that another leader committed.
     pub(crate) fn follow(&mut self, written: Option<BreakerRecord>, wall_ms: i64, now: Duration) {
         if self.is_unwritten || written == self.written {
             return;
@@ -241,7 +241,7 @@ impl<W> Lane<W> {
                 return Err(if is_given_up { ReportError::Expired } else { ReportError::Reported });
             }
 
-            // Another node granted it, and what was reported there is not known here.
+            // Another node granted the batch, and its reports are unknown here.
             self.open_batch(key, OpenBatch { left: id.items, since: now, permits: Vec::new() });
         }
 
@@ -254,14 +254,14 @@ impl<W> Lane<W> {
             return Err(ReportError::TooMany { left: batch.left });
         }
 
-        // One of another node stays with nothing left, so that its report is known if it comes again.
+        // Retain a finished batch from another node, to detect duplicate reports.
         batch.left -= items;
         let permits = if batch.left == 0 { std::mem::take(&mut batch.permits) } else { Vec::new() };
         if batch.left == 0 && id.instance == self.instance {
             self.open.remove(&key);
         }
 
-        // The probes of another instance are none here.
+        // Probes granted by another instance count as ordinary calls.
         let kind = if id.instance == self.instance { id.kind } else { CallKind::Usual };
         let is_over = self.open.get(&key).is_none_or(|batch| batch.left == 0);
         self.learn((kind, is_over), report, now, chance);
@@ -275,7 +275,7 @@ impl<W> Lane<W> {
         if report.items() > report.throttled {
             self.breaker.observe(report.has_failed() || self.breaker.is_slow(report.latency), kind, now, chance);
         } else if is_over {
-            // A refusal for a limit says nothing of failures: another probe is to tell.
+            // A throttled probe is inconclusive, so allow another.
             self.breaker.give_back(kind);
         }
         self.trips += u64::from(!was_open && self.breaker.state() == BreakerState::Open);

@@ -1,10 +1,10 @@
-//! Lanes: batches of items for one upstream.
+//! Adaptive batching. A *lane* holds the call size, queue and circuit breaker for one upstream.
 //!
-//! A caller asks for units for many items at once, sends those that are granted in calls of the advised size, and reports how each call
-//! ended. From the reports follow the size (`tollgate_adaptive`), the circuit breaker of the lane, and the mode of the cluster.
+//! A caller requests units for many items, sends the granted items in calls of the advised size, and reports each
+//! outcome. The reports drive the call size (`tollgate_adaptive`), the lane's circuit breaker and the cluster's mode.
 //!
-//! The node that leads the shard of a lane's name decides for the lane: its sizes, its queue and its breaker are there, and other nodes ask it.
-//! If that node fails, the lane's state is lost, except for breakers and modes: the metadata group stores those (`tollgate_metadata::guard`).
+//! The leader of a lane's shard holds the lane's state, and other nodes forward requests to it. If it fails, that state
+//! is lost, except for breakers and modes, which the metadata group stores (`tollgate_metadata::guard`).
 
 #![warn(missing_docs)]
 
@@ -48,7 +48,7 @@ pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 /// First characters of a batch's identity.
 const ID_PREFIX: &str = "ab_";
 
-/// Deadline of another node for an answer, beside the patience of the request.
+/// Timeout of a forwarded request, in addition to the request's maximum wait.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Attempts to find a node that decides for a lane, and the pause between them.
@@ -69,7 +69,7 @@ pub struct Lanes {
 }
 
 impl Lanes {
-    /// Begins to decide for the lanes of this node, and to ask others for theirs. Called once for a node.
+    /// Starts serving this node's lanes and forwarding requests for others. Call once per node.
     pub fn start(
         node: Arc<Node>,
         clock: Arc<dyn Clock>,
@@ -84,7 +84,7 @@ impl Lanes {
         BatchActor::spawn(&decider, Arc::clone(&modes));
         let lanes = Arc::new(Self { node, calls, table, modes, decider, forwarded: OwnerPermits::new(MAX_FORWARDED) });
 
-        // The node keeps what answers its peers, so this must not keep the node.
+        // The node owns the peer handler, so a strong reference would form a cycle.
         lanes.node.serve_peers(PeerPart::Lanes, Arc::new(PeerLanes(Arc::downgrade(&lanes))));
         lanes
     }
@@ -92,7 +92,7 @@ impl Lanes {
     /// Grants units for as many items as fit.
     ///
     /// # Errors
-    /// A queue that is full, or a lane for which no node decides.
+    /// Fails if the queue is full or the lane's leader is unavailable.
     pub fn acquire(&self, request: BatchRequest) -> BoxFuture<'_, Result<BatchGrant, BatchError>> {
         Box::pin(async move {
             let within = request.patience.saturating_add(DEADLINE);
@@ -110,7 +110,7 @@ impl Lanes {
                     return Err(BatchError::QueueFull { queued: MAX_FORWARDED as u64, retry_after: DEADLINE });
                 };
 
-                // What another node has granted is not known if it does not answer, so it is not asked again.
+                // Do not retry: a leader that did not respond may still have granted units.
                 let is_asked = || home_of(&self.node, &request.lane) == Some(home);
                 let question = Question::Acquire(request.clone());
                 return match self.calls.ask(&self.node, home, question, within, is_asked).await {
@@ -133,11 +133,12 @@ impl Lanes {
         self.node.verify(id.strip_prefix(ID_PREFIX)?)
     }
 
-    /// Learns how a call with items of a batch ended; returns the advised size of the next. What it changes in a breaker or in the mode is
-    /// written down by then.
+    /// Records a call's outcome and returns the advised size of the next. Waits for the commit of any resulting breaker
+    /// or mode change.
     ///
     /// # Errors
-    /// A batch that is unknown or reported already, more items than it has, or a lane for which no node decides.
+    /// Fails if the batch is unknown, expired or already reported, the report has too many items, or the lane's leader
+    /// is unavailable.
     pub fn report<'a>(&'a self, id: &'a str, report: CallReport) -> BoxFuture<'a, Result<u32, ReportError>> {
         Box::pin(async move {
             let id = self.verify(id).ok_or(ReportError::Unknown)?;
@@ -166,10 +167,10 @@ impl Lanes {
         })
     }
 
-    /// Asks the circuit breaker of a lane for one call whose units are granted elsewhere, as those to AI providers are.
+    /// Checks a lane's circuit breaker for a call whose units are granted elsewhere, such as an LLM call.
     ///
     /// # Errors
-    /// The breaker is open: the time until it may not be.
+    /// Returns the retry delay if the breaker is open.
     pub fn permit_call<'a>(&'a self, lane: &'a LaneName) -> BoxFuture<'a, Result<CallKind, Duration>> {
         Box::pin(async move {
             // A closed breaker is not stored, so most calls need no request to another node.
@@ -189,8 +190,8 @@ impl Lanes {
         })
     }
 
-    /// Learns how such a call ended: the breaker of its lane and the mode of the cluster follow from it. `None` for one that was given up, and says
-    /// nothing of its upstream.
+    /// Reports a permitted call's outcome to the lane's breaker and the cluster's mode. Pass `None` for a cancelled
+    /// call.
     pub fn observe_call<'a>(
         &'a self,
         lane: &'a LaneName,
@@ -204,13 +205,13 @@ impl Lanes {
                     let question = Question::Observe(lane.clone(), kind, report);
                     drop(self.calls.ask(&self.node, home, question, DEADLINE, || true).await);
                 }
-                // A lane for which no node decides has forgotten what it knew, and learns from the next call.
+                // A lane without a leader has lost its state, so drop the report.
                 None => {}
             }
         })
     }
 
-    /// Length of this node's fullest queue, and the number of its places.
+    /// The length and capacity of this node's fullest queue.
     pub fn fullest_queue(&self) -> (u64, u64) {
         self.table.fullest_queue()
     }
@@ -220,15 +221,15 @@ impl Lanes {
         self.table.breakers()
     }
 
-    /// Tells the part of adaptive limits that the load of this node leaves, in thousandths.
+    /// Sets the scale factor for adaptive limits that this node's load allows, in thousandths.
     pub fn observe_load(&self, part: u64) {
         self.modes.observe_load(part);
     }
 
-    /// Has a mode hold for a while, whatever the rules say; for no time at all, ends what was chosen before.
+    /// Overrides the cluster's mode for `lasts`. A zero duration clears the override.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn choose_mode(&self, mode: Mode, lasts: Duration, by: String) -> Result<(), ChangeError> {
         let at_ms = self.table.wall_ms();
         let lasts_ms = i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX);
@@ -246,15 +247,15 @@ impl Lanes {
         self.table.names().into_iter().filter_map(status).collect()
     }
 
-    /// Has calls leave the sizes as they are from here on, or change them again.
+    /// Freezes or unfreezes the advised call sizes.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn freeze_sizes(&self, are_frozen: bool, by: String) -> Result<(), ChangeError> {
         self.node.change_guard(GuardEntry::Sizes { are_frozen, by, at_ms: self.table.wall_ms() }).await
     }
 
-    /// State of a lane; `None` if nobody has used it, or no node answers for it.
+    /// The state of a lane, or `None` if it is unused or its leader is unavailable.
     pub fn status(&self, lane: LaneName) -> BoxFuture<'_, Option<LaneStatus>> {
         Box::pin(async move {
             let home = home_of(&self.node, &lane)?;
@@ -279,7 +280,7 @@ impl PeerService for PeerLanes {
             Ok(Message::Ask(number, question)) => (number, question),
             Ok(Message::Answer(number, reply)) => return lanes.calls.answered(from, number, *reply),
             Ok(Message::Leave(number)) => return lanes.calls.left(from, number),
-            Err(error) => return tracing::warn!(from, %error, "cannot decode a message about lanes"),
+            Err(error) => return tracing::warn!(from, %error, "failed to decode adaptive batching peer message"),
         };
 
         let (decider, modes) = (Arc::clone(&lanes.decider), Arc::clone(&lanes.modes));

@@ -1,4 +1,5 @@
-//! The mode of the cluster, and the part of adaptive limits that holds, as the leader of group 0 decides them from what all nodes tell.
+//! Sets the cluster's mode and scales adaptive limits. The metadata leader decides both from the call outcomes and load
+//! that all nodes report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,31 +14,31 @@ use tollgate_node::{GuardEntry, ModeRecord, NodeId};
 use crate::peers::{PeerCalls, Question, SHOWN};
 use crate::table::LaneTable;
 
-/// Deadline of the leader of group 0 for calls that it is told of.
+/// Timeout of a report to the metadata leader.
 const TELL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Time after which a node that tells no more of its load counts as gone.
+/// Time after which a node's load report expires.
 const LOAD_HOLDS: Duration = Duration::from_secs(5);
 
 /// Time over which a failed call counts.
 const REMEMBERED: Duration = Duration::from_secs(900);
 
-/// Follows the rules of modes, by the calls of the last quarter of an hour: those of this node, and of the others as they told them last.
+/// Applies the mode rules to the last 15 minutes of calls on all nodes.
 pub(crate) struct Modes {
     table: Arc<LaneTable>,
     calls: Arc<PeerCalls>,
     rules: ModeRules,
     own: Mutex<CallWindow>,
     others: Mutex<BTreeMap<NodeId, CallWindow>>,
-    /// Part of adaptive limits that each node's load leaves, in thousandths, and when it was told.
+    /// Each node's scale factor for adaptive limits, in thousandths, and when it was reported.
     parts: Mutex<BTreeMap<NodeId, (u64, Duration)>>,
-    /// When that part was changed last.
+    /// When the scale factor last changed.
     recut: Mutex<Duration>,
-    /// Begin of this node's leadership of group 0; it may not have heard of all calls of before.
+    /// When this node became the metadata leader. It may have missed earlier calls.
     led_since: Mutex<Option<Duration>>,
-    /// Held while the rules are followed, so that each change follows from the one before.
+    /// Serializes rule evaluation, so that each change builds on the previous one.
     deciding: tokio::sync::Mutex<()>,
-    /// The mode is being looked after.
+    /// Whether a periodic check is running.
     is_watched: AtomicBool,
 }
 
@@ -57,7 +58,7 @@ impl Modes {
         }
     }
 
-    /// Counts a call that has ended, and has the rules followed at once if any has failed lately.
+    /// Counts a finished call. Evaluates the rules immediately if any recent call failed.
     pub(crate) async fn count_call(&self, has_failed: bool) {
         let now = self.table.now();
         let has_errors = {
@@ -70,12 +71,12 @@ impl Modes {
         }
     }
 
-    /// Notes the part of adaptive limits that the load of this node leaves.
+    /// Records this node's scale factor for adaptive limits.
     pub(crate) fn observe_load(&self, part: u64) {
         self.parts.lock().insert(self.table.node.number(), (part, self.table.now()));
     }
 
-    /// Takes the calls that another node has counted, and the part of adaptive limits that its load leaves.
+    /// Handles another node's report of its calls and scale factor.
     pub(crate) async fn hear_calls(&self, from: NodeId, calls: &CallWindow, part: u64) {
         let now = self.table.now();
         self.others.lock().insert(from, calls.moved(SHOWN, now));
@@ -83,7 +84,7 @@ impl Modes {
         self.follow_rules().await;
     }
 
-    /// Looks at the mode as time passes: unless that is being done still, because nothing can be written down.
+    /// Starts a periodic mode check, unless the previous one is still waiting for a commit.
     pub(crate) fn look_after(self: &Arc<Self>) {
         if self.is_watched.swap(true, Ordering::AcqRel) {
             return;
@@ -95,7 +96,7 @@ impl Modes {
         });
     }
 
-    /// Tells the leader of group 0 which calls there were, and waits until it has followed the rules.
+    /// Reports this node's calls to the metadata leader, and waits until it has evaluated the rules.
     pub(crate) async fn tell_calls(&self) {
         if self.table.node.lacks_metadata_quorum() {
             *self.led_since.lock() = None;
@@ -113,7 +114,7 @@ impl Modes {
         }
     }
 
-    /// Changes the mode if the rules say so. Only the leader of group 0 hears of all calls.
+    /// Changes the mode if the rules require it. Runs only on the metadata leader, which receives all reports.
     async fn follow_rules(&self) {
         let _deciding = self.deciding.lock().await;
         if self.table.node.leader() != Some(self.table.node.number()) {
@@ -124,14 +125,14 @@ impl Modes {
         self.follow_load().await;
         let record = self.table.node.guard().mode().clone();
         let Some(ModeChange { to, calls }) = self.change_of(&record) else { return };
-        tracing::info!(from = ?record.status.mode, to = ?to.mode, failed = calls.failed, calls = calls.made, "mode changes");
+        tracing::info!(from = ?record.status.mode, to = ?to.mode, failed = calls.failed, calls = calls.made, "changing cluster mode");
         let entry = GuardEntry::Ruled { version: record.version, to, calls, at_ms: self.table.wall_ms() };
         if let Err(error) = self.table.node.change_guard(entry).await {
-            tracing::warn!(%error, "cannot change the mode");
+            tracing::warn!(%error, "failed to change cluster mode");
         }
     }
 
-    /// Has the part of adaptive limits hold that the busiest node leaves.
+    /// Scales adaptive limits to the load of the busiest node.
     async fn follow_load(&self) {
         let now = self.table.now();
         let wanted = {
@@ -142,10 +143,10 @@ impl Modes {
 
         let lasted = now.saturating_sub(*self.recut.lock());
         let Some(part) = next_part(self.table.node.guard().load_permille(), wanted, lasted) else { return };
-        tracing::info!(permille = part, "adaptive limits follow the load");
+        tracing::info!(permille = part, "scaling adaptive limits to load");
         *self.recut.lock() = now;
         if let Err(error) = self.table.node.change_guard(GuardEntry::Load(part)).await {
-            tracing::warn!(%error, "cannot change the part of adaptive limits that holds");
+            tracing::warn!(%error, "failed to scale adaptive limits");
         }
     }
 

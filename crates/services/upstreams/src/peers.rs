@@ -1,4 +1,4 @@
-//! Calls between nodes: a lane is decided by one node, and asked for at any.
+//! Peer messages that forward requests to a lane's leader and report calls to the metadata leader.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ pub(crate) enum Question {
     Permit(LaneName),
     /// Outcome of such a call.
     Observe(LaneName, CallKind, Option<CallReport>),
-    /// To the leader of group 0: the calls that the asking node has counted, by a clock that shows [`SHOWN`], and the part of adaptive limits
-    /// that its load leaves, in thousandths.
+    /// To the metadata leader: the sender's call counts, rebased to [`SHOWN`], and its scale factor for adaptive
+    /// limits, in thousandths.
     Calls(CallWindow, u64),
 }
 
@@ -33,7 +33,7 @@ pub(crate) enum Reply {
     Calls,
 }
 
-/// Time by which calls are told to another node, whose clock shows another.
+/// The reference time to which call windows are rebased in transit, because the nodes' clocks differ.
 pub(crate) const SHOWN: Duration = Duration::from_secs(3_600);
 
 /// Message of a node to another.

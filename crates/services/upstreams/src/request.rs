@@ -1,4 +1,4 @@
-//! Requests for units for many items, reports on calls with them, and their answers.
+//! Request, response and error types of adaptive batching.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ impl std::fmt::Display for LaneName {
     }
 }
 
-/// Asks for units for many items: as many are granted as fit.
+/// A request for units for many items. As many items are granted as fit.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct BatchRequest {
     /// The lane that the items are for.
@@ -74,19 +74,19 @@ impl ItemCosts {
 /// The answer to a [`BatchRequest`].
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct BatchGrant {
-    /// Places of the items that may be sent, in their order.
+    /// Indexes of the granted items, in ascending order.
     pub granted: Vec<usize>,
     /// Identity of the granted batch, for reports; `None` if nothing is granted.
     pub id: Option<String>,
     /// Advised number of items of one call.
     pub size: u32,
-    /// Why so many.
+    /// The reason for the advised size.
     pub size_reason: Option<Reason>,
-    /// Advised number of calls at once, of all callers together.
+    /// Advised number of concurrent calls across all callers.
     pub calls_at_once: u32,
     /// Why not all are granted.
     pub hold: Option<Hold>,
-    /// When to ask for the rest; `None` where there is no rest, or waiting does not help.
+    /// When to retry the remaining items. `None` if none remain or waiting does not help.
     pub retry_after: Option<Duration>,
     /// Requests that wait in the lane.
     pub queued: u64,
@@ -102,29 +102,29 @@ pub enum Hold {
     Limited,
     /// An item costs more than a limit ever holds.
     NeverFits,
-    /// Others of the same user wait for units.
+    /// Earlier requests of the same user are queued.
     Queued,
     /// The circuit breaker of the lane is open.
     BreakerOpen,
     /// The mode of the cluster admits no request of this priority.
     Mode,
-    /// The user was denied so often that it is sent away for a while.
+    /// The user is temporarily blocked after too many denials.
     Penalty,
 }
 
 /// Why a batch was not decided.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum BatchError {
-    /// As many requests of the lane wait as may.
-    #[error("{queued} requests wait in the queue of this endpoint, which is full")]
+    /// The lane's queue is full.
+    #[error("the queue of this endpoint is full: {queued} requests are waiting")]
     QueueFull {
         /// Requests that wait.
         queued: u64,
         /// When to ask again.
         retry_after: Duration,
     },
-    /// No node decides for the lane, or it did not answer.
-    #[error("no node answers for this endpoint: it is starting, changing or stopping")]
+    /// The lane has no leader, or the leader did not respond.
+    #[error("the leader for this endpoint is unavailable; it may be starting, failing over or shutting down")]
     Unavailable,
 }
 
@@ -141,7 +141,8 @@ pub struct CallReport {
     pub latency: Duration,
     /// Pause that the upstream asked for.
     pub retry_after: Duration,
-    /// It comes from a client that may use some prefixes or labels only. So it tells of its lane, and changes no mode, which holds for all.
+    /// Whether the client is bound to certain prefixes or labels. Such reports affect the lane, but not the cluster's
+    /// mode.
     pub is_bound: bool,
 }
 
@@ -151,32 +152,32 @@ impl CallReport {
         self.succeeded.saturating_add(self.failed).saturating_add(self.throttled)
     }
 
-    /// True if the call as such failed. A refusal for a limit is no failure.
+    /// Returns whether items failed and none succeeded. Throttling is not a failure.
     pub fn has_failed(&self) -> bool {
         self.failed > 0 && self.succeeded == 0
     }
 }
 
-/// Why a report was not taken.
+/// Why a report was rejected.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum ReportError {
     /// No such batch was granted.
     #[error("no such batch")]
     Unknown,
     /// All items of the batch have been reported.
-    #[error("the batch is reported already")]
+    #[error("the batch has already been reported")]
     Reported,
     /// More items are reported than the batch has left.
-    #[error("the batch has {left} items left to report")]
+    #[error("the batch has only {left} items left to report")]
     TooMany {
         /// Items without an outcome.
         left: u32,
     },
     /// It came too late.
-    #[error("the batch was granted more than ten minutes ago")]
+    #[error("the batch has expired: it was granted more than ten minutes ago")]
     Expired,
-    /// No node decides for the lane, or it did not answer.
-    #[error("no node answers for this endpoint: it is starting, changing or stopping")]
+    /// The lane has no leader, or the leader did not respond.
+    #[error("the leader for this endpoint is unavailable; it may be starting, failing over or shutting down")]
     Unavailable,
 }
 
@@ -185,9 +186,9 @@ pub enum ReportError {
 pub struct LaneStatus {
     /// Advised number of items of one call.
     pub size: u32,
-    /// Why so many.
+    /// The reason for the advised size.
     pub size_reason: Option<Reason>,
-    /// Advised number of calls at once, of all callers together.
+    /// Advised number of concurrent calls across all callers.
     pub calls_at_once: u32,
     /// State of the circuit breaker.
     pub breaker: BreakerState,

@@ -1,4 +1,4 @@
-//! The lanes that a node decides for.
+//! The table of lanes that this node leads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::request::LaneName;
 /// A lane, in whose queue requests wait by channels.
 pub(crate) type OwnLane = Lane<oneshot::Sender<()>>;
 
-/// The lanes of a node, with the time and the chance that they need.
+/// A node's lanes, with their clock and random source.
 pub(crate) struct LaneTable {
     pub(crate) node: Arc<Node>,
     pub(crate) options: Arc<LaneOptions>,
@@ -71,12 +71,12 @@ impl LaneTable {
         self.entropy.chance()
     }
 
-    /// True if somebody has used the lane here.
+    /// Returns whether the lane exists on this node.
     pub(crate) fn has(&self, name: &LaneName) -> bool {
         self.lanes.lock().contains(name)
     }
 
-    /// The lanes that somebody has used here.
+    /// The names of this node's lanes.
     pub(crate) fn names(&self) -> Vec<LaneName> {
         self.lanes.lock().keys().cloned().collect()
     }
@@ -102,7 +102,7 @@ impl LaneTable {
         act(lane, now)
     }
 
-    /// Gives those who wait their turns, and sends those away whose patience has ended; returns whether somebody waits still.
+    /// Wakes the requests whose turn has come and drops those that timed out. Returns whether any are still queued.
     pub(crate) fn give_turns(&self) -> bool {
         let now = self.now();
         let mut is_any_left = false;
@@ -118,7 +118,7 @@ impl LaneTable {
         is_any_left
     }
 
-    /// Forgets batches that nobody reports, and lanes for which another node decides. Whoever waits in these is told to ask again.
+    /// Expires unreported batches and drops lanes that moved to another node. Their queued requests must retry.
     pub(crate) fn look_after(&self) {
         let (me, now) = (self.node.number(), self.now());
         let is_elsewhere = |lane: &LaneName| home_of(&self.node, lane).is_some_and(|home| home != me);
@@ -132,7 +132,7 @@ impl LaneTable {
         });
     }
 
-    /// Length of the fullest queue, and the number of its places.
+    /// The length and capacity of the fullest queue.
     pub(crate) fn fullest_queue(&self) -> (u64, u64) {
         let longest = self.lanes.lock().values().map(|lane| lane.queue.len()).max();
         (longest.unwrap_or(0) as u64, self.options.max_queued as u64)

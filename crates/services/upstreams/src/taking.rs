@@ -1,4 +1,4 @@
-//! Units for as many items as fit, in as few requests to the limits as that takes.
+//! Acquires units for as many batch items as fit, with as few acquire requests as possible.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tollgate_node::{AcquireError, Label, Node, Request, Verdict};
 
 use crate::request::{BatchRequest, Hold};
 
-/// The most denials in one pass over the items: each but the last is of another key.
+/// Maximum denials in one pass over the items. Each denial blocks a different key.
 const MAX_DENIALS: usize = 1_000;
 
 /// When to ask for the rest of the items where only a probe was let through.
@@ -26,7 +26,7 @@ pub(crate) struct Items<'a> {
     pub(crate) is_degraded: bool,
 }
 
-/// The most that may fit, as far as is known.
+/// An upper bound on the remaining capacity.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Room {
     /// In requests.
@@ -70,7 +70,7 @@ impl<'a> Items<'a> {
         let (mut room, mut pass) = (Room::UNKNOWN, Pass::default());
         let (mut blocked, mut denials) = (BTreeSet::new(), 0);
 
-        // The figures of a denial were not enough: others take units at the same time, so the next group is half as large.
+        // A repeated denial means that other requests compete for units, so the next group is halved.
         let mut is_contended = false;
         while denials < MAX_DENIALS && self.granted.len() < most {
             let left = most - self.granted.len();
@@ -106,7 +106,7 @@ impl<'a> Items<'a> {
                 Err(_) => break,
             }
 
-            // An item that does not fit holds up those of its key, and without keys all.
+            // An item that does not fit blocks later items with its key, or all later items if there are no keys.
             denials += 1;
             pass.hold = Some(if never_fits { Hold::NeverFits } else { Hold::Limited });
             pass.retry_after = [pass.retry_after, wait].into_iter().flatten().min();
@@ -151,7 +151,7 @@ impl<'a> Items<'a> {
             }
             !is_granted
         });
-        debug_assert!(group.peek().is_none(), "an item was granted that did not wait");
+        debug_assert!(group.peek().is_none(), "granted an item that was not waiting");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Turns of requests that wait for units, in the queue of their lane.
+//! Queues the requests that wait for units in a lane, and serves them in turn.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use tollgate_adaptive::{DEFAULT_PRIORITY, LOWEST_PRIORITY, Waiting};
 use crate::request::{BatchError, LaneName};
 use crate::table::LaneTable;
 
-/// Least time after which a request that found the queue full, or others before it, is to come again.
+/// Minimum retry delay for a request that finds the queue full or other requests ahead.
 const SOONEST_RETRY: Duration = Duration::from_millis(100);
 
 /// The queues of the lanes.
@@ -25,7 +25,7 @@ pub(crate) struct Turns {
 #[derive(Clone, Copy)]
 pub(crate) struct TurnRequest<'a> {
     pub(crate) lane: &'a LaneName,
-    /// Whose turn it is to be: each has one at a time.
+    /// The fair queuing key. Each user has one turn at a time.
     pub(crate) user: &'a str,
     pub(crate) priority: Option<u8>,
     /// Share of the user, see [`LaneOptions::weights`](crate::LaneOptions).
@@ -57,7 +57,7 @@ impl Drop for Seat<'_> {
 pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     request: TurnRequest<'a>,
-    /// It has a place in the queue; one that found nobody waiting has none.
+    /// Whether the request went through the queue.
     has_place: bool,
 }
 
@@ -80,14 +80,14 @@ impl Turns {
         self.changes.notified().await;
     }
 
-    /// Time after which a request is to come again that finds others before it.
+    /// The retry delay for a request that has others ahead of it.
     pub(crate) fn retry_after(&self, lane: &LaneName) -> Duration {
         let until_next = |at: Option<Duration>, now: Duration| at.map_or(Duration::ZERO, |at| at.saturating_sub(now));
         self.table.with(lane, |lane, now| until_next(lane.queue.wakes_at(), now)).max(SOONEST_RETRY)
     }
 
-    /// Waits for the turn of a request for so many items; `None` if its patience ends before. One that was denied in the turn before waits on,
-    /// until it may be served again.
+    /// Waits for the request's turn, or returns `None` on timeout. A request denied in its previous turn waits until
+    /// its retry time.
     pub(crate) async fn wait<'a>(
         &'a self,
         request: TurnRequest<'a>,
@@ -99,7 +99,7 @@ impl Turns {
         let TurnRequest { lane, user, priority, weight, until } = request;
         let retry_after = self.retry_after(lane);
         let has_queued = self.table.with(lane, |lane, now| {
-            // Who comes later does not overtake those of the same user.
+            // A request must not overtake earlier requests of the same user.
             if denied.is_none() && !lane.queue.has(user) {
                 return Ok(false);
             }
@@ -124,7 +124,7 @@ impl Turns {
             return Ok(Some(Turn { turns: self, request, has_place: false }));
         }
 
-        // Its sender is dropped when the patience ends.
+        // The sender is dropped on timeout.
         self.changes.notify_one();
         let mut seat = Seat { turns: self, request, ticket, turn };
         let has_turn = (&mut seat.turn).await.is_ok();
