@@ -1,7 +1,8 @@
-//! Asks for units of a limit, and reserves some whose number is known only later.
+//! Acquires units from a limit, then reserves an estimate and settles the actual usage.
 //!
-//! With a node running: `cargo run -p tollgate-client --example acquire`. `TOLLGATE_URL` names another than `http://127.0.0.1:8080`.
-#![expect(clippy::print_stdout, reason = "it is a program for a terminal")]
+//! Start a node, then run `cargo run -p tollgate-client --example acquire`. Set `TOLLGATE_URL` if the node is not at
+//! `http://127.0.0.1:8080`.
+#![expect(clippy::print_stdout, reason = "the example prints its results")]
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Threads without an async runtime, which share one client and one limit.
+//! Shares one client and one limit between threads, without an async runtime.
 //!
-//! With a node running: `cargo run -p tollgate-client --example blocking`. `TOLLGATE_URL` names another than `http://127.0.0.1:8080`.
-#![expect(clippy::print_stdout, reason = "it is a program for a terminal")]
+//! Start a node, then run `cargo run -p tollgate-client --example blocking`. Set `TOLLGATE_URL` if the node is not at
+//! `http://127.0.0.1:8080`.
+#![expect(clippy::print_stdout, reason = "the example prints its results")]
 
 use std::thread;
 
@@ -14,7 +15,7 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns how many reports four threads could create, of the twenty that they tried.
+/// Requests twenty reports from four threads. Returns how many were allowed.
 pub(crate) fn run(client: &ClusterClient) -> Result<usize, Error> {
     // 10 reports an hour for all callers together.
     let limit = LimitDocument {

@@ -1,4 +1,4 @@
-//! The calls of the HTTP API, one method each.
+//! Async methods for the operations of the HTTP API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,39 +22,45 @@ use crate::reply::Reply;
 use crate::target::Target;
 use crate::{BucketQuery, Error};
 
-/// The calls of the HTTP API, answered by one node ([`Client`](crate::Client)) or by a cluster ([`ClusterClient`](crate::ClusterClient)).
+/// The HTTP API of one node ([`Client`](crate::Client)) or a cluster ([`ClusterClient`](crate::ClusterClient)).
 ///
-/// Every method fails with [`Error::Connect`], [`Error::Interrupted`] or [`Error::Deadline`], which name the node that was tried last, when
-/// there is no answer, with [`Error::Refused`] when a node refuses the call, and with [`Error::Garbled`] when it is not a node that answers.
+/// Every call can fail with:
+///
+/// - [`Error::Connect`], [`Error::Interrupted`] or [`Error::Deadline`] if no response arrives. The error names the last
+///   node tried.
+/// - [`Error::Refused`] if the node rejects the call.
+/// - [`Error::Garbled`] if the response is not a valid Tollgate response.
 #[derive(Clone, Debug)]
 pub struct Api<T> {
     pub(crate) target: T,
     pub(crate) slices: Arc<LocalSlices>,
 }
 
-/// Headers of a decision that a service passes on to whoever made the request.
+/// Rate limit headers that a service can forward to its own clients.
 const PASSED_ON: [&str; 3] = [RATE_LIMIT_POLICY, RATE_LIMIT, "retry-after"];
 
 impl<T: Target> Api<T> {
-    /// The calls that `target` answers. With `uses_slices` the client decides requests by itself, where limits let it.
+    /// Creates a client for `target`. `uses_slices` enables local decisions for limits that allow slices.
     pub(crate) fn of(target: T, uses_slices: bool) -> Self {
         Self { target, slices: Arc::new(LocalSlices::new(uses_slices)) }
     }
 
-    /// The same client with another deadline of a call, in place of [`Options::deadline`](crate::Options::deadline). Both share connections and what they know.
+    /// Overrides [`Options::deadline`](crate::Options::deadline). The result still shares connections and cluster state
+    /// with its clones.
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { target: self.target.with_deadline(deadline), ..self }
     }
 
-    /// Number of nodes that the client can send calls to, as last known. A load balancer counts as one.
+    /// Returns the last known number of available nodes. A load balancer counts as one.
     pub fn known_nodes(&self) -> usize {
         self.target.known_nodes()
     }
 
-    /// Asks for units, or with a cost of 0 only looks. A denial is an answer with `allowed: false`.
+    /// Acquires units. A cost of 0 only checks the limits. A denial is a response with `allowed: false`.
     ///
-    /// Where a bucket is asked often and all its limits have `slices`, the client is granted units ahead and decides most requests by itself.
+    /// If a request is frequent and all its limits enable `slices`, the client receives units in advance and makes most
+    /// decisions locally.
     ///
     /// # Errors
     /// See [`Api`].
@@ -65,8 +71,8 @@ impl<T: Target> Api<T> {
         }
     }
 
-    /// Asks for units as [`Api::acquire`] does. Also returns the headers of the answer that a service can pass on to its own clients:
-    /// `RateLimit`, `RateLimit-Policy` and, if the request is denied, `Retry-After`.
+    /// Like [`Api::acquire`], but also returns the headers that a service can forward to its own clients: `RateLimit`,
+    /// `RateLimit-Policy` and, on a denial, `Retry-After`.
     ///
     /// # Errors
     /// See [`Api`].
@@ -83,18 +89,19 @@ impl<T: Target> Api<T> {
         Ok((answer, passed_on.collect()))
     }
 
-    /// Gives back what is left of the units that the client was granted ahead. To be called before the process ends: else they refill in their
-    /// own time. The client can go on.
+    /// Refunds the unused units of all slices. The client remains usable.
+    ///
+    /// Call this before the process exits. Otherwise, those units are unavailable until their buckets refill.
     ///
     /// # Errors
-    /// See [`Api`]; one of them if several units could not be given back.
+    /// See [`Api`]. If several refunds fail, returns one of the errors.
     pub async fn give_back(&self) -> Result<(), Error> {
         let settled = join_all(self.slices.end_all().iter().map(|slice| self.settle(slice))).await;
         settled.into_iter().try_for_each(|settled| settled.map(drop))
     }
 
-    /// Asks for many at once, at most [`tollgate_api::MAX_REQUESTS`], each decided on its own. A cluster is asked at any node, for
-    /// they may belong to as many shards.
+    /// Sends up to [`tollgate_api::MAX_REQUESTS`] independent requests in one call. The call goes to any node, because
+    /// the requests can belong to different shards.
     ///
     /// # Errors
     /// See [`Api`].
@@ -102,7 +109,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::acquire_many(request)).await?.answer()
     }
 
-    /// Asks for units whose real number is told later, with [`Api::settle`].
+    /// Reserves an estimated cost. Report the actual usage with [`Api::settle`].
     ///
     /// # Errors
     /// See [`Api`].
@@ -118,16 +125,16 @@ impl<T: Target> Api<T> {
         self.send(&Call::renew(request)).await?.answer()
     }
 
-    /// Tells what was really spent of a reservation; gives back a permit.
+    /// Reports a reservation's actual usage and releases its permits.
     ///
     /// # Errors
-    /// See [`Api`]. After [`Error::Interrupted`] or [`Error::Deadline`] it may be repeated: it
-    /// counts once.
+    /// See [`Api`]. A retry after [`Error::Interrupted`] or [`Error::Deadline`] is safe: a reservation is settled only
+    /// once.
     pub async fn settle(&self, request: &SettleRequest) -> Result<SettleAnswer, Error> {
         self.send(&Call::settle(request)).await?.answer()
     }
 
-    /// Asks for units for many items; those that are granted are to be sent in calls of the advised size.
+    /// Acquires units for a batch of items. Send the granted items upstream in calls of the recommended size.
     ///
     /// # Errors
     /// See [`Api`].
@@ -135,7 +142,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::acquire_batch(request)).await?.answer()
     }
 
-    /// Tells how one call with items of a batch ended; answers with the advised size of the next.
+    /// Reports the outcome of an upstream call. Returns the recommended size of the next call.
     ///
     /// # Errors
     /// See [`Api`].
@@ -143,7 +150,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::report(request)).await?.answer()
     }
 
-    /// The mode of the cluster, with the latest changes of it and of circuit breakers.
+    /// Returns the cluster's mode, with recent mode and circuit breaker changes.
     ///
     /// # Errors
     /// See [`Api`].
@@ -151,7 +158,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::mode()).await?.answer()
     }
 
-    /// Freezes the sizes of calls, or has them adapt again.
+    /// Freezes or resumes adaptive batch sizing.
     ///
     /// # Errors
     /// See [`Api`].
@@ -159,7 +166,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::freeze_sizes(request)).await?.answer()
     }
 
-    /// Chooses a mode for a while.
+    /// Overrides the cluster's mode temporarily.
     ///
     /// # Errors
     /// See [`Api`].
@@ -167,7 +174,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::choose_mode(request)).await?.answer()
     }
 
-    /// All limits.
+    /// Lists all limits.
     ///
     /// # Errors
     /// See [`Api`].
@@ -175,7 +182,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::limits()).await?.answer()
     }
 
-    /// The limit called `name`.
+    /// Returns the limit called `name`.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -183,7 +190,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::limit(name)).await?.answer()
     }
 
-    /// Sets the limit of that name, new or not; it holds from the next decision on.
+    /// Creates or replaces a limit. The change applies from the next decision.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -199,7 +206,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::delete_limit(name)).await?.succeeded()
     }
 
-    /// The state of one bucket.
+    /// Returns the state of a bucket.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -207,7 +214,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::bucket(bucket)).await?.answer()
     }
 
-    /// Makes one bucket as if nothing had been taken from it.
+    /// Resets a bucket to full capacity.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -215,8 +222,10 @@ impl<T: Target> Api<T> {
         self.send(&Call::reset_bucket(bucket)).await?.succeeded()
     }
 
-    /// The nodes and the shards of the cluster, as far as the node that answers knows. A [`ClusterClient`](crate::ClusterClient) goes by this
-    /// answer from then on; asked before the first request, it lets already the second one like it go to its leader.
+    /// Returns the cluster's nodes and shards, as seen by the responding node.
+    ///
+    /// A [`ClusterClient`](crate::ClusterClient) also updates its shard map. Call this at startup so that a request
+    /// goes directly to its shard leader the second time it is sent.
     ///
     /// # Errors
     /// See [`Api`].
@@ -224,7 +233,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::cluster()).await
     }
 
-    /// Has the cluster expect a node; answers with the cluster after that.
+    /// Registers a node's ID and peer address. Returns the updated cluster.
     ///
     /// # Errors
     /// See [`Api`].
@@ -232,15 +241,15 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::add_node(node)).await
     }
 
-    /// Makes a token by which one node can join.
+    /// Creates a token that lets one node join.
     ///
     /// # Errors
-    /// See [`Api`]; [`Error::Refused`] with 409 where nodes join without one.
+    /// See [`Api`]; [`Error::Refused`] with 409 if the cluster does not use join tokens.
     pub async fn make_join_token(&self) -> Result<JoinTokenAnswer, Error> {
         self.send(&Call::make_join_token()).await?.answer()
     }
 
-    /// All tokens by which clients are let in, without their secrets.
+    /// Lists all API tokens, without their secrets.
     ///
     /// # Errors
     /// See [`Api`].
@@ -248,7 +257,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::tokens()).await?.answer()
     }
 
-    /// Makes a token. Only this answer ever holds it.
+    /// Creates an API token. Only this response contains its secret.
     ///
     /// # Errors
     /// See [`Api`].
@@ -256,7 +265,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::create_token(token)).await?.answer()
     }
 
-    /// Revokes the token of this id.
+    /// Revokes an API token.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -264,7 +273,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::revoke_token(id)).await?.succeeded()
     }
 
-    /// The providers of AI models, without their keys.
+    /// Lists the LLM providers, without their API keys.
     ///
     /// # Errors
     /// See [`Api`].
@@ -272,15 +281,15 @@ impl<T: Target> Api<T> {
         self.send(&Call::providers()).await?.answer()
     }
 
-    /// Adds a provider; its limits hold from the answer on.
+    /// Adds a provider. Its limits apply as soon as the call returns.
     ///
     /// # Errors
-    /// See [`Api`]; [`Error::Refused`] with 409 if there is one of this id.
+    /// See [`Api`]; [`Error::Refused`] with 409 if the ID already exists.
     pub async fn add_provider(&self, provider: &ProviderDocument) -> Result<ProviderAnswer, Error> {
         self.send(&Call::add_provider(provider)).await?.answer()
     }
 
-    /// Removes the provider of this id, with its limits.
+    /// Removes a provider and its limits.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -288,7 +297,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::remove_provider(id)).await?.succeeded()
     }
 
-    /// The routes to providers.
+    /// Lists the LLM routes.
     ///
     /// # Errors
     /// See [`Api`].
@@ -296,7 +305,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::routes()).await?.answer()
     }
 
-    /// Sets the route of that name, new or not.
+    /// Creates or replaces a route.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::InvalidName`].
@@ -312,7 +321,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::remove_route(name)).await?.succeeded()
     }
 
-    /// Has the node with this number leave. Its shards move in their own time; [`Api::cluster`] lists it until they have.
+    /// Starts removing a node. [`Api::cluster`] lists it until its shards have moved.
     ///
     /// # Errors
     /// See [`Api`].
@@ -320,7 +329,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::remove_node(id)).await
     }
 
-    /// Has the node with this number lead nothing; it goes on answering.
+    /// Transfers shard leadership away from a node. The node keeps serving requests.
     ///
     /// # Errors
     /// See [`Api`].
@@ -328,7 +337,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::drain_node(id)).await
     }
 
-    /// Has the node with this number lead its share again.
+    /// Lets a drained node lead shards again.
     ///
     /// # Errors
     /// See [`Api`].
@@ -336,7 +345,7 @@ impl<T: Target> Api<T> {
         self.ask_for_cluster(&Call::undrain_node(id)).await
     }
 
-    /// State of the alerts of the cluster, as far as the node knows.
+    /// Returns the cluster's alerts, as seen by the responding node.
     ///
     /// # Errors
     /// See [`Api`].
@@ -344,15 +353,15 @@ impl<T: Target> Api<T> {
         self.send(&Call::alerts()).await?.answer()
     }
 
-    /// Has a receiver of alerts get a test message; answers with its receipt.
+    /// Sends a test notification to an alert receiver. Returns the delivery receipt.
     ///
     /// # Errors
-    /// See [`Api`]; [`Error::Refused`] with 404 for an unknown receiver, and with 502 and the reason for one that did not take it.
+    /// See [`Api`]; [`Error::Refused`] with 404 for an unknown receiver, or with 502 and the reason if delivery fails.
     pub async fn test_alert(&self, request: &TestAlertRequest) -> Result<TestAlertAnswer, Error> {
         self.send(&Call::test_alert(request)).await?.answer()
     }
 
-    /// When an alert of a rule with these labels fires, and who is told.
+    /// Returns the thresholds and receivers for an alert with this rule and these labels.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::Refused`] with 404 for an unknown rule.
@@ -360,7 +369,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::explain_alert(rule, labels)).await?.answer()
     }
 
-    /// The silences that last, or begin later.
+    /// Lists active and scheduled silences.
     ///
     /// # Errors
     /// See [`Api`].
@@ -368,7 +377,7 @@ impl<T: Target> Api<T> {
         self.send(&Call::silences()).await?.answer()
     }
 
-    /// Has nobody be told of some alerts for a while.
+    /// Temporarily suppresses notifications for matching alerts.
     ///
     /// # Errors
     /// See [`Api`].
@@ -376,10 +385,10 @@ impl<T: Target> Api<T> {
         self.send(&Call::add_silence(request)).await?.answer()
     }
 
-    /// Ends the silence with this number.
+    /// Ends a silence.
     ///
     /// # Errors
-    /// See [`Api`]; [`Error::Refused`] with 404 for one that is over.
+    /// See [`Api`]; [`Error::Refused`] with 404 if it has already ended.
     pub async fn end_silence(&self, id: u64) -> Result<(), Error> {
         self.send(&Call::end_silence(id)).await?.succeeded()
     }
@@ -388,7 +397,7 @@ impl<T: Target> Api<T> {
         self.target.send(call, None).await
     }
 
-    /// Asks a node for units, and perhaps for a slice.
+    /// Sends an acquire request to a node, and requests a slice if `asking` is set.
     pub(crate) async fn ask(
         &self,
         request: &AcquireRequest<'_>,
@@ -405,7 +414,8 @@ impl<T: Target> Api<T> {
         Ok((answer, headers))
     }
 
-    /// Settles the slice that has ended, and after `ttl` the present one of this request's bucket. What cannot be settled refills in its own time.
+    /// Settles the previous slice now and the current one after `ttl`. Ignores failures, because the bucket refills
+    /// anyway.
     async fn settle_slices(self, request: AcquireRequest<'static>, ended: Option<SettleRequest>, ttl: Duration) {
         let end = tokio::time::sleep(ttl);
         if let Some(ended) = ended {
@@ -417,7 +427,7 @@ impl<T: Target> Api<T> {
         }
     }
 
-    /// Asks for units. A denial is an answer, too.
+    /// Sends a request for units. Treats a 429 denial as a response, not an error.
     async fn take(&self, call: &Call, request: &AcquireRequest<'_>) -> Result<(AcquireAnswer, HeaderMap), Error> {
         let reply = self.target.send(call, Some(request)).await?;
         let answer = reply.answer_also_with(StatusCode::TOO_MANY_REQUESTS)?;

@@ -1,4 +1,4 @@
-//! The same clients for plain threads: each method waits for its answer.
+//! Blocking clients, for code without an async runtime.
 //!
 //! ```no_run
 //! use tollgate_api::AcquireRequest;
@@ -10,12 +10,12 @@
 //! # Ok::<(), tollgate_client::Error>(())
 //! ```
 //!
-//! - **Threads.** Clones share connections and one background thread, which ends when the last clone is dropped. Any number of threads may
-//!   call at once.
-//! - **Async code.** A blocked task would hold up all others of its thread. Called in a task of tokio, every method therefore fails with
-//!   [`Error::CannotBlock`], and nothing is sent. Use the async client there, or call from `tokio::task::spawn_blocking`.
-//! - **Fork.** A forked process has no copy of the background thread. There, every method fails with [`Error::CannotBlock`]: create the
-//!   client after the fork.
+//! - **Threads.** Clones share connections and one background thread, which stops when the last clone is dropped.
+//!   Any number of threads can call concurrently.
+//! - **Async code.** Blocking a tokio task would stall its worker thread, so calls from a task fail with
+//!   [`Error::CannotBlock`] and send nothing. Use the async client or `tokio::task::spawn_blocking`.
+//! - **Fork.** A forked process does not inherit the background thread, so its calls fail with [`Error::CannotBlock`].
+//!   Create the client after the fork.
 
 mod calls;
 mod driver;
@@ -29,10 +29,10 @@ use crate::target::Target;
 use crate::{Error, Options};
 use driver::Driver;
 
-/// Blocking form of [`Client`](crate::Client): speaks to one node, which answers for its cluster.
+/// Blocking form of [`Client`](crate::Client), which sends all calls to one node.
 pub type Client = Api<Node>;
 
-/// Blocking form of [`ClusterClient`](crate::ClusterClient): speaks to a cluster by several of its nodes.
+/// Blocking form of [`ClusterClient`](crate::ClusterClient), which routes calls across a cluster.
 pub type ClusterClient = Api<Cluster>;
 
 /// Blocking form of [`Api`](crate::Api): the same methods, without `await`. See the [module](self) for threads, async code and forks.
@@ -42,11 +42,11 @@ pub struct Api<T: Target> {
     driver: Arc<Driver>,
 }
 
-/// The last clone gives back what is left of the slices, since the thread that would settle them ends with it.
+/// The last clone refunds unused slices, because the background thread that settles them is about to stop.
 impl<T: Target> Drop for Api<T> {
     fn drop(&mut self) {
         if Arc::strong_count(&self.driver) == 1 {
-            // Units that cannot be given back refill in their own time.
+            // If the refund fails, the buckets still refill over time.
             drop(self.give_back());
         }
     }
@@ -57,7 +57,7 @@ impl<T: Target> Api<T> {
         Ok(Self { api, driver: Arc::new(Driver::start()?) })
     }
 
-    /// The same client with another deadline, as [`Api::with_deadline`](crate::Api::with_deadline).
+    /// Overrides the call deadline, like [`Api::with_deadline`](crate::Api::with_deadline).
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { api: self.api.clone().with_deadline(deadline), driver: Arc::clone(&self.driver) }
@@ -65,44 +65,44 @@ impl<T: Target> Api<T> {
 }
 
 impl Client {
-    /// A client of the node at `base_url`, such as `http://127.0.0.1:8080`, with the default [`Options`].
+    /// Creates a client with default [`Options`] for the node at `base_url`, such as `http://127.0.0.1:8080`.
     ///
     /// # Errors
-    /// As [`Client::new`](crate::Client::new).
+    /// See [`Client::new`](crate::Client::new).
     pub fn new(base_url: &str) -> Result<Self, Error> {
         Self::of(crate::Client::new(base_url)?)
     }
 
-    /// A client of the node at `base_url`, which may also be a socket of it, such as `unix:/var/lib/tollgate/admin.sock`.
+    /// Creates a client for the node at `base_url`: a URL, or a socket such as `unix:/var/lib/tollgate/admin.sock`.
     ///
     /// # Errors
-    /// As [`Client::with_options`](crate::Client::with_options).
+    /// See [`Client::with_options`](crate::Client::with_options).
     pub fn with_options(base_url: &str, options: Options) -> Result<Self, Error> {
         Self::of(crate::Client::with_options(base_url, options)?)
     }
 }
 
 impl ClusterClient {
-    /// A client of the cluster that the nodes at `base_urls` belong to, with the default [`Options`].
+    /// Creates a cluster client from seed node URLs, with default [`Options`].
     ///
     /// # Errors
-    /// As [`ClusterClient::new`](crate::ClusterClient::new).
+    /// See [`ClusterClient::new`](crate::ClusterClient::new).
     pub fn new(base_urls: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
         Self::of(crate::ClusterClient::new(base_urls)?)
     }
 
-    /// A client of the cluster that the environment names, as [`ClusterClient::from_env`](crate::ClusterClient::from_env).
+    /// Creates a cluster client from environment variables.
     ///
     /// # Errors
-    /// As there.
+    /// See [`ClusterClient::from_env`](crate::ClusterClient::from_env), which also lists the variables.
     pub fn from_env() -> Result<Self, Error> {
         Self::of(crate::ClusterClient::from_env()?)
     }
 
-    /// A client of the cluster that the nodes at `base_urls` belong to.
+    /// Creates a cluster client from seed node URLs.
     ///
     /// # Errors
-    /// As [`ClusterClient::with_options`](crate::ClusterClient::with_options).
+    /// See [`ClusterClient::with_options`](crate::ClusterClient::with_options).
     pub fn with_options(base_urls: impl IntoIterator<Item = impl AsRef<str>>, options: Options) -> Result<Self, Error> {
         Self::of(crate::ClusterClient::with_options(base_urls, options)?)
     }

@@ -1,14 +1,14 @@
-//! Which bucket is meant.
+//! Identifies a bucket to read or reset.
 
 use std::collections::BTreeMap;
 
-/// Names one bucket: a limit, and the values of the labels that it counts by.
+/// Identifies a bucket by its limit, prefix and label values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketQuery {
     /// Name of the limit.
     pub limit: String,
-    /// Prefix that the bucket belongs to; `None` for the default one.
+    /// Prefix of the bucket; `None` for the default.
     pub prefix: Option<String>,
-    /// A value for every label that the limit counts by.
+    /// A value for each of the limit's `by` labels.
     pub labels: BTreeMap<String, String>,
 }

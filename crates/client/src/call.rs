@@ -1,4 +1,4 @@
-//! The calls of the HTTP API, as values.
+//! Builds the HTTP request and the retry rules for each API operation.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ use tollgate_api::{
 
 use crate::BucketQuery;
 
-/// Deadline of a receiver of alerts to answer, in milliseconds.
+/// Time allowed for an alert receiver to respond, in milliseconds.
 const RECEIVER_MS: u64 = 20_000;
 
-/// Deadline of a restore, in milliseconds: it commits up to some 20,000 changes, one after the other.
+/// Time allowed for a restore, in milliseconds. It commits up to about 20,000 changes sequentially.
 const RESTORE_MS: u64 = 3_600_000;
 
-/// One call: what to send, and what may be concluded when it fails.
+/// An HTTP request and the rules for retrying it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     pub(crate) method: Method,
@@ -28,22 +28,21 @@ pub struct Call {
     pub(crate) query: Vec<(String, String)>,
     /// `None` for a call without a body.
     pub(crate) body: Option<CallBody>,
-    /// Key by which a node knows that a submission is a repeat.
+    /// Lets the node deduplicate a retried submission.
     pub(crate) idempotency_key: Option<String>,
-    /// Longest time that the node may let the request queue before it answers, in milliseconds.
+    /// Maximum time that the node may hold the request, in milliseconds. Extends the deadline.
     pub(crate) wait_ms: u64,
-    /// True if carrying it out twice is the same as once, so that it may be repeated when it is
-    /// unknown if it was.
+    /// True if the call is safe to retry when its outcome is unknown.
     pub(crate) is_idempotent: bool,
-    /// True for `POST /v1/acquire`, which has connections of its own.
+    /// True for `POST /v1/acquire`, which has its own connection pool.
     pub(crate) is_acquire: bool,
-    /// True if the answer describes the cluster.
+    /// True if the response describes the cluster.
     pub(crate) is_of_cluster: bool,
-    /// True if a 503 is what was asked for, and not a reason to ask again.
+    /// True if a 503 is returned to the caller without a retry.
     pub(crate) reports_unavailable: bool,
 }
 
-/// Content of a request.
+/// A request body and its media type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CallBody {
     pub(crate) media_type: &'static str,
@@ -51,7 +50,7 @@ pub(crate) struct CallBody {
 }
 
 impl Call {
-    /// A call that reads or that sets something to a given state.
+    /// Creates an idempotent call without a body.
     fn new<const N: usize>(method: Method, path: [&str; N]) -> Self {
         Self {
             method,
@@ -67,7 +66,7 @@ impl Call {
         }
     }
 
-    /// A call that takes or gives units, and would again if it were repeated.
+    /// Creates a non-idempotent `POST` with a JSON body.
     fn post(path: &str, body: &impl Serialize) -> Self {
         Self { body: Some(json(body)), is_idempotent: false, ..Self::new(Method::POST, ["v1", path]) }
     }
@@ -115,8 +114,7 @@ impl Call {
         Self { body: Some(json(limit)), ..Self::new(Method::PUT, ["v1", "limits", &limit.name]) }
     }
 
-    /// Not repeated blindly: if the first was carried out, the second is told that there is no such
-    /// limit.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn delete_limit(name: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "limits", name]) }
     }
@@ -125,7 +123,7 @@ impl Call {
         Self { query: query(bucket), ..Self::new(Method::GET, ["v1", "buckets", &bucket.limit]) }
     }
 
-    /// Not repeated blindly: what was spent since the first would be forgotten by the second.
+    /// Not idempotent: a retry would erase the usage since the first attempt.
     pub(crate) fn reset_bucket(bucket: &BucketQuery) -> Self {
         Self { method: Method::DELETE, is_idempotent: false, ..Self::bucket(bucket) }
     }
@@ -142,12 +140,12 @@ impl Call {
         Self::new(Method::GET, ["v1", "providers"])
     }
 
-    /// Not repeated blindly: if the first was carried out, the second is told that there is one of this id.
+    /// Not idempotent: a retry after a successful attempt returns 409.
     pub(crate) fn add_provider(provider: &ProviderDocument) -> Self {
         Self::post("providers", provider)
     }
 
-    /// Not repeated blindly, as with a limit.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn remove_provider(id: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "providers", id]) }
     }
@@ -160,7 +158,7 @@ impl Call {
         Self { body: Some(json(route)), ..Self::new(Method::PUT, ["v1", "routes", &route.name]) }
     }
 
-    /// Not repeated blindly, as with a limit.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn remove_route(name: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "routes", name]) }
     }
@@ -169,7 +167,7 @@ impl Call {
         Self::new(Method::POST, ["v1", "secrets", "rotate"])
     }
 
-    /// The latest changes, at most so many.
+    /// Reads up to `limit` of the latest audit entries.
     pub(crate) fn audit(limit: u64) -> Self {
         let query = vec![("limit".to_owned(), limit.to_string())];
         Self { query, ..Self::new(Method::GET, ["v1", "audit"]) }
@@ -179,22 +177,22 @@ impl Call {
         Self::new(Method::GET, ["v1", "tokens"])
     }
 
-    /// Each makes another token.
+    /// Not idempotent: each attempt creates a token.
     pub(crate) fn create_token(token: &TokenRequest) -> Self {
         Self { body: Some(json(token)), is_idempotent: false, ..Self::new(Method::POST, ["v1", "tokens"]) }
     }
 
-    /// Not repeated blindly: once it is revoked, there is no such token.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn revoke_token(id: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "tokens", id]) }
     }
 
-    /// Each makes another token.
+    /// Not idempotent: each attempt creates a token.
     pub(crate) fn make_join_token() -> Self {
         Self { is_idempotent: false, ..Self::new(Method::POST, ["v1", "cluster", "tokens"]) }
     }
 
-    /// Not repeated blindly: once it has left, there is no such node.
+    /// Not idempotent: a retry fails once the node has left.
     pub(crate) fn remove_node(id: u64) -> Self {
         let remove = Self::new(Method::DELETE, ["v1", "cluster", "nodes", &id.to_string()]);
         Self { is_idempotent: false, is_of_cluster: true, ..remove }
@@ -234,7 +232,7 @@ impl Call {
         Self { method: Method::PUT, body: Some(json(request)), ..Self::mode() }
     }
 
-    /// Not repeated blindly: the first may have taken units.
+    /// Not idempotent: a retry could charge the units twice.
     pub(crate) fn acquire_batch(request: &AcquireBatchRequest<'_>) -> Self {
         Self { wait_ms: request.max_wait_ms, ..Self::post("acquire_batch", request) }
     }
@@ -247,7 +245,7 @@ impl Call {
         Self::new(Method::GET, ["v1", "alerts"])
     }
 
-    /// Not repeated blindly: the receiver would get it twice. It may take as long as a receiver may.
+    /// Not idempotent: a retry could notify the receiver twice. The deadline includes the receiver's timeout.
     pub(crate) fn test_alert(request: &TestAlertRequest) -> Self {
         let call = Self::new(Method::POST, ["v1", "alerts", "test"]);
         Self { body: Some(json(request)), is_idempotent: false, wait_ms: RECEIVER_MS, ..call }
@@ -267,12 +265,12 @@ impl Call {
         Self::post("silences", request)
     }
 
-    /// Not repeated blindly: if the first was carried out, the second is told that there is no such silence.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn end_silence(id: u64) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "silences", &id.to_string()]) }
     }
 
-    /// May be repeated: what is charged already is not charged again. It takes up to a minute.
+    /// Idempotent: imported usage is not charged again. Takes up to a minute.
     pub(crate) fn import_redis(request: &RedisImportRequest) -> Self {
         let call = Self::new(Method::POST, ["v1", "redis", "import"]);
         Self { body: Some(json(request)), wait_ms: 60_000, ..call }
@@ -282,17 +280,17 @@ impl Call {
         Self::new(Method::GET, ["v1", "queues"])
     }
 
-    /// Not repeated blindly: if the first was carried out, the second is told that there is one of this name.
+    /// Not idempotent: a retry after a successful attempt finds the name taken.
     pub(crate) fn create_queue(queue: &QueueChange) -> Self {
         Self::post("queues", queue)
     }
 
-    /// Pauses, resumes, drains or clears a queue, by the word for it.
+    /// `change` is `pause`, `resume`, `drain` or `clear`.
     pub(crate) fn change_queue(name: &str, change: &str) -> Self {
         Self::new(Method::POST, ["v1", "queues", name, change])
     }
 
-    /// Not repeated blindly, as with a limit.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn delete_queue(name: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "queues", name]) }
     }
@@ -322,17 +320,17 @@ impl Call {
         Self::new(Method::POST, ["v1", "batches", id, "cancel"])
     }
 
-    /// Not repeated blindly: messages that failed since the first would run once more.
+    /// Not idempotent: a retry would rerun messages that failed since the first attempt.
     pub(crate) fn retry_batch(id: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::POST, ["v1", "batches", id, "retry_failed"]) }
     }
 
-    /// Not repeated blindly, as with a limit.
+    /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn delete_batch(id: &str) -> Self {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "batches", id]) }
     }
 
-    /// A batch with a message a line. May be repeated: the node knows it by its key.
+    /// Submits a batch as JSON Lines. The idempotency key makes retries safe.
     pub(crate) fn submit_lines(queue: &str, lines: Bytes, settings: Vec<(String, String)>) -> Self {
         Self {
             query: settings,
@@ -350,7 +348,7 @@ impl Call {
         Self::new(Method::GET, ["v1", "backup"])
     }
 
-    /// Not repeated, even after a 503: the first attempt may have issued tokens, which the second would skip.
+    /// Not retried, even after a 503: the first attempt may have issued tokens, which the second would skip.
     pub(crate) fn restore(backup: String, replaces: bool) -> Self {
         Self {
             body: Some(CallBody { media_type: "application/json", content: backup.into() }),
@@ -378,6 +376,6 @@ fn query(bucket: &BucketQuery) -> Vec<(String, String)> {
 }
 
 fn json(body: &impl Serialize) -> CallBody {
-    let content = serde_json::to_vec(body).expect("the types of the API have text keys and no failing serializers");
+    let content = serde_json::to_vec(body).expect("API types have string keys and infallible serializers");
     CallBody { media_type: "application/json", content: content.into() }
 }

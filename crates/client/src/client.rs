@@ -1,4 +1,4 @@
-//! The client of one node.
+//! A client that sends all calls to one node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,9 @@ use crate::sender::{Sender, parse_base, socket_base};
 use crate::target::Target;
 use crate::{Error, Options};
 
-/// Speaks to one node, which answers for its cluster. Clones share connections and the budget for repeats. Its calls are those of [`Api`].
+/// A client for one node, which forwards requests within its cluster. See [`Api`] for the methods.
+///
+/// Clones share connections and the retry budget.
 pub type Client = Api<Node>;
 
 /// One node, as the target of calls.
@@ -39,18 +41,20 @@ impl Target for Node {
 }
 
 impl Client {
-    /// A client of the node at `base_url`, such as `http://127.0.0.1:8080`, with the default [`Options`].
+    /// Creates a client with default [`Options`] for the node at `base_url`, such as `http://127.0.0.1:8080`. It
+    /// connects on first use.
     ///
     /// # Errors
-    /// [`Error::InvalidUrl`] unless it is an `http` or `https` address; [`Error::Setup`]. Nothing is sent yet.
+    /// [`Error::InvalidUrl`] if the address is invalid, or [`Error::Setup`].
     pub fn new(base_url: &str) -> Result<Self, Error> {
         Self::with_options(base_url, Options::default())
     }
 
-    /// A client of the node at `base_url`, which may also be a socket of it, such as `unix:/var/lib/tollgate/admin.sock`.
+    /// Creates a client for the node at `base_url`: an `http` or `https` URL, or a socket such as
+    /// `unix:/var/lib/tollgate/admin.sock`. It connects on first use.
     ///
     /// # Errors
-    /// [`Error::InvalidUrl`] unless it is an `http` or `https` address or a socket; [`Error::Setup`]. Nothing is sent yet.
+    /// [`Error::InvalidUrl`] if the address is invalid, or [`Error::Setup`].
     pub fn with_options(base_url: &str, options: Options) -> Result<Self, Error> {
         let http = reqwest::Client::builder();
         let (http, base) = match base_url.strip_prefix("unix:") {
@@ -62,7 +66,7 @@ impl Client {
         Ok(Self::of(Node { base, sender }, uses_slices))
     }
 
-    /// Recent measurements of the node: of all its requests, or of those to one endpoint.
+    /// Returns the node's recent statistics, for all requests or for one endpoint.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::Refused`] with 404 for an endpoint without statistics of its own.
@@ -70,7 +74,7 @@ impl Client {
         self.send(&Call::stats(endpoint)).await?.answer()
     }
 
-    /// State of the node, also when it cannot serve.
+    /// Returns the node's health, even if it cannot serve requests.
     ///
     /// # Errors
     /// See [`Api`].

@@ -1,4 +1,4 @@
-//! The client of a whole cluster: it asks the node that decides.
+//! A client that routes each request to its shard leader.
 
 mod plan;
 mod shard_map;
@@ -22,16 +22,18 @@ use plan::SharedView;
 use shard_memory::RequestKey;
 use view::View;
 
-/// Deadline of a connection to be made before another node is tried: a machine that is gone does not refuse it.
+/// Connect timeout before the client tries another node. A host that is down does not reject connections.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Speaks to a cluster by several of its nodes. Clones share what is known of it, connections and the budget for repeats.
+/// A client that routes each request to its shard leader. Clones share connections, routing state and the retry budget.
 ///
-/// It learns from the answers to which shard a request goes, and sends the next one like it (the same prefix, endpoint
-/// and labels) straight to the node that leads that shard. Who that is it asks the cluster itself, at first use, every
-/// 10 s while there are requests, and when a node fails; no request waits for it. A node that cannot be reached is passed
-/// over at once. Of all other failures the same holds as for [`Client`](crate::Client), with the next attempt at another
-/// node. For 4 s after a node goes down, `acquire` and `reserve` retry a 503 until their deadline, to outlast the election.
+/// The client learns a request's shard from its response. Later requests with the same prefix, endpoint and labels go
+/// directly to that shard's leader. The shard map is refreshed in the background: on first use, every 10 s while there
+/// is traffic, and when a node fails.
+///
+/// An unreachable node is skipped immediately. Other failures follow the retry rules of [`Client`](crate::Client), but
+/// the retry goes to another node. For 4 s after a node goes down, `acquire` and `reserve` retry a 503 until their
+/// deadline, to outlast the election.
 pub type ClusterClient = Api<Cluster>;
 
 /// The nodes of a cluster, as the target of calls.
@@ -42,34 +44,34 @@ pub struct Cluster {
 }
 
 impl ClusterClient {
-    /// A client of the cluster that the nodes at `base_urls` belong to, such as `http://127.0.0.1:8081`, with the default
-    /// [`Options`]. One address is enough to find the others; with several, any of them may be away.
+    /// Creates a client with default [`Options`] from seed node URLs, such as `http://127.0.0.1:8081`. It connects on
+    /// first use. One reachable seed is enough to discover the other nodes.
     ///
     /// # Errors
-    /// [`Error::InvalidUrl`] unless all are `http` or `https` addresses and there is one; [`Error::Setup`]. Nothing is sent yet.
+    /// [`Error::InvalidUrl`] if the list is empty or an entry is not an `http` or `https` URL, or [`Error::Setup`].
     pub fn new(base_urls: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
         Self::with_options(base_urls, Options::default())
     }
 
-    /// A client of the cluster that the environment names, with the same variables as the command line: `TOLLGATE_URL` (one or more
-    /// addresses with commas between them, default `http://127.0.0.1:8080`), `TOLLGATE_TOKEN` and `TOLLGATE_CA_FILE`.
+    /// Creates a client from the same environment variables as the CLI: `TOLLGATE_URL` (comma-separated URLs, default
+    /// `http://127.0.0.1:8080`), `TOLLGATE_TOKEN` and `TOLLGATE_CA_FILE`.
     ///
     /// # Errors
-    /// As [`ClusterClient::with_options`].
+    /// See [`ClusterClient::with_options`].
     pub fn from_env() -> Result<Self, Error> {
         let (urls, options) = connection(|name| std::env::var_os(name)?.into_string().ok());
         Self::with_options(urls, options)
     }
 
-    /// A client of the cluster that the nodes at `base_urls` belong to.
+    /// Creates a client from seed node URLs. It connects on first use.
     ///
     /// # Errors
-    /// [`Error::InvalidUrl`] unless all are `http` or `https` addresses and there is one; [`Error::Setup`]. Nothing is sent yet.
+    /// [`Error::InvalidUrl`] if the list is empty or an entry is not an `http` or `https` URL, or [`Error::Setup`].
     pub fn with_options(base_urls: impl IntoIterator<Item = impl AsRef<str>>, options: Options) -> Result<Self, Error> {
         let seeds = base_urls.into_iter().map(|url| parse_base(url.as_ref()).map(Arc::new));
         let seeds = seeds.collect::<Result<Vec<_>, Error>>()?;
         if seeds.is_empty() {
-            return Err(Error::InvalidUrl { url: String::new(), problem: "a cluster needs one at least".to_owned() });
+            return Err(Error::InvalidUrl { url: String::new(), problem: "at least one is required".to_owned() });
         }
         let uses_slices = options.slices;
         let sender = Sender::new(reqwest::Client::builder(), &seeds, Some(CONNECT_DEADLINE), options)?;
@@ -79,7 +81,7 @@ impl ClusterClient {
 
 impl Target for Cluster {
     async fn send(&self, call: &Call, request: Option<&AcquireRequest<'_>>) -> Result<Reply, Error> {
-        // The answer to a call that is about the cluster says as much.
+        // A cluster call needs no refresh, because its response contains the map.
         if !call.is_of_cluster {
             self.refresh_if_due();
         }
@@ -110,8 +112,7 @@ impl Target for Cluster {
 }
 
 impl Cluster {
-    /// Has the map asked for beside the request that is to be made, if it is time. Should that fail, what is known holds,
-    /// and a later request asks again.
+    /// Refreshes the shard map in the background, if due. On failure, the cached map stays and a later request retries.
     fn refresh_if_due(&self) {
         if self.view.lock().take_refresh(Instant::now()) {
             let client = Api::of(self.clone(), false);

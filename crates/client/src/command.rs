@@ -1,9 +1,8 @@
-//! The command line: `tollgate acquire`, `limits` and the others that speak to a node.
+//! The CLI commands that call a node, such as `tollgate acquire` and `tollgate limits`.
 //!
-//! The binary flattens [`Command`] and [`Connection`] into its own parser and hands them to
-//! [`run`]. A command is carried out in three steps that can each be tested alone: arguments become
-//! a call, the call gets a reply, the reply becomes text and a verdict. Standard output carries
-//! answers only; whatever went wrong is one line on standard error.
+//! The binary flattens [`Command`] and [`Connection`] into its parser and passes them to [`run`]. A command has three
+//! separately testable steps: build a call, send it, and render the reply as text and a verdict. Results go to standard
+//! output. An error is one line on standard error.
 
 mod analytics;
 mod arguments;
@@ -45,22 +44,22 @@ pub use subcommands::Command;
 use crate::reply::Reply;
 use futures::future::BoxFuture;
 
-/// Carries out `command` for a person or a script: prints, and returns the exit code.
+/// Runs `command`, prints its output and returns the exit code.
 ///
-/// The code is 0 for yes (allowed, done, healthy), 1 for no (denied, not able to serve) and 2 for
-/// an error.
+/// The code is 0 for success (allowed, done, healthy), 1 for a negative result (denied, unavailable) and 2 for an
+/// error.
 pub async fn run(command: Command, connection: &Connection) -> ExitCode {
     print(execute(&command, connection, io::stdout().is_terminal()).await)
 }
 
-/// Reports what all nodes of the cluster measured over days; prints, and returns the exit code, as [`run`] does.
+/// Runs `tollgate analytics`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_analytics(arguments: &AnalyticsArguments, connection: &Connection) -> ExitCode {
     print(analytics::execute(arguments, connection, io::stdout().is_terminal()).await)
 }
 
 fn print(outcome: Outcome) -> ExitCode {
     let verdict = match io::stdout().write_all(outcome.text.as_bytes()).and_then(|()| io::stdout().flush()) {
-        // A reader that has closed the pipe, such as `head`, has what it wants; the verdict still stands.
+        // A reader such as `head` may close the pipe early. That does not change the exit code.
         Err(source) if source.kind() != io::ErrorKind::BrokenPipe => {
             outcome.verdict.and(Err(Failure::Unwritable { file: "to standard output".to_owned(), source }))
         }
@@ -76,10 +75,10 @@ fn print(outcome: Outcome) -> ExitCode {
     }
 }
 
-/// Deadline of a command: a change waits up to 15 s for a node that is silent, and then the answer says so.
+/// Command deadline. It exceeds the 15 s for which a change can wait on an unresponsive node.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Carries out `command` and returns what is to be printed; `is_terminal` adds rules to tables.
+/// Runs `command` and returns its output without printing it. `is_terminal` adds ruled lines to tables.
 pub async fn execute(command: &Command, connection: &Connection, is_terminal: bool) -> Outcome {
     let reply = match send(command, connection).await {
         Ok(reply) => reply,

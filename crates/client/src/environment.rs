@@ -1,4 +1,4 @@
-//! Settings of a client from environment variables.
+//! Reads client settings from environment variables.
 
 use tollgate_api::Secret;
 
@@ -7,7 +7,7 @@ use crate::Options;
 /// Address of a node on this machine with the default configuration.
 const DEFAULT_URL: &str = "http://127.0.0.1:8080";
 
-/// The addresses of nodes and the options that these variables ask for. An empty variable counts as not set.
+/// Returns the node URLs and options. An empty variable counts as unset.
 pub(crate) fn connection(variable: impl Fn(&str) -> Option<String>) -> (Vec<String>, Options) {
     let variable = |name| variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
     let urls = variable("TOLLGATE_URL").unwrap_or_else(|| DEFAULT_URL.to_owned());

@@ -1,69 +1,67 @@
-//! Why a call has no answer.
+//! Client errors.
 
 use tollgate_api::Problem;
 
-/// Why a call has no answer. A denial is not an error but an answer.
+/// A failed call. A rate limit denial is a response, not an error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The address of the node cannot be used.
-    #[error("`{url}` is not the address of a node: {problem}")]
+    /// The node address is invalid.
+    #[error("invalid node address `{url}`: {problem}")]
     InvalidUrl {
-        /// The address as it was given.
+        /// The rejected address.
         url: String,
-        /// Description of the mistake.
+        /// Description of the error.
         problem: String,
     },
-    /// The client could not be made, whatever the address.
+    /// The client could not be initialized.
     #[error("cannot set up the HTTP client: {problem}")]
     Setup {
-        /// Error of the operating system.
+        /// The underlying error.
         problem: String,
     },
-    /// A limit's name cannot stand in a path.
-    #[error("`{name}` cannot be the name of a limit")]
+    /// A name or ID is empty, `.` or `..`, so it cannot be a URL path segment.
+    #[error("invalid name `{name}`: must not be empty, `.` or `..`")]
     InvalidName {
-        /// The name as it was given.
+        /// The rejected name.
         name: String,
     },
-    /// No connection could be made, so the node has not seen the call.
+    /// Connecting failed, so the node did not receive the call.
     #[error("cannot connect to {url}: {problem}")]
     Connect {
         /// Address of the node.
         url: String,
-        /// Error of the operating system.
+        /// The underlying error.
         problem: String,
     },
-    /// The connection broke before the answer was complete. The call may or may not have been
-    /// carried out.
+    /// The connection failed before the response was complete. The call may have taken effect.
     #[error("lost the connection to {url}: {problem}")]
     Interrupted {
         /// Address of the node.
         url: String,
-        /// Error of the operating system.
+        /// The underlying error.
         problem: String,
     },
-    /// The deadline passed before the answer was complete. The call may or may not have been
-    /// carried out.
-    #[error("no answer from {url} within {deadline_ms} ms")]
+    /// The deadline passed before the response was complete. The call may have taken effect.
+    #[error("no response from {url} within {deadline_ms} ms")]
     Deadline {
         /// Address of the node.
         url: String,
         /// Time that the client waited, in milliseconds.
         deadline_ms: u128,
     },
-    /// The node answered that it did not carry out the call.
+    /// The node rejected the call.
     #[error("{0}")]
     Refused(Problem),
-    /// Something answered, but not as a node does.
-    #[error("the answer, with status {status}, is not one of Tollgate's: {problem}")]
+    /// The response is not a valid Tollgate response.
+    #[error("not a valid Tollgate response (status {status}): {problem}")]
     Garbled {
-        /// Status of the answer.
+        /// HTTP status code.
         status: u16,
-        /// Where it differs from what a node answers.
+        /// The parse error.
         problem: String,
     },
-    /// A method of [`blocking`](crate::blocking) was called where it cannot wait. Nothing was sent.
-    #[error("the blocking client cannot wait here: {problem}")]
+    /// A [`blocking`](crate::blocking) method was called from a tokio task or a forked process. Nothing was sent.
+    #[error("cannot use the blocking client: {problem}")]
     CannotBlock {
         /// Reason, and what to do instead.
         problem: &'static str,

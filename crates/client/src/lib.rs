@@ -1,15 +1,12 @@
-//! Speaks to Tollgate nodes: as a library, [`Client`] and [`ClusterClient`], and as a command line, `command` (default feature `cli`).
+//! Clients for Tollgate, a clustered rate limiter. The default `cli` feature adds the `command` module.
 //!
-//! Any node answers for the whole cluster, so a [`Client`] needs the address of one: use it for a single node, behind a load
-//! balancer, from beside a node on the same machine, and to ask how one particular node is. A [`ClusterClient`] knows
-//! all nodes: use it where a service that asks often runs beside the cluster and can reach every node's HTTP address. It
-//! saves the hop from the node that is asked to the one that decides, and when a node dies it costs no more than the
-//! requests that were on their way to it.
+//! - [`Client`] sends all calls to one address, since any node serves the whole cluster. Use it for a single node, a
+//!   load balancer or a node on the same host, or to check a specific node's health.
+//! - [`ClusterClient`] routes requests directly to shard leaders, which saves a hop. Use it for a busy service that can
+//!   reach every node's HTTP address. When a node crashes, only the requests in flight to it are lost.
 //!
-//! Both repeat a call only where that cannot charge a limit twice: when the connection was refused before anything was
-//! sent, when the node said that it did not serve the call (503), or when the call changes nothing
-//! by being made twice. Repeats are spread at random and paid from a small budget, so that clients
-//! do not hold down a node that is coming back.
+//! Both retry only when a limit cannot be charged twice: connecting failed, the node returned 503, or the call is
+//! idempotent. Jitter and a small retry budget keep clients from overloading a recovering node.
 #![warn(missing_docs)]
 
 mod api;

@@ -1,4 +1,4 @@
-//! Slices of the buckets that a client asks often: it decides requests by itself, out of units that it was granted ahead.
+//! Decides requests for busy buckets locally, from slices: units that the client receives in advance.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -12,38 +12,38 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 use tollgate_api::{AcquireAnswer, AcquireRequest, SettleRequest, SliceAnswer};
 use tollgate_slices::{Decision, Grant, PERIOD_NS, Settlement, Slices};
 
-/// Most buckets that are remembered. Requests for others are asked about one by one.
+/// Maximum number of tracked buckets. Requests for other buckets always go to a node.
 const MOST_BUCKETS: usize = 16_384;
 
-/// A clock that goes on while the machine sleeps.
+/// A clock that keeps running during system suspend.
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// Slices of all buckets that a client asks for units.
+/// The slices of one client.
 pub(crate) struct LocalSlices {
     is_on: bool,
     hasher: DefaultHashBuilder,
     buckets: Mutex<Buckets>,
-    /// Tells a forked process from the one that was granted the slices.
+    /// Detects a fork, so that a child process cannot spend its parent's slices.
     origin: Guard,
 }
 
 #[derive(Default)]
 struct Buckets {
     table: HashTable<Bucket>,
-    /// The earliest time at which a full table is searched for idle buckets again.
+    /// Earliest time of the next scan for idle buckets in a full table.
     evicts_from: i64,
 }
 
-/// Requests that are alike but for their patience, and so take the same units of the same buckets.
+/// Slices for requests that differ only in `wait_ms`, and so charge the same units to the same buckets.
 struct Bucket {
     request: AcquireRequest<'static>,
     slices: Slices<Arc<Granted>>,
 }
 
-/// Answer of a node that came with a slice.
+/// The response that granted a slice.
 pub(crate) struct Granted {
     answer: AcquireAnswer,
     headers: HeaderMap,
@@ -52,29 +52,29 @@ pub(crate) struct Granted {
 
 /// Next step for a request.
 pub(crate) enum Next {
-    /// It may pass.
+    /// A slice covers the request.
     Pass(Passed),
-    /// A node is to be asked, perhaps for a slice, too.
+    /// Send the request to a node, optionally with a slice request.
     Ask(Option<Asking>),
 }
 
-/// A request that may pass out of a slice.
+/// A request that was allowed from a slice.
 pub(crate) struct Passed {
     granted: Arc<Granted>,
-    /// Number of the request, from 1 on.
+    /// Position of the request in the slice, starting at 1.
     number: u64,
 }
 
-/// The slice that a request asks for.
+/// A request for a slice.
 #[derive(Clone, Copy)]
 pub(crate) struct Asking {
-    /// Number of further requests that the slice is to hold.
+    /// Number of additional requests that the slice should cover.
     pub(crate) requests: u64,
     /// A time before the request was sent.
     since: i64,
 }
 
-/// The present time of [`CLOCK`], in nanoseconds.
+/// The current time of [`CLOCK`], in nanoseconds.
 fn now() -> i64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(CLOCK);
     tv_sec.saturating_mul(1_000_000_000).saturating_add(tv_nsec)
@@ -85,9 +85,9 @@ impl LocalSlices {
         Self { is_on, hasher: DefaultHashBuilder::default(), buckets: Mutex::default(), origin: Guard::default() }
     }
 
-    /// Decides a request out of the slice of its bucket, if there is one.
+    /// Allows a request from its bucket's slice, if possible.
     pub(crate) fn decide(&self, request: &AcquireRequest<'_>) -> Next {
-        // A peek takes nothing, and a caller that asks for a slice uses it itself.
+        // A peek charges nothing, and a caller that requests a slice manages it itself.
         let is_unsliced = request.inline_limits().any(|limit| limit.slices.is_none());
         if !self.is_on || is_unsliced || request.is_peek() || request.slice > 0 || self.is_forked() {
             return Next::Ask(None);
@@ -102,7 +102,7 @@ impl LocalSlices {
             };
         }
 
-        // The first request for a bucket begins to measure its rate, if there is room.
+        // Start measuring the new bucket's request rate, if the table has capacity.
         if buckets.len() >= MOST_BUCKETS && now >= *evicts_from {
             *evicts_from = now + PERIOD_NS;
             buckets.retain(|bucket| !bucket.slices.is_idle(now));
@@ -115,7 +115,7 @@ impl LocalSlices {
         Next::Ask(None)
     }
 
-    /// Takes the slice that came with an answer and its headers. Returns the settlement of the one before.
+    /// Stores a new slice and its response. Returns the settlement of the previous slice.
     pub(crate) fn granted(
         &self,
         request: &AcquireRequest<'_>,
@@ -128,7 +128,7 @@ impl LocalSlices {
         self.change(request, |slices| slices.granted(asking.since, now(), grant))
     }
 
-    /// Ends the slice of a request's bucket if its time is over. Returns the settlement.
+    /// Ends the request's slice if it has expired. Returns the settlement.
     pub(crate) fn end_if_due(&self, request: &AcquireRequest<'_>) -> Option<SettleRequest> {
         self.change(request, |slices| slices.end_if_due(now()))
     }
@@ -161,7 +161,7 @@ impl LocalSlices {
         change(&mut bucket.slices).map(|ended| settle(request, &ended))
     }
 
-    /// True in a process that was forked from the one that created this. It is looked at before the lock, which nobody there may ever release.
+    /// True in a forked child process. Check this before locking: a lock inherited by the child may never be released.
     fn is_forked(&self) -> bool {
         self.origin.clone().detected_fork()
     }
@@ -196,7 +196,7 @@ impl Bucket {
 }
 
 impl Passed {
-    /// The answer of a node, with the units subtracted that this and earlier requests took out of the slice.
+    /// Returns the cached response, with `remaining` reduced by the slice's usage up to and including this request.
     pub(crate) fn answer(&self, request: &AcquireRequest<'_>) -> AcquireAnswer {
         let mut answer = self.granted.answer.clone();
         let left = |remaining: u64, unit: Option<&str>| {
@@ -211,13 +211,13 @@ impl Passed {
         answer
     }
 
-    /// Headers of the node's answer.
+    /// Returns the cached response headers.
     pub(crate) fn headers(&self) -> HeaderMap {
         self.granted.headers.clone()
     }
 }
 
-/// The settlement of a slice of such requests.
+/// Builds the settlement for the used part of a slice.
 fn settle(request: &AcquireRequest<'_>, ended: &Settlement<Arc<Granted>>) -> SettleRequest {
     SettleRequest {
         actuals: request.costs.times(ended.used),

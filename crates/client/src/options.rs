@@ -1,4 +1,4 @@
-//! Patience and persistence of a client.
+//! Client options: deadline, retries, credentials and slices.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,26 +8,25 @@ use tollgate_api::Secret;
 /// Settings of a [`Client`](crate::Client) or a [`ClusterClient`](crate::ClusterClient).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Deadline of a call, repeats included, besides the time that a request itself
-    /// asks to queue (`wait_ms`).
+    /// Deadline of a call, including retries. A request's `wait_ms` is added to it.
     pub deadline: Duration,
-    /// Most attempts of a call; 1 never repeats, 0 is taken as 1. To pass over a node that cannot be reached is
-    /// no try, as long as there is another.
+    /// Maximum attempts per call; 0 or 1 disables retries. Skipping an unreachable node does not count while an untried
+    /// node remains.
     pub attempts: u32,
-    /// Longest pause before the first repeat; it doubles for each further one. The pause is random
-    /// below that.
+    /// Maximum delay before the first retry, doubled for each later retry. The actual delay is random up to that
+    /// maximum.
     pub backoff: Duration,
-    /// Certificates of the authorities that a node's certificate is checked by, in PEM, instead of the system's.
+    /// PEM file of CA certificates for verifying nodes. Replaces the system roots.
     pub ca_file: Option<PathBuf>,
-    /// Token by which the node lets the client in, as `tollgate tokens create` prints it.
+    /// API token, as printed by `tollgate tokens create`.
     pub token: Option<Secret>,
-    /// True if the client may decide requests by itself, out of units that it is granted ahead, where a limit has `slices`.
+    /// Enables local decisions from units received in advance, for limits that set `slices`.
     pub slices: bool,
 }
 
 impl Default for Options {
-    /// Five seconds outlast an election with room to spare; three attempts with 50 and 100 ms reach
-    /// across a restart of the connection, not of the node.
+    /// Five seconds comfortably outlast an election. Three attempts with backoffs of 50 and 100 ms cover a reconnect,
+    /// but not a node restart.
     fn default() -> Self {
         Self {
             deadline: Duration::from_secs(5),

@@ -1,4 +1,4 @@
-//! The binary pipelined protocol: requests of many callers share frames, and several frames are in flight.
+//! Batches concurrent requests into binary frames, with several frames in flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,32 +10,33 @@ use tollgate_api::{AcquireAnswer, AcquireRequest, MAX_REQUESTS, frames};
 use crate::call::Call;
 use crate::{Api, Error, Target};
 
-/// Frames in flight before requests are held back to fill the next: a node decides one while the client reads the other.
+/// Frames in flight before requests start to accumulate. The node processes one while the client reads the other.
 const FRAMES_IN_FLIGHT: usize = 2;
 
-/// Most frames in flight, each on a connection of its own. Beyond it requests wait, until their deadline at the latest.
+/// Maximum frames in flight, each on its own connection. Further requests wait, at most until their deadline.
 const MAX_FRAMES_IN_FLIGHT: usize = 64;
 
-/// Longest time for which requests are held back, so that slow frames do not delay later ones.
+/// Maximum batching delay, so that slow frames do not hold up later ones.
 const LINGER: Duration = Duration::from_millis(1);
 
-/// Largest request that shares a frame, in bytes: a full frame stays below the 1 MiB that a node takes.
+/// Maximum size of a batched request, in bytes. Keeps a full frame below the node's 1 MiB limit.
 const MAX_SHARED_BYTES: usize = 1_024;
 
-/// Size of the usual request, in bytes.
+/// Typical size of an encoded request, in bytes.
 const REQUEST_BYTES: usize = 64;
 
-/// Sends concurrent requests together, in binary frames. Clones share the frames.
+/// Batches concurrent requests into binary frames. Clones share the frames.
 ///
-/// A frame goes to any node and is answered when all its requests are decided, so a shard without a leader delays the others of that frame.
-/// Frames are retried as every call is. A single request that the node sheds is not retried: it fails with status 503. Slices are not used.
+/// A frame goes to any node, which responds after deciding all its requests. A leaderless shard therefore delays the
+/// whole frame. Frames follow the normal retry rules, but a single request that the node sheds fails with status 503.
+/// Slices are not used.
 #[derive(Clone, Debug)]
 pub struct Pipeline<T> {
     api: Api<T>,
     queue: mpsc::Sender<Queued>,
 }
 
-/// An encoded request, and its caller.
+/// An encoded request and the channel for its result.
 struct Queued {
     request: Vec<u8>,
     since: Instant,
@@ -46,7 +47,7 @@ impl<T: Target> Api<T> {
     /// Opens a pipeline over the connections of this client. Its task ends when the last clone is dropped.
     ///
     /// # Panics
-    /// Outside of a runtime of tokio.
+    /// If called outside a tokio runtime.
     pub fn pipeline(&self) -> Pipeline<T> {
         // The queue holds one frame. Beyond it callers wait until that frame is sent.
         let (queue, queued) = mpsc::channel(MAX_REQUESTS);
@@ -56,8 +57,8 @@ impl<T: Target> Api<T> {
 }
 
 impl<T: Target> Pipeline<T> {
-    /// Asks for units, as [`Api::acquire`] does. The request waits about a millisecond at most for others to share its frame, and not at all in an
-    /// idle pipeline.
+    /// Acquires units, like [`Api::acquire`]. Batching adds up to about a millisecond, or no delay if the pipeline is
+    /// idle.
     ///
     /// # Errors
     /// See [`Api`]; [`Error::Setup`] if the runtime in which the pipeline was opened has stopped.
@@ -92,7 +93,7 @@ impl<T: Target> Pipeline<T> {
     }
 }
 
-/// Makes frames of the queued requests, until the pipeline is dropped.
+/// Batches queued requests into frames until the pipeline is dropped.
 async fn send_frames(target: impl Target, mut queued: mpsc::Receiver<Queued>) {
     let [in_flight, bound] = [FRAMES_IN_FLIGHT, MAX_FRAMES_IN_FLIGHT].map(|frames| Arc::new(Semaphore::new(frames)));
     while let Some(first) = queued.recv().await {
@@ -101,12 +102,12 @@ async fn send_frames(target: impl Target, mut queued: mpsc::Receiver<Queued>) {
         let permit = if is_full { None } else { timeout(LINGER, Arc::clone(&in_flight).acquire_owned()).await.ok() };
         let permits = (permit, Arc::clone(&bound).acquire_owned().await);
 
-        // A caller that has given up is not charged.
+        // Drop cancelled requests, so that they are not charged.
         let waiting = [first].into_iter().chain(std::iter::from_fn(|| queued.try_recv().ok()));
         let batch: Vec<_> = waiting.take(MAX_REQUESTS).filter(|queued| !queued.reply.is_closed()).collect();
         let Some(oldest) = batch.first() else { continue };
 
-        // Time in the queue counts against the deadline. The frames before this one had earlier deadlines, so it has not waited beyond its own.
+        // Queue time counts against the deadline. Earlier frames expire first, so the wait cannot exceed it.
         let target = target.clone().with_deadline(target.deadline().saturating_sub(oldest.since.elapsed()));
         tokio::spawn(async move {
             send_frame(&target, batch).await;
@@ -115,7 +116,7 @@ async fn send_frames(target: impl Target, mut queued: mpsc::Receiver<Queued>) {
     }
 }
 
-/// Sends requests as one frame, and answers their callers.
+/// Sends requests as one frame and delivers each result to its caller.
 async fn send_frame(target: &impl Target, batch: Vec<Queued>) {
     let mut frame = vec![frames::VERSION];
     batch.iter().for_each(|queued| frame.extend_from_slice(&queued.request));
@@ -132,7 +133,7 @@ async fn exchange(target: &impl Target, call: &Call, count: usize) -> Result<Vec
     let garbled = |problem| Error::Garbled { status: reply.status.as_u16(), problem };
     let results = frames::read_results(&reply.body).map_err(|error| garbled(error.to_string()))?;
     if results.len() != count {
-        return Err(garbled(format!("{} results for {count} requests", results.len())));
+        return Err(garbled(format!("received {} results for {count} requests", results.len())));
     }
     Ok(results.into_iter().map(|result| result.map_err(Error::Refused)).collect())
 }

@@ -1,4 +1,4 @@
-//! An answer before it is understood.
+//! Buffered HTTP responses and their conversion to API types.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use serde::de::DeserializeOwned;
 
 use crate::Error;
 
-/// A complete answer of whatever answered.
+/// A complete HTTP response with an unparsed body.
 #[derive(Clone, Debug)]
 pub struct Reply {
     pub(crate) status: StatusCode,
-    /// Pause that `Retry-After` asks for; zero if it does not say.
+    /// The `Retry-After` delay, or zero if absent.
     pub(crate) retry_after: Duration,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -24,7 +24,7 @@ impl Reply {
         Self { status, retry_after: retry_after(&headers), headers, body }
     }
 
-    /// The answer of a call that is carried out or refused.
+    /// Parses the body of a successful response.
     ///
     /// # Errors
     /// [`Error::Refused`] or [`Error::Garbled`].
@@ -33,7 +33,7 @@ impl Reply {
         self.read()
     }
 
-    /// The answer of a call that answers with its own document under the status `other` too.
+    /// Parses the body of a response that is successful or has the status `other`.
     ///
     /// # Errors
     /// [`Error::Refused`] or [`Error::Garbled`].
@@ -44,7 +44,7 @@ impl Reply {
         self.answer()
     }
 
-    /// Checks that the call was carried out.
+    /// Checks for a success status.
     ///
     /// # Errors
     /// [`Error::Refused`] or [`Error::Garbled`].
@@ -62,7 +62,7 @@ impl Reply {
     }
 }
 
-/// Seconds only: a node never sends a date.
+/// Parses `Retry-After` as seconds. Nodes never send the date form.
 fn retry_after(headers: &HeaderMap) -> Duration {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     Duration::from_secs(seconds.unwrap_or(0))

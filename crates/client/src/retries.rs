@@ -1,22 +1,21 @@
-//! When to try again, as a decision without clock or network.
+//! Retry budget and backoff. Performs no I/O and reads no clock.
 
 use std::time::Duration;
 
 use crate::Options;
 
-/// Credit that one call earns towards a repeat, of [`REPEAT_COST`]: repeats add at most a tenth to the
-/// load in the long run.
+/// Credit earned per call. It is a tenth of [`REPEAT_COST`], so retries add at most 10% load in the long run.
 const CALL_EARNS: u32 = 1;
-/// Cost of one repeat.
+/// Credit spent per retry.
 const REPEAT_COST: u32 = 10;
-/// Most that can be saved up: enough for ten repeats in a row.
+/// Maximum credit: enough for ten consecutive retries.
 const MOST_SAVED: u32 = 10 * REPEAT_COST;
-/// Doublings after which the pause no longer grows, to keep it from overflowing.
+/// Caps the exponential backoff to prevent overflow.
 const MAX_DOUBLINGS: u32 = 6;
 /// Maximum delay between retries during an election.
 const ELECTION_DELAY: Duration = Duration::from_millis(250);
 
-/// The budget for repeats, shared by all calls of a client, and the chance that spreads them.
+/// The retry budget and jitter source shared by all calls of a client.
 #[derive(Debug)]
 pub(crate) struct Retries {
     saved: u32,
@@ -29,7 +28,7 @@ impl Retries {
         Self { saved: MOST_SAVED, random }
     }
 
-    /// Counts a new call, which earns a part of a repeat.
+    /// Adds the credit for a new call.
     pub(crate) fn earn(&mut self) {
         self.saved = (self.saved + CALL_EARNS).min(MOST_SAVED);
     }
@@ -39,11 +38,10 @@ impl Retries {
         ELECTION_DELAY.mul_f64(0.5 + self.random.f64() / 2.0)
     }
 
-    /// Pause before the repeat that follows attempt number `attempt`, the first being
-    /// 1. `None` if there are to be no more, or the budget is spent.
+    /// Returns the backoff after `attempt` (1-based), or `None` if the attempts or the budget are exhausted.
     ///
-    /// The pause is even over everything up to the longest ("full jitter"): clients that failed
-    /// together do not come back together.
+    /// The delay is uniform between zero and the maximum ("full jitter"), so clients that fail together do not retry
+    /// together.
     pub(crate) fn pause(&mut self, attempt: u32, options: &Options) -> Option<Duration> {
         if attempt >= options.attempts {
             return None;

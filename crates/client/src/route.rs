@@ -1,4 +1,4 @@
-//! Where the attempts of a call go.
+//! Node selection for the attempts of a call.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use reqwest::Url;
 use crate::Error;
 use crate::reply::Reply;
 
-/// Where the attempts of one call go, one after the other.
+/// Chooses the node for each attempt of one call.
 pub(crate) trait Route {
-    /// Where the next attempt goes.
+    /// Returns the node for the next attempt.
     fn next(&mut self) -> Arc<Url>;
 
     /// True if the next attempt goes to a node that this call has not tried yet.
@@ -20,11 +20,11 @@ pub(crate) trait Route {
         false
     }
 
-    /// Is told how an attempt ended.
+    /// Records the outcome of an attempt.
     fn observe(&mut self, node: &Arc<Url>, outcome: &Result<Reply, Error>);
 }
 
-/// The same node every time.
+/// Sends every attempt to the same node.
 pub(crate) struct OneNode(pub(crate) Arc<Url>);
 
 impl Route for OneNode {

@@ -1,4 +1,4 @@
-//! Sends calls and repeats them, wherever they go.
+//! Sends calls over HTTP, with deadlines and retries.
 
 use std::error::Error as StdError;
 use std::net::IpAddr;
@@ -21,22 +21,22 @@ use crate::retries::Retries;
 use crate::route::Route;
 use crate::{Error, Options};
 
-/// Longest deadline that is kept to: a year, for a call that is not meant to end by itself.
+/// Maximum deadline: one year, which is effectively unlimited.
 const LONGEST_DEADLINE: Duration = Duration::from_secs(365 * 86_400);
 
-/// Connections, patience and the budget for repeats. Clones share all of it.
+/// Sends and retries calls. Clones share connections, options and the retry budget.
 #[derive(Clone, Debug)]
 pub(crate) struct Sender {
     http: reqwest::Client,
     direct: Arc<Direct>,
     options: Arc<Options>,
-    /// Deadline of a call, in place of that of `options`.
+    /// Call deadline. Overrides the one in `options`.
     pub(crate) deadline: Duration,
     retries: Arc<Mutex<Retries>>,
 }
 
 impl Sender {
-    /// A sender over the connections that `http` makes to these nodes.
+    /// Creates a sender, configuring proxies and TLS on `http` to suit `nodes`.
     ///
     /// # Errors
     /// [`Error::Setup`].
@@ -46,7 +46,7 @@ impl Sender {
         connect_timeout: Option<Duration>,
         options: Options,
     ) -> Result<Self, Error> {
-        // A proxy would look for the node on its own machine, and see the token.
+        // Bypass proxies for local nodes: a proxy would connect to its own host, and would see the token.
         let uses_proxies = !nodes.iter().any(|node| is_on_this_machine(node));
         let headers = credential(&options)?;
         let direct = Direct::new(headers.clone(), uses_proxies.then(Matcher::from_system), connect_timeout);
@@ -61,7 +61,7 @@ impl Sender {
         let http = match &options.ca_file {
             Some(file) if speaks_tls => http.tls_certs_only(authorities(file)?),
             None if speaks_tls => http,
-            // Else it would read the certificates of the operating system for nothing, and fail where there are none.
+            // Plain HTTP needs no system roots, and loading them fails on hosts that have none.
             _ => http.tls_certs_only([]),
         };
         let http = http.build();
@@ -74,12 +74,12 @@ impl Sender {
         })
     }
 
-    /// The same sender with another deadline.
+    /// Overrides the call deadline.
     pub(crate) fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }
 
-    /// Makes `call` along `route` until it is answered, is not to be repeated, or the deadline passes.
+    /// Sends `call` along `route`, retrying until the outcome is final or the deadline passes.
     pub(crate) async fn send(&self, call: &Call, route: &mut impl Route) -> Result<Reply, Error> {
         let allowance = self.allowance(call);
         let until = Instant::now() + allowance;
@@ -92,8 +92,7 @@ impl Sender {
         })
     }
 
-    /// A repeat that would come after the deadline is not waited for: what is known now is the
-    /// answer.
+    /// The retry loop. Returns the last outcome immediately if the next retry would start after `until`.
     async fn send_until(
         &self,
         call: &Call,
@@ -108,7 +107,7 @@ impl Sender {
             let outcome = self.attempt(node, call, until).await;
             route.observe(node, &outcome);
 
-            // Nothing was sent, and to go to another node puts no load on the one that cannot be reached.
+            // Fail over without backoff: nothing was sent, and the unreachable node gets no extra load.
             let passes_over = matches!(outcome, Err(Error::Connect { .. })) && route.has_other();
             if !passes_over {
                 // A 503 shows that the cluster is reachable, even if the last node tried is not.
@@ -130,8 +129,7 @@ impl Sender {
         }
     }
 
-    /// Deadline of `call`; bounded, so that no deadline is beyond what the clock can
-    /// hold.
+    /// Total time allowed for `call`, capped so that the deadline cannot overflow.
     fn allowance(&self, call: &Call) -> Duration {
         let queueing = Duration::from_millis(call.wait_ms.min(MAX_WAIT_MS));
         self.deadline.min(LONGEST_DEADLINE) + queueing
@@ -150,7 +148,7 @@ impl Sender {
         read(response).await.map_err(|error| failure(node, &error))
     }
 
-    /// The pause before trying again, at another node if there is one; `None` if this outcome is final.
+    /// Returns the delay before the next attempt, or `None` if the outcome is final.
     fn pause(&self, call: &Call, attempt: u32, outcome: &Result<Reply, Error>, route: &impl Route) -> Option<Duration> {
         let asked = least_pause(call, outcome)?;
         if outcome.is_ok() && self.options.attempts > 1 && route.awaits_leader() {
@@ -162,11 +160,11 @@ impl Sender {
     }
 }
 
-/// The header by which the client is let in.
+/// Builds the `Authorization` header, if a token is set.
 fn credential(options: &Options) -> Result<HeaderMap, Error> {
     let Some(token) = &options.token else { return Ok(HeaderMap::new()) };
     let value = HeaderValue::try_from(format!("Bearer {}", token.expose().trim()));
-    let mut value = value.map_err(|_| Error::Setup { problem: "the token has characters that none has".to_owned() })?;
+    let mut value = value.map_err(|_| Error::Setup { problem: "the token contains invalid characters".to_owned() })?;
     value.set_sensitive(true);
     Ok(HeaderMap::from_iter([(AUTHORIZATION, value)]))
 }
@@ -176,16 +174,16 @@ fn authorities(file: &Path) -> Result<Vec<Certificate>, Error> {
     let text = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
     match Certificate::from_pem_bundle(&text) {
         Ok(authorities) if !authorities.is_empty() => Ok(authorities),
-        Ok(_) | Err(_) => Err(failed("it holds no certificate in PEM".to_owned())),
+        Ok(_) | Err(_) => Err(failed("no PEM certificate found".to_owned())),
     }
 }
 
-/// The address of a node, from the text that a person gave.
+/// Parses a node's base URL.
 ///
 /// # Errors
 /// [`Error::InvalidUrl`] unless it is an `http` or `https` address.
 pub(crate) fn parse_base(base_url: &str) -> Result<Url, Error> {
-    const EXPECTED: &str = "expected something like http://127.0.0.1:8080";
+    const EXPECTED: &str = "expected a URL such as http://127.0.0.1:8080";
     let invalid = |problem: String| Error::InvalidUrl { url: base_url.to_owned(), problem };
     let url = Url::parse(base_url).map_err(|error| invalid(format!("{error}; {EXPECTED}")))?;
     match url.scheme() {
@@ -248,14 +246,14 @@ async fn read(mut response: Response) -> Result<Reply, reqwest::Error> {
     Ok(Reply::new(status, headers, response.bytes().await?))
 }
 
-/// The pause that the node asks for before `call` is tried again; `None` if it is not to be.
+/// Returns the minimum retry delay, or `None` if `call` must not be retried.
 fn least_pause(call: &Call, outcome: &Result<Reply, Error>) -> Option<Duration> {
     match outcome {
         Ok(reply) => {
             let is_unserved = reply.status == StatusCode::SERVICE_UNAVAILABLE && !call.reports_unavailable;
             is_unserved.then_some(reply.retry_after)
         }
-        // Nothing was sent, so any call may be made again.
+        // Nothing was sent, so any call is safe to retry.
         Err(Error::Connect { .. }) => Some(Duration::ZERO),
         // The node may have charged the request before the connection broke.
         Err(Error::Interrupted { .. }) => call.is_idempotent.then_some(Duration::ZERO),
@@ -271,8 +269,7 @@ fn least_pause(call: &Call, outcome: &Result<Reply, Error>) -> Option<Duration> 
     }
 }
 
-/// The innermost reason, which is what the system said; those round it only say that a request
-/// failed.
+/// Returns the innermost error's message. The outer errors only say that the request failed.
 pub(crate) fn root_cause(error: &dyn StdError) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

@@ -1,4 +1,4 @@
-//! The nodes that answer calls.
+//! The interface shared by the single-node and cluster clients.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crate::Error;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// A node, or a cluster of them.
+/// The destination of calls: a node or a cluster.
 pub trait Target: Clone + Send + Sync + 'static {
-    /// Has a call answered, with the request if it asks for units.
+    /// Sends a call. If given, `request` is used to route it to the shard leader.
     #[doc(hidden)]
     fn send(
         &self,
@@ -22,7 +22,7 @@ pub trait Target: Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn deadline(&self) -> Duration;
 
-    /// The same target with another deadline.
+    /// Overrides the call deadline.
     #[doc(hidden)]
     #[must_use]
     fn with_deadline(self, deadline: Duration) -> Self;
@@ -33,11 +33,11 @@ pub trait Target: Clone + Send + Sync + 'static {
         1
     }
 
-    /// Learns from the answer to a request for units.
+    /// Caches the request's shard from its response.
     #[doc(hidden)]
     fn learn_answer(&self, _request: &AcquireRequest<'_>, _answer: &AcquireAnswer) {}
 
-    /// Learns which nodes there are, and which leads what.
+    /// Updates the known nodes and shard leaders.
     #[doc(hidden)]
     fn learn_cluster(&self, _answer: &ClusterAnswer) {}
 }

@@ -1,4 +1,4 @@
-//! The calls, one method each.
+//! Blocking wrappers for the async API methods.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use crate::local_slices::Next;
 use crate::target::Target;
 use crate::{BucketQuery, Error};
 
-/// Methods that wait for those of the async client with the same name.
+/// Defines methods that block on the async methods of the same name.
 macro_rules! calls {
     ($($name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
         #[doc = concat!("Blocking form of [`Api::", stringify!($name), "`](crate::Api::", stringify!($name), ").")]
         ///
         /// # Errors
-        /// As there; [`Error::CannotBlock`].
+        /// The errors of the async method, or [`Error::CannotBlock`].
         pub fn $name(&self, $($argument: $type),*) -> Result<$answer, Error> {
             self.driver.wait(self.api.$name($($argument),*))
         }
@@ -31,10 +31,10 @@ macro_rules! calls {
 }
 
 impl<T: Target> Api<T> {
-    /// Blocking form of [`Api::acquire`](crate::Api::acquire). It waits for nothing while the client decides by itself.
+    /// Blocking form of [`Api::acquire`](crate::Api::acquire). Returns immediately if a slice covers the request.
     ///
     /// # Errors
-    /// As there; [`Error::CannotBlock`].
+    /// The errors of the async method, or [`Error::CannotBlock`].
     pub fn acquire(&self, request: &AcquireRequest<'_>) -> Result<AcquireAnswer, Error> {
         match self.api.slices.decide(request) {
             Next::Pass(passed) => Ok(passed.answer(request)),

@@ -13,7 +13,7 @@ use tokio::task::coop;
 use crate::Error;
 use crate::direct::allow_blocking;
 
-/// A runtime on a thread of its own, which serves connections and timers. The thread ends when this is dropped.
+/// A runtime on a dedicated thread that drives connections and timers. Dropping it stops the thread.
 #[derive(Debug)]
 pub(super) struct Driver {
     runtime: Handle,
@@ -33,45 +33,45 @@ impl Driver {
         let (stop, stopped) = oneshot::channel::<()>();
         let serve = move || {
             let _ = runtime.block_on(stopped);
-            // Nobody waits for a DNS lookup that may still run.
+            // Do not wait for DNS lookups that are still in flight.
             runtime.shutdown_background();
         };
         thread::Builder::new().name("tollgate-client".to_owned()).spawn(serve).map_err(failed)?;
         Ok(Self { runtime: handle, process: std::process::id(), _stop: stop })
     }
 
-    /// Makes a call on the calling thread, and blocks it until there is an answer.
+    /// Runs `call` to completion on the current thread.
     ///
     /// # Errors
-    /// Those of the call; [`Error::CannotBlock`].
+    /// The call's error, or [`Error::CannotBlock`].
     pub(super) fn wait<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         if self.process != std::process::id() {
-            return Err(Error::CannotBlock { problem: "the process was forked, so create the client after the fork" });
+            return Err(Error::CannotBlock { problem: "the process was forked; create the client after the fork" });
         }
         if is_in_task() {
-            let problem = "this is a task of tokio, so use the async client, or call from tokio::task::spawn_blocking";
+            let problem = "called from a tokio task; use the async client or tokio::task::spawn_blocking";
             return Err(Error::CannotBlock { problem });
         }
 
-        // Sockets and timers of the call belong to the runtime that is entered here.
+        // Register the call's sockets and timers with the background runtime.
         let _entered = self.runtime.enter();
         block_on(allow_blocking(call))
     }
 }
 
-/// True if the calling thread is polling a task of tokio, which must not block.
+/// True if the current thread is polling a tokio task, which must not block.
 ///
-/// Only tasks have a budget of operations, after which they are to yield. Threads of `spawn_blocking` have none, although they belong to a
-/// runtime, too.
+/// Only tasks have a cooperative scheduling budget. `spawn_blocking` threads have none, although they also belong to a
+/// runtime.
 fn is_in_task() -> bool {
     let mut context = Context::from_waker(Waker::noop());
-    // When this is dropped, the budget is again what it was.
+    // Dropping this guard restores the budget.
     let first = coop::poll_proceed(&mut context);
     let mut is_spent = || coop::poll_proceed(&mut context).map(|unit| unit.made_progress()).is_pending();
     first.is_pending() || (0..=u8::MAX).any(|_| is_spent())
 }
 
-/// Polls a future on this thread until it is ready. Unlike `Handle::block_on` it never panics, whatever the thread does otherwise.
+/// Polls a future to completion on this thread. Unlike `Handle::block_on`, it does not panic inside a runtime.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
 

@@ -1,4 +1,4 @@
-//! The way of one call through a cluster.
+//! The order in which a call tries the cluster's nodes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::Error;
 use crate::reply::Reply;
 use crate::route::Route;
 
-/// A view that all calls of a client share. Every step leaves it whole, so a panic elsewhere does not spoil it.
+/// The view shared by all calls of a client. Each update leaves it consistent, so a panic elsewhere cannot corrupt it.
 #[derive(Clone, Debug)]
 pub(super) struct SharedView(Arc<Mutex<View>>);
 
@@ -25,14 +25,14 @@ impl SharedView {
         self.0.lock()
     }
 
-    /// The way of a call that is to go to the leader of the shard of `key`, or to any node.
+    /// Plans a call to the shard leader for `key`, or to any node if there is no key.
     pub(super) fn plan(&self, key: Option<RequestKey>) -> Plan {
         let nodes = self.lock().plan(key, Instant::now());
         Plan { view: self.clone(), nodes, tried: 0, needs_leader: key.is_some() }
     }
 }
 
-/// Nodes to try one after the other, and then again from the first. Never empty.
+/// Nodes to try in order, wrapping around at the end. Never empty.
 #[derive(Debug)]
 pub(super) struct Plan {
     view: SharedView,

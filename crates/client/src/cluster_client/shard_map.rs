@@ -1,4 +1,4 @@
-//! Leaders of the shards.
+//! Maps shards to the addresses of their leaders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,26 +6,26 @@ use std::sync::Arc;
 use reqwest::Url;
 use tollgate_api::{ClusterAnswer, NodeAnswer, NodeDuty};
 
-/// The addresses of a cluster, from what one of its nodes answered.
+/// Node and leader addresses, as reported by one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ShardMap {
-    /// Nodes that live and stay, to which any request may go.
+    /// Live nodes that are not leaving. Each accepts any request.
     pub(super) nodes: Vec<Arc<Url>>,
-    /// Addresses that the client was made with and that are none of `nodes`: for when no node can be reached.
+    /// Seed addresses that are not in `nodes`, as a last resort.
     pub(super) spare: Vec<Arc<Url>>,
-    /// The leader of each shard that has one which lives.
+    /// The leader of each shard that has a live one.
     pub(super) leaders: BTreeMap<u32, Arc<Url>>,
 }
 
 impl ShardMap {
-    /// All that is known before a node has answered.
+    /// Creates the initial map, which contains only the seeds.
     pub(super) fn of_seeds(seeds: &[Arc<Url>]) -> Self {
         Self { nodes: seeds.to_vec(), spare: Vec::new(), leaders: BTreeMap::new() }
     }
 
-    /// The map that `answer` draws. A node that does not say where its HTTP API is, is not on it.
+    /// Builds the map from a cluster response. Omits nodes that advertise no HTTP address.
     pub(super) fn new(answer: &ClusterAnswer, seeds: &[Arc<Url>]) -> Self {
-        // All nodes of a cluster speak TLS, or none.
+        // Either all nodes of a cluster use TLS or none do.
         let scheme = seeds.first().map_or("http", |seed| seed.scheme());
         let living = answer.nodes.iter().filter(|node| node.alive);
         let urls: BTreeMap<u64, (Arc<Url>, NodeDuty)> =

@@ -1,16 +1,16 @@
-//! To which shard requests went.
+//! Caches the shard of each recent request.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use tollgate_api::AcquireRequest;
 
-/// Most requests that one generation holds. Two are kept, so 65,536 in all, of some 30 bytes each.
+/// Maximum entries per generation. The two generations total 65,536 entries of about 30 bytes each.
 const GENERATION: usize = 32_768;
 
-/// Identity of a request: a hash of its prefix, endpoint and labels.
+/// A hash of a request's prefix, endpoint and labels.
 ///
-/// Two requests of one hash share a memory, and one of them takes the way through another node. Nothing worse follows.
+/// A collision only costs one of the requests an extra hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RequestKey(u64);
 
@@ -22,10 +22,10 @@ impl From<&AcquireRequest<'_>> for RequestKey {
     }
 }
 
-/// Remembers the shards of the requests that were answered last, in bounded space.
+/// A bounded cache from request to shard.
 ///
-/// New knowledge goes into the recent generation. When that is full it becomes the older one, and the one before is
-/// dropped: so a request that comes again and again is never forgotten.
+/// Entries go into the recent generation, which replaces the older one when full. A frequent request therefore stays
+/// cached.
 #[derive(Debug, Default)]
 pub(super) struct ShardMemory {
     recent: BTreeMap<RequestKey, u32>,
@@ -33,12 +33,12 @@ pub(super) struct ShardMemory {
 }
 
 impl ShardMemory {
-    /// Where the request went last; `None` if that is not known any more.
+    /// Returns the request's shard, if cached.
     pub(super) fn shard(&self, key: RequestKey) -> Option<u32> {
         self.recent.get(&key).or_else(|| self.older.get(&key)).copied()
     }
 
-    /// Remembers that the request went to `shard`.
+    /// Caches the request's shard.
     pub(super) fn learn(&mut self, key: RequestKey, shard: u32) {
         if self.recent.len() >= GENERATION && !self.recent.contains_key(&key) {
             self.older = std::mem::take(&mut self.recent);

@@ -1,4 +1,4 @@
-//! Knowledge of a client about a cluster, and its choice of a node for a request: decisions without clock or network.
+//! Tracks the client's view of the cluster and chooses a node for each request. Performs no I/O and reads no clock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,46 +13,45 @@ use super::shard_memory::{RequestKey, ShardMemory};
 use crate::Error;
 use crate::reply::Reply;
 
-/// Age at which the map is asked for again though nothing speaks against it: leaderships move silently, and a request that
-/// goes to a former leader only takes one hop more.
+/// Regular refresh interval of the map. Leadership moves without notice, but a stale entry only costs an extra hop.
 const MAX_AGE: Duration = Duration::from_secs(10);
-/// Pause after which the map is asked for again when it proved wrong: less than an election takes.
+/// Refresh interval while the map appears stale. Shorter than an election.
 const SUSPECT_AGE: Duration = Duration::from_millis(500);
-/// Time for which an unreachable node is passed over: about as long as a restart takes.
+/// How long an unreachable node is avoided: about the duration of a restart.
 const UNREACHABLE: Duration = Duration::from_secs(5);
-/// Time for which a node is passed over that did not answer in time or did not serve a call, unless it asks for longer.
+/// How long a node is avoided after a timeout or a 503, unless `Retry-After` is longer.
 const UNSERVED: Duration = Duration::from_secs(1);
 /// Time after the loss of a node for which its shards may have no leader. An election takes 1 to 3 s.
 const ELECTION: Duration = Duration::from_secs(4);
 
-/// Knowledge of a client about a cluster.
+/// A client's routing state.
 #[derive(Debug)]
 pub(super) struct View {
     seeds: Vec<Arc<Url>>,
     map: ShardMap,
     memory: ShardMemory,
-    /// When the map was asked for last; `None` if never.
+    /// Time of the last map refresh, if any.
     asked: Option<Instant>,
-    /// True if something happened that the map does not tell.
+    /// True if the map appears stale.
     is_suspect: bool,
-    /// Nodes that are tried last, each until when.
+    /// Nodes to try last, each until the given time.
     avoided: BTreeMap<Arc<Url>, Instant>,
     /// Time since which each unreachable node is down; bounded by the addresses in recent maps.
     down: BTreeMap<Arc<Url>, Instant>,
-    /// Counts the requests, so that each begins with another node.
+    /// Round-robin counter.
     turn: usize,
 }
 
 impl View {
-    /// A view that knows no more than some addresses, of which there must be one at least.
+    /// Creates a view from at least one seed address.
     pub(super) fn new(seeds: Vec<Arc<Url>>) -> Self {
         let map = ShardMap::of_seeds(&seeds);
         let (memory, avoided) = (ShardMemory::default(), BTreeMap::new());
         Self { seeds, map, memory, asked: None, is_suspect: true, avoided, down: BTreeMap::new(), turn: 0 }
     }
 
-    /// All nodes in the order in which to try them: the leader of the request's shard if it is known, the others in turn,
-    /// and those that failed lately last.
+    /// Orders the nodes for a call: the shard leader if known, then the others round-robin. Nodes that failed recently
+    /// come last.
     pub(super) fn plan(&mut self, key: Option<RequestKey>, now: Instant) -> Vec<Arc<Url>> {
         let leader = key.and_then(|key| self.leader(key, now));
         self.turn = self.turn.wrapping_add(1);
@@ -64,8 +63,8 @@ impl View {
         plan
     }
 
-    /// The leader of the shard to which such a request went. If that is known but the leader is not, or has failed, the map
-    /// is suspect.
+    /// Returns the leader of the request's cached shard. Marks the map as suspect if that leader is unknown or has
+    /// failed.
     fn leader(&mut self, key: RequestKey, now: Instant) -> Option<Arc<Url>> {
         let shard = self.memory.shard(key)?;
         let leader = self.map.leaders.get(&shard).cloned();
@@ -87,7 +86,7 @@ impl View {
         self.avoided.get(node).is_some_and(|until| now < *until)
     }
 
-    /// True if it is time to ask for the map. Says so once; who is told has to do it.
+    /// Returns true once per due refresh. The caller must then fetch the map.
     pub(super) fn take_refresh(&mut self, now: Instant) -> bool {
         let pause = if self.is_suspect { SUSPECT_AGE } else { MAX_AGE };
         let is_due = self.asked.is_none_or(|asked| now.saturating_duration_since(asked) >= pause);
@@ -97,7 +96,7 @@ impl View {
         is_due
     }
 
-    /// Takes over what a node says of the cluster, unless it is cut off: the map of such a node would send all requests to it.
+    /// Adopts a node's map, unless the node is not ready. A partitioned node's map would route all requests to itself.
     pub(super) fn learn_map(&mut self, answer: &ClusterAnswer, now: Instant) {
         self.asked = Some(now);
         self.is_suspect = !answer.ready;
@@ -109,15 +108,15 @@ impl View {
         self.down.retain(|node, since| nodes.contains(node) || spare.contains(node) || now < *since + ELECTION);
     }
 
-    /// Remembers that such a request went to `shard`.
+    /// Caches the request's shard.
     pub(super) fn learn_shard(&mut self, key: RequestKey, shard: u32) {
         self.memory.learn(key, shard);
     }
 
-    /// Draws conclusions from how an attempt at `node` ended.
+    /// Updates the routing state from the outcome of an attempt at `node`.
     pub(super) fn observe(&mut self, node: &Arc<Url>, outcome: &Result<Reply, Error>, now: Instant) {
         match outcome {
-            // A node that cannot serve says for how long; within bounds it is believed.
+            // Honor `Retry-After`, within bounds.
             Ok(reply) if reply.status == StatusCode::SERVICE_UNAVAILABLE => {
                 self.avoid(node, now + reply.retry_after.clamp(UNSERVED, UNREACHABLE));
             }
@@ -130,7 +129,7 @@ impl View {
                 self.avoid(node, now + UNREACHABLE);
             }
             Err(Error::Deadline { .. }) => self.avoid(node, now + UNSERVED),
-            // The node may have restarted as another, or the request may have killed it: the view is asked for anew first.
+            // The node may have crashed or been replaced, so refresh the map soon.
             Err(Error::Interrupted { .. }) => self.is_suspect = true,
             Err(
                 Error::InvalidUrl { .. }

@@ -1,4 +1,4 @@
-//! `tollgate analytics`: a report of all nodes of a cluster.
+//! `tollgate analytics`: collects historical statistics from all nodes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::{Failure, table};
 use crate::call::Call;
 use crate::{Client, Error};
 
-/// Deadline of each node for a page.
+/// Deadline for fetching one page from a node.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Measurements of a cluster.
@@ -25,7 +25,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 struct Report {
     schema_version: u32,
     nodes: Vec<NodeReport>,
-    /// Nodes that did not answer.
+    /// Nodes that did not respond.
     missing: Vec<u64>,
 }
 
@@ -35,7 +35,7 @@ struct NodeReport {
     intervals: Vec<AnalyticsInterval>,
 }
 
-/// Asks all nodes, and writes what they answer to a file or to standard output.
+/// Queries all nodes, and writes the report to a file or returns it as output.
 pub(super) fn execute<'a>(
     arguments: &'a AnalyticsArguments,
     connection: &'a Connection,
@@ -67,7 +67,7 @@ async fn collect(connection: &Connection, from_ms: i64) -> Result<Report, Failur
         return Ok(report);
     }
 
-    // Each where it says that it is, and all by TLS or none: behind the given address there may be any of them.
+    // Use each node's advertised address, because `--url` may be a load balancer. All nodes use the same scheme.
     for node in cluster.nodes {
         let answered = match &node.http {
             Some(address) if node.alive => intervals(&client(format!("{scheme}://{address}"))?, from_ms).await.ok(),
@@ -81,7 +81,7 @@ async fn collect(connection: &Connection, from_ms: i64) -> Result<Report, Failur
     Ok(report)
 }
 
-/// All intervals of a node, of which an answer has only so many.
+/// Fetches all pages of a node's intervals.
 async fn intervals(client: &Client, from_ms: i64) -> Result<NodeReport, Error> {
     let mut next = Some(from_ms);
     let mut report = NodeReport { node: 0, intervals: Vec::new() };
@@ -102,25 +102,25 @@ fn write(report: &Report, file: &Path) -> Result<String, Failure> {
     let unwritable = |source| Failure::Unwritable { file: file.display().to_string(), source };
     std::fs::write(file, text).map_err(unwritable)?;
     let intervals: usize = report.nodes.iter().map(|node| node.intervals.len()).sum();
-    Ok(format!("{}: {intervals} intervals of {} nodes\n{}", file.display(), report.nodes.len(), missing(report)))
+    Ok(format!("{}: {intervals} intervals from {} nodes\n{}", file.display(), report.nodes.len(), missing(report)))
 }
 
 fn json(report: &Report) -> String {
-    let text = serde_json::to_string(report).expect("a report has texts and numbers");
+    let text = serde_json::to_string(report).expect("a report contains only strings and numbers");
     text + "\n"
 }
 
-/// The nodes that did not answer, if there are any, in a line.
+/// Returns a line that lists the unresponsive nodes, or an empty string.
 fn missing(report: &Report) -> String {
     let nodes: Vec<String> = report.missing.iter().map(u64::to_string).collect();
-    if nodes.is_empty() { String::new() } else { format!("without an answer of node {}\n", nodes.join(", ")) }
+    if nodes.is_empty() { String::new() } else { format!("no response from node {}\n", nodes.join(", ")) }
 }
 
 const CSV_HEADER: &str = "node,from_ms,until_ms,kind,name,allowed,denied,failed,degraded,p50_ms,p95_ms,p99_ms,\
                           batches_successful,batches_partial,batches_failed,batch_size,batch_size_reason,concurrency,\
                           calls,failed_calls,unreported,mode,breaker_trips,queue_utilization,tokens,tokens_saved,cost_micros";
 
-/// A row for each interval of a node, one for each endpoint in it, one for each lane, and one for each model of an AI provider. No value has a comma.
+/// Renders each interval as one node row, plus a row per endpoint, lane and model. No value contains a comma.
 fn csv(report: &Report) -> String {
     let nothing = |columns: usize| vec![String::new(); columns];
     let mut rows = Vec::new();
@@ -181,7 +181,7 @@ fn calls(stats: &LaneStats) -> Vec<String> {
     vec![size, reason, concurrency, calls, failed, unreported]
 }
 
-/// Sums over the whole time, for people.
+/// Renders human-readable totals for the whole period.
 fn summary(report: &Report, is_terminal: bool) -> String {
     let mut endpoints: BTreeMap<&str, [u64; 3]> = BTreeMap::new();
     let mut lanes: BTreeMap<&str, [u64; 5]> = BTreeMap::new();
@@ -209,13 +209,13 @@ fn summary(report: &Report, is_terminal: bool) -> String {
     let endpoints = endpoints.iter().map(|(name, counts)| row(name, counts).try_into().expect("three counts"));
     let lanes = lanes.iter().map(|(name, counts)| row(name, counts).try_into().expect("five counts"));
     let endpoints = table::render(["ENDPOINT", "ALLOWED", "DENIED", "FAILED"], endpoints, is_terminal);
-    let header = ["BATCHES FOR", "GRANTED", "PARTLY", "DENIED", "CALLS", "FAILED CALLS"];
+    let header = ["BATCHES FOR", "GRANTED", "PARTIAL", "DENIED", "CALLS", "FAILED CALLS"];
     let lanes = table::render(header, lanes, is_terminal);
     let models = models.iter().map(|(name, counts)| row(name, counts).try_into().expect("five counts"));
     let header = ["MODEL", "CALLS", "FAILED", "TOKENS", "TOKENS SAVED", "MICRODOLLARS"];
     let models = table::render(header, models, is_terminal);
     let count = intervals().count();
-    let heading = format!("{count} intervals of {} nodes\n{}", report.nodes.len(), missing(report));
+    let heading = format!("{count} intervals from {} nodes\n{}", report.nodes.len(), missing(report));
     format!("{heading}\n{endpoints}\n{lanes}\n{models}")
 }
 
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn people_see_sums_and_who_is_missing() {
         let text = summary(&report(), false);
-        for line in ["2 intervals of 1 nodes", "without an answer of node 3"] {
+        for line in ["2 intervals from 1 nodes", "no response from node 3"] {
             assert!(text.contains(line), "{text}");
         }
         let words = |name: &str| {

@@ -1,4 +1,4 @@
-//! Arguments of the command line.
+//! Connection options and the arguments of the rate limiting and administration commands.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,30 +16,30 @@ use super::Failure;
 use super::examples::ANALYTICS_EXAMPLES;
 use crate::{BucketQuery, Client, Error, Options};
 
-/// Which node to ask, and how to print what it says.
+/// Connection and output options.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// Address of a node, or a socket of it, such as unix:tollgate-data/admin.sock
+    /// Node URL, or a Unix socket such as unix:tollgate-data/admin.sock
     #[arg(long, global = true, env = "TOLLGATE_URL", value_name = "URL", default_value = "http://127.0.0.1:8080")]
     pub url: String,
-    /// Token by which the node lets you in; better in the variable, for other users see arguments
+    /// API token; prefer the environment variable, because other users can see arguments
     #[arg(long, global = true, env = "TOLLGATE_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub token: Option<Secret>,
-    /// Certificates by which the node's is checked, in PEM [default: the system's]
+    /// PEM file of CA certificates for verifying the node [default: system roots]
     #[arg(long, global = true, env = "TOLLGATE_CA_FILE", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// Print the node's answer as it is
+    /// Print the raw JSON response
     #[arg(long, global = true)]
     pub json: bool,
 }
 
-/// Any text, which is not shown again.
+/// Wraps an argument so that it is redacted in output.
 fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret::new(text))
 }
 
 impl Connection {
-    /// A client of the node, whose calls may take so long.
+    /// Creates a client with the given call deadline.
     pub(super) fn client(&self, deadline: Duration) -> Result<Client, Error> {
         let token = self.token.clone().filter(|token| !token.expose().is_empty());
         Client::with_options(
@@ -49,12 +49,12 @@ impl Connection {
     }
 }
 
-/// A label as it is written: `user=42`.
+/// A label argument, such as `user=42`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Label {
     /// The part before the first `=`.
     pub name: String,
-    /// All that stands after it.
+    /// The part after the first `=`.
     pub value: String,
 }
 
@@ -69,7 +69,7 @@ impl FromStr for Label {
     }
 }
 
-/// A figure for a unit, such as `tokens=1200`.
+/// An amount of a unit, such as `tokens=1200`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnitFigure {
     /// The part before the `=`.
@@ -83,12 +83,12 @@ impl FromStr for UnitFigure {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (unit, figure) = text.split_once('=').ok_or("expected UNIT=N, such as tokens=1200")?;
-        let figure = figure.parse().map_err(|error| format!("{figure:?} is no whole number: {error}"))?;
+        let figure = figure.parse().map_err(|error| format!("invalid amount {figure:?}: {error}"))?;
         Ok(Self { unit: unit.to_owned(), figure })
     }
 }
 
-/// The figures, one for each unit.
+/// Collects amounts by unit. Rejects duplicate units.
 fn unit_costs(figures: &[UnitFigure]) -> Result<UnitCosts<'static>, Failure> {
     let mut unique = BTreeMap::new();
     for UnitFigure { unit, figure } in figures {
@@ -99,13 +99,13 @@ fn unit_costs(figures: &[UnitFigure]) -> Result<UnitCosts<'static>, Failure> {
     Ok(unique.into())
 }
 
-/// Subject of a request or a bucket.
+/// The prefix and labels of a request or bucket.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
-    /// Namespace [default: app]
+    /// Request namespace [default: app]
     #[arg(long)]
     pub prefix: Option<String>,
-    /// A label, such as user=42; can be given several times
+    /// Request label, such as user=42 (repeatable)
     #[arg(long = "label", value_name = "NAME=VALUE")]
     pub labels: Vec<Label>,
 }
@@ -129,16 +129,16 @@ impl Subject {
 pub struct AcquireArguments {
     /// Endpoint of the request, such as users/list
     pub endpoint: String,
-    /// The user.
+    /// Prefix and labels of the request.
     #[command(flatten)]
     pub subject: Subject,
-    /// Requests to take
+    /// Cost in requests
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub cost: u64,
-    /// Units to take of limits that count another unit, such as tokens=1200; can be given several times
+    /// Cost in another unit, such as tokens=1200 (repeatable)
     #[arg(long = "costs", value_name = "UNIT=N")]
     pub costs: Vec<UnitFigure>,
-    /// Longest time to queue for a turn, in milliseconds
+    /// Maximum time to wait for capacity, in milliseconds
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub wait_ms: u64,
 }
@@ -155,7 +155,7 @@ impl AcquireArguments {
 pub struct PeekArguments {
     /// Endpoint of the request, such as users/list
     pub endpoint: String,
-    /// User of the request.
+    /// Prefix and labels of the request.
     #[command(flatten)]
     pub subject: Subject,
 }
@@ -169,13 +169,13 @@ impl PeekArguments {
 /// Arguments of `settle`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SettleArguments {
-    /// The reservation, as `reserve` printed it
+    /// Reservation ID printed by `tollgate reserve`
     #[arg(value_name = "ID")]
     pub reservation: String,
-    /// Requests really spent
+    /// Actual usage in requests
     #[arg(long, value_name = "N", required_unless_present = "actuals")]
     pub actual: Option<u64>,
-    /// Units really spent, by unit, such as tokens=950; can be given several times
+    /// Actual usage in another unit, such as tokens=950 (repeatable)
     #[arg(long = "actuals", value_name = "UNIT=N")]
     pub actuals: Vec<UnitFigure>,
 }
@@ -190,19 +190,19 @@ impl SettleArguments {
 /// Arguments of `limits`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct LimitsArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<LimitsCommand>,
 }
 
 impl LimitsArguments {
-    /// Subcommand of the limits.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &LimitsCommand {
         self.command.as_ref().unwrap_or(&LimitsCommand::List)
     }
 }
 
-/// Subcommands of limits.
+/// Subcommands of `limits`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum LimitsCommand {
     /// List all limits
@@ -212,33 +212,35 @@ pub enum LimitsCommand {
         /// Name of the limit
         name: String,
     },
-    /// Set the limit that a file describes, from the next decision on
+    /// Create or replace a limit from a file
+    ///
+    /// The change applies from the next decision.
     Put {
-        /// YAML or JSON; - reads standard input
+        /// YAML or JSON file, or - for standard input
         file: String,
     },
-    /// Remove a limit
+    /// Delete a limit
     Delete {
         /// Name of the limit
         name: String,
     },
 }
 
-/// Subcommands of buckets.
+/// Subcommands of `buckets`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum BucketsCommand {
-    /// Show how much of a bucket is spent
+    /// Show a bucket's remaining capacity
     Get(BucketArguments),
-    /// Make a bucket unspent
+    /// Reset a bucket to full capacity
     Reset(BucketArguments),
 }
 
-/// Which bucket is meant.
+/// Arguments that identify a bucket.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct BucketArguments {
     /// Name of the limit
     pub limit: String,
-    /// Labels of the bucket: a value for each that the limit counts by.
+    /// The bucket's prefix, and a value for each of the limit's `by` labels.
     #[command(flatten)]
     pub subject: Subject,
 }
@@ -256,43 +258,45 @@ impl BucketArguments {
 /// Arguments of `alerts`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AlertsArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<AlertsCommand>,
 }
 
 impl AlertsArguments {
-    /// Subcommand of the alerts.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &AlertsCommand {
         self.command.as_ref().unwrap_or(&AlertsCommand::List)
     }
 }
 
-/// Subcommands of alerts.
+/// Subcommands of `alerts`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum AlertsCommand {
-    /// List what fires, and what could not be told, or not yet
+    /// List firing alerts and pending or failed notifications
     List,
-    /// Send a receiver a real message, marked as a test, and print its receipt
+    /// Send a test notification to a receiver
+    ///
+    /// Delivers a real message, marked as a test, and prints the delivery receipt.
     Test {
-        /// Name of the receiver, as in the configuration
+        /// Receiver name from the configuration
         #[arg(long, value_name = "NAME")]
         receiver: String,
     },
-    /// Have nobody be told of some alerts for a while
+    /// Suppress notifications for matching alerts temporarily
     Silence(SilenceArguments),
-    /// List the silences
+    /// List active and scheduled silences
     Silences,
     /// End a silence
     Unsilence {
-        /// Number of the silence
+        /// Silence ID
         id: u64,
     },
-    /// Show when an alert fires and who is told of it
+    /// Show an alert rule's thresholds and receivers
     Explain {
         /// Name of the rule
         rule: String,
-        /// A label that the alert has, such as node=2; can be given several times
+        /// Alert label, such as node=2 (repeatable)
         #[arg(long = "label", value_name = "NAME=VALUE")]
         labels: Vec<Label>,
     },
@@ -301,11 +305,15 @@ pub enum AlertsCommand {
 /// Subcommands of `redis`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum RedisCommand {
-    /// Charge what older limiters have admitted and still counts, so that limits go on over a migration
+    /// Import current usage from legacy Redis rate limiters
+    ///
+    /// Charges the usage to matching limits, so that a migration does not reset them.
     Import(RedisImportArguments),
-    /// Charge what the mirror knows of the last minute, after the cluster has lost its data
+    /// Restore the last minute of usage from the Redis mirror
+    ///
+    /// Use this after the cluster has lost its data.
     Restore {
-        /// Look only, and charge nothing
+        /// Show the usage without charging it
         #[arg(long)]
         dry_run: bool,
     },
@@ -314,20 +322,21 @@ pub enum RedisCommand {
 /// Arguments of `redis import`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct RedisImportArguments {
-    /// Look only, and charge nothing
+    /// Show the usage without charging it
     #[arg(long)]
     pub dry_run: bool,
-    /// Count requests, too, whose times are hours off because of a wrong time zone
+    /// Also count requests whose timestamps are shifted by a wrong time zone
     #[arg(long)]
     pub fix_tz: bool,
-    /// Pattern of the keys of buckets, with labels in braces; {window} is the number of the window that was counted in, and without it a key holds the
-    /// units that are left; can be given several times
+    /// Redis key pattern, with label names in braces (repeatable)
+    ///
+    /// `{window}` matches the window number of a counter. Without it, the key's value is read as remaining units.
     #[arg(long, value_name = "PATTERN")]
     pub keys: Vec<String>,
-    /// A label that the requests had, such as tier=pro; can be given several times
+    /// Label to add to the imported requests, such as tier=pro (repeatable)
     #[arg(long = "label", value_name = "NAME=VALUE")]
     pub labels: Vec<Label>,
-    /// Prefix of the requests
+    /// Namespace of the imported requests
     #[arg(long, default_value = DEFAULT_PREFIX)]
     pub prefix: String,
 }
@@ -336,7 +345,7 @@ impl RedisCommand {
     pub(super) fn to_request(&self) -> Result<RedisImportRequest, Failure> {
         let usual = RedisImportRequest::default();
         Ok(match self {
-            // The sorted sets are read in any case, and hold what the nodes have admitted.
+            // No key patterns are needed: the sorted sets, which hold the mirrored usage, are always read.
             Self::Restore { dry_run } => RedisImportRequest { dry_run: *dry_run, keys: Vec::new(), ..usual },
             Self::Import(RedisImportArguments { dry_run, fix_tz, keys, labels: given, prefix }) => RedisImportRequest {
                 dry_run: *dry_run,
@@ -352,13 +361,13 @@ impl RedisCommand {
 /// Arguments of `alerts silence`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SilenceArguments {
-    /// A label that an alert must have, such as rule=disk_* or node=2; of one label several values, one of which must fit
+    /// Alert labels to match, such as rule=disk_* or node=2; repeat a name to match any of its values
     #[arg(required = true, value_name = "NAME=PATTERN")]
     pub matchers: Vec<Label>,
-    /// For how long, such as 30m, 2h or 1d
+    /// Duration of the silence, such as 30m, 2h or 1d
     #[arg(long = "for", value_name = "DURATION", value_parser = milliseconds)]
     pub duration_ms: u64,
-    /// Why
+    /// Reason for the silence
     #[arg(long, default_value = "")]
     pub comment: String,
     /// Author of the silence
@@ -387,7 +396,7 @@ impl SilenceArguments {
     }
 }
 
-/// The labels, each of which is given once.
+/// Collects labels by name. Rejects duplicate names.
 pub(super) fn labels(labels: &[Label]) -> Result<BTreeMap<String, String>, Failure> {
     let mut unique = BTreeMap::new();
     for Label { name, value } in labels {
@@ -404,16 +413,16 @@ pub(super) fn milliseconds_or_none(text: &str) -> Result<u64, String> {
 
 fn milliseconds(text: &str) -> Result<u64, String> {
     let period: Period = text.parse().map_err(|error: PeriodError| error.to_string())?;
-    let nanos = period.nanos().ok_or("has no fixed length: use days")?;
+    let nanos = period.nanos().ok_or("this unit has no fixed length; use days")?;
     u64::try_from(nanos / 1_000_000).ok().filter(|millis| *millis > 0).ok_or("must be at least 1ms".to_owned())
 }
 
 /// Arguments of `stats`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct StatsArguments {
-    /// An endpoint that limits name, or `other` for all that none names; left out, all requests of the node
+    /// Endpoint named in a limit, or `other` for the remaining endpoints [default: all requests]
     pub endpoint: Option<String>,
-    /// Calls to AI providers instead: their errors, their cost, and what was saved
+    /// Show LLM calls, errors, costs and savings instead
     #[arg(long, conflicts_with = "endpoint")]
     pub llm: bool,
 }
@@ -422,15 +431,15 @@ pub struct StatsArguments {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 #[command(after_help = ANALYTICS_EXAMPLES)]
 pub struct AnalyticsArguments {
-    /// Length of the reported time, up to now, such as 24h or 7d; left out, all that the nodes remember
+    /// How far back to report, such as 24h or 7d [default: all retained history]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds)]
     pub since: Option<u64>,
-    /// File to write to, whose name ends with .json or .csv; left out, sums are printed
+    /// Write the full report to a .json or .csv file instead of printing totals
     #[arg(long, value_name = "FILE", value_parser = report_file)]
     pub output: Option<PathBuf>,
 }
 
-/// Form of a report.
+/// File format of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportFormat {
     Json,
@@ -438,7 +447,7 @@ pub(super) enum ReportFormat {
 }
 
 impl ReportFormat {
-    /// The form that the name of a file says; JSON unless it ends with `.csv`.
+    /// Returns CSV for a `.csv` extension, and JSON otherwise.
     pub(super) fn of(file: &Path) -> Self {
         if file.extension().is_some_and(|extension| extension == "csv") { Self::Csv } else { Self::Json }
     }
@@ -450,8 +459,8 @@ fn report_file(text: &str) -> Result<PathBuf, String> {
 }
 
 impl AnalyticsArguments {
-    /// Begin of the report, in Unix milliseconds.
-    #[expect(clippy::disallowed_types, reason = "a person means the time of now")]
+    /// Start of the reporting period, in Unix milliseconds.
+    #[expect(clippy::disallowed_types, reason = "--since is relative to the wall clock")]
     pub(super) fn begin_ms(&self) -> i64 {
         let Some(since) = self.since else { return 0 };
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -463,13 +472,13 @@ impl AnalyticsArguments {
 /// Arguments of `mode`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ModeArguments {
-    /// The mode to choose; left out, the present one is shown
+    /// Mode to set; omit to show the current mode
     #[arg(value_enum)]
     pub mode: Option<ModeName>,
-    /// For how long, such as 10m or 2h; 0s ends a choice
+    /// Duration of the override, such as 10m or 2h; 0s clears it
     #[arg(long = "for", value_name = "DURATION", value_parser = milliseconds_or_none, default_value = "1h", requires = "mode")]
     pub duration_ms: u64,
-    /// Author of the choice
+    /// Author of the override
     #[arg(long, env = "USER", default_value = "")]
     pub author: String,
 }
@@ -477,16 +486,16 @@ pub struct ModeArguments {
 /// Name of a mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ModeName {
-    /// As configured
+    /// Full adaptive limits and batch sizes
     Normal,
-    /// With less than is configured
+    /// Lower adaptive limits and smaller batches
     Reduced,
-    /// With as little as there must be
+    /// Minimal adaptive limits and batch sizes
     Emergency,
 }
 
 impl ModeArguments {
-    /// The choice; `None` where the present mode is only to be shown.
+    /// Returns the override, or `None` if the command only shows the mode.
     pub(super) fn to_request(&self) -> Option<ModeRequest> {
         let mode = match self.mode? {
             ModeName::Normal => NodeMode::Normal,
@@ -500,7 +509,7 @@ impl ModeArguments {
 /// Arguments of `sizing`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SizingArguments {
-    /// The switch: freeze the sizes, or have them adapt
+    /// Whether batch sizes are frozen or adaptive
     #[arg(value_enum)]
     pub sizing: SizingSwitch,
     /// Author of the change
@@ -508,12 +517,12 @@ pub struct SizingArguments {
     pub author: String,
 }
 
-/// Switch of the sizes of calls.
+/// State of adaptive batch sizing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SizingSwitch {
-    /// Each endpoint keeps the size that it has
+    /// Keep each endpoint's current batch size
     Freeze,
-    /// Sizes follow the reports of calls
+    /// Adjust batch sizes from reported call outcomes
     Adapt,
 }
 
@@ -526,7 +535,7 @@ impl SizingArguments {
 /// Arguments of `audit`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AuditArguments {
-    /// The most changes that are shown, the latest of all
+    /// Number of recent changes to show, 1 to 1000
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = value_parser!(u64).range(1..=1000))]
     pub last: u64,
 }
@@ -534,28 +543,30 @@ pub struct AuditArguments {
 /// Arguments of `tokens`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct TokensArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<TokensCommand>,
 }
 
 impl TokensArguments {
-    /// Subcommand of the tokens.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &TokensCommand {
         self.command.as_ref().unwrap_or(&TokensCommand::List)
     }
 }
 
-/// Subcommands of tokens.
+/// Subcommands of `tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum TokensCommand {
-    /// List all tokens, and when each was used last
+    /// List API tokens and when each was last used
     List,
-    /// Make a token and print it, once
+    /// Create an API token
+    ///
+    /// Prints the token, which cannot be retrieved later.
     Create(CreateTokenArguments),
-    /// Let nobody in any more who has a token
+    /// Revoke an API token
     Revoke {
-        /// Id of the token: the part between `tg_` and the next `_`
+        /// Token ID: the part between `tg_` and the next `_`
         id: String,
     },
 }
@@ -563,19 +574,19 @@ pub enum TokensCommand {
 /// Arguments of `tokens create`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct CreateTokenArguments {
-    /// Its purpose or its owner
+    /// Name that describes the token's purpose or owner
     #[arg(long)]
     pub name: String,
-    /// Part of the API that it opens: acquire, read, admin, jobs or llm; can be given several times
+    /// Scope to grant: acquire, read, admin, jobs or llm (repeatable)
     #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = scope)]
     pub scopes: Vec<TokenScope>,
-    /// Prefix of the requests that it may make, or '*' for any; can be given several times [default: app with --label, otherwise any]
+    /// Allowed request prefix, or '*' for any (repeatable) [default: app with --label, otherwise any]
     #[arg(long = "prefix", value_name = "PREFIX")]
     pub prefixes: Vec<String>,
-    /// A label that its requests have, whatever they say themselves, such as tier=pro; can be given several times
+    /// Label to force on the token's requests, such as tier=pro (repeatable)
     #[arg(long = "label", value_name = "NAME=VALUE")]
     pub labels: Vec<Label>,
-    /// Lifetime, such as 90d or 12h [default: until it is revoked]
+    /// Lifetime, such as 90d or 12h [default: no expiry]
     #[arg(long = "expires", value_name = "DURATION", value_parser = milliseconds)]
     pub ttl_ms: Option<u64>,
 }
@@ -600,50 +611,60 @@ impl CreateTokenArguments {
 /// Arguments of `cluster`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ClusterArguments {
-    /// Subcommand; left out, it is shown.
+    /// The subcommand. Defaults to `show`.
     #[command(subcommand)]
     command: Option<ClusterCommand>,
 }
 
 impl ClusterArguments {
-    /// Subcommand of the cluster.
+    /// Returns the subcommand, or `show` if none was given.
     pub fn command(&self) -> &ClusterCommand {
         self.command.as_ref().unwrap_or(&ClusterCommand::Show)
     }
 }
 
-/// Subcommands of a cluster.
+/// Subcommands of `cluster`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the nodes and the shards
+    /// Show nodes and shards
     Show,
-    /// Expect a node at an address; one that is started with --join need not be expected
+    /// Register a node and its peer address
+    ///
+    /// This is not needed for a node that starts with `--join`.
     Add {
-        /// Number of the node
+        /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
-        /// Where the other nodes reach it, as HOST:PORT
+        /// Address that other nodes connect to, as HOST:PORT
         peer: String,
     },
-    /// Print a token that lets one node join within an hour: see `tollgate serve --join-token-file`
+    /// Create a join token for a new node
+    ///
+    /// The token admits one node and expires after an hour. Pass it to `tollgate serve --join-token-file`.
     Token,
-    /// Have a node leave; its shards move to the others, and then its process ends
+    /// Remove a node from the cluster
+    ///
+    /// The node's process exits after its shards have moved to other nodes.
     Remove {
-        /// Number of the node
+        /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Remove all nodes above a number, and wait until their shards have moved: the step before a scale-down
+    /// Remove all nodes above an ID before scaling down
+    ///
+    /// Waits until their shards have moved to the remaining nodes.
     Prune(PruneArguments),
-    /// Have a node lead nothing, such as before a restart; it goes on answering
+    /// Transfer shard leadership away from a node
+    ///
+    /// The node keeps serving requests. It stays drained across restarts, until `tollgate cluster undrain`.
     Drain {
-        /// Number of the node
+        /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Have a node lead its share again
+    /// Let a drained node lead shards again
     Undrain {
-        /// Number of the node
+        /// Node ID
         #[arg(value_parser = value_parser!(u64).range(1..))]
         id: u64,
     },
@@ -652,13 +673,13 @@ pub enum ClusterCommand {
 /// Arguments of `cluster prune`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct PruneArguments {
-    /// Highest number that stays; of a StatefulSet, the number of replicas
+    /// Highest node ID to keep; for a StatefulSet, the replica count
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub keep: u64,
     /// Only list the nodes that would be removed
     #[arg(long)]
     pub dry_run: bool,
-    /// Longest wait for the shards to move
+    /// Maximum time to wait for the shards to move
     #[arg(long = "timeout", value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
     pub timeout_ms: u64,
 }

@@ -1,13 +1,13 @@
-//! Why a command could not be carried out.
+//! Errors of CLI commands.
 
 use std::io;
 
 use crate::Error;
 
-/// Why a command could not be carried out; its text, made one line, is what standard error shows.
+/// A command error, printed as one line on standard error.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The node gave no answer, or refused.
+    /// The node did not respond, or rejected the call.
     #[error(transparent)]
     Call(#[from] Error),
     /// `--label` named the same label twice.
@@ -22,48 +22,49 @@ pub enum Failure {
         /// The unit.
         unit: String,
     },
-    /// The file of a limit could not be read.
+    /// An input file could not be read.
     #[error("cannot read {file}: {source}")]
     Unreadable {
-        /// The file as it was given.
+        /// The path from the command line.
         file: String,
-        /// Error of the operating system.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A report could not be written.
+    /// The output could not be written.
     #[error("cannot write {file}: {source}")]
     Unwritable {
-        /// The file as it was given.
+        /// The path from the command line.
         file: String,
-        /// Error of the operating system.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Results have no form of which the name of a file ends so.
-    #[error("{file}: results are written to files that end in .csv, .json or .jsonl")]
+    /// The results file has an unsupported extension.
+    #[error("{file}: the results file must end in .csv, .json or .jsonl")]
     UnknownEnding {
-        /// The file as it was given.
+        /// The path from the command line.
         file: String,
     },
     /// `cluster prune` would remove every node.
-    #[error("no node has a number up to {keep}, so none would be left: `tollgate cluster` lists them")]
+    #[error("--keep {keep} would remove every node; run `tollgate cluster` to list node IDs")]
     NothingKept {
-        /// The highest number that was to stay.
+        /// The value of `--keep`.
         keep: u64,
     },
     /// `cluster prune` has timed out.
     #[error(
-        "nodes {nodes:?} are still leaving: a shard moves only while most of its replicas run and one that stays may lead; start those that are down, undrain or restart those that are drained, and run this again"
+        "nodes {nodes:?} are still leaving: moving a shard requires a quorum and a remaining replica that can lead; \
+         start stopped nodes, undrain or restart drained nodes, then retry"
     )]
     StillLeaving {
-        /// Their numbers.
+        /// IDs of the nodes that have not left.
         nodes: Vec<u64>,
     },
-    /// The file of a limit holds something else.
+    /// The file is not a valid limit definition.
     #[error("{file}: {problem}")]
     NotALimit {
-        /// The file as it was given.
+        /// The path from the command line.
         file: String,
-        /// Description of the mistake, with its place.
+        /// The parse error and its location.
         problem: String,
     },
 }

@@ -1,4 +1,4 @@
-//! Arguments of `queues` and `batches`.
+//! Arguments of `queues`, `workers` and `batches`.
 
 use clap::{Args, Subcommand};
 use tollgate_api::{QueueChange, WorkerCount};
@@ -10,41 +10,41 @@ use crate::call::Call;
 /// Arguments of `queues`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct QueuesArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<QueuesCommand>,
 }
 
-/// Subcommands of queues.
+/// Subcommands of `queues`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum QueuesCommand {
-    /// List the queues, with what waits in them
+    /// List queues and their message counts
     List,
-    /// Create a queue, whose workers start at once
+    /// Create a queue and start its workers
     Create(CreateQueueArguments),
-    /// Have a queue run nothing for now
+    /// Pause message processing
     Pause {
-        /// Its name
+        /// Queue name
         name: String,
     },
-    /// Have a queue run again that was paused or drained
+    /// Resume a paused or drained queue
     Resume {
-        /// Its name
+        /// Queue name
         name: String,
     },
-    /// Have a queue take nothing more, and run what it has
+    /// Reject new messages and finish the queued ones
     Drain {
-        /// Its name
+        /// Queue name
         name: String,
     },
-    /// Cancel all batches of a queue
+    /// Cancel all batches in a queue
     Clear {
-        /// Its name
+        /// Queue name
         name: String,
     },
-    /// Remove a queue without open messages
+    /// Delete a queue that has no unfinished messages
     Delete {
-        /// Its name
+        /// Queue name
         name: String,
     },
 }
@@ -52,15 +52,15 @@ pub enum QueuesCommand {
 /// Arguments of `queues create`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct CreateQueueArguments {
-    /// Its name
+    /// Queue name
     pub name: String,
-    /// The model for messages that name none
+    /// Model for messages that do not specify one
     #[arg(long, value_name = "NAME")]
     pub model: Option<String>,
-    /// Route of its calls [default: that of each message's model]
+    /// Route for the queue's LLM calls [default: selected by each message's model]
     #[arg(long, value_name = "NAME")]
     pub route: Option<String>,
-    /// The most attempts of a message, 1 to 20 [default: 4]
+    /// Maximum attempts per message, 1 to 20 [default: 4]
     #[arg(long, value_name = "NUMBER")]
     pub attempts: Option<u32>,
     /// Workers on each node [default: 1]
@@ -69,7 +69,7 @@ pub struct CreateQueueArguments {
 }
 
 impl QueuesArguments {
-    /// Subcommand of the queues.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &QueuesCommand {
         self.command.as_ref().unwrap_or(&QueuesCommand::List)
     }
@@ -104,12 +104,12 @@ impl CreateQueueArguments {
 /// Arguments of `workers`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct WorkersArguments {
-    /// Their queue
+    /// Queue name
     pub queue: String,
-    /// Have so many on each node
+    /// Set the number of workers on each node
     #[arg(long, value_name = "NUMBER", conflicts_with = "total")]
     pub per_node: Option<u32>,
-    /// Have so many in the cluster
+    /// Set the total number of workers in the cluster
     #[arg(long, value_name = "NUMBER")]
     pub total: Option<u32>,
 }
@@ -124,44 +124,44 @@ impl WorkersArguments {
 /// Arguments of `batches`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct BatchesArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<BatchesCommand>,
 }
 
-/// Subcommands of batches.
+/// Subcommands of `batches`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum BatchesCommand {
     /// List the latest batches
     List,
-    /// Submit a file with a message a line
+    /// Submit a batch from a JSON Lines file
     Submit(SubmitArguments),
-    /// Show how far a batch is
+    /// Show a batch's progress
     Show {
-        /// Its id
+        /// Batch ID
         id: String,
     },
-    /// Print the results of a batch, as far as there are any
+    /// Print a batch's available results
     Results {
-        /// Its id
+        /// Batch ID
         id: String,
-        /// json, jsonl or csv
+        /// Output format
         #[arg(long, default_value = "csv", value_parser = ["json", "jsonl", "csv"])]
         format: String,
     },
-    /// Have no more messages of a batch run
+    /// Cancel a batch's remaining messages
     Cancel {
-        /// Its id
+        /// Batch ID
         id: String,
     },
-    /// Run the failed messages of a batch again
+    /// Retry a batch's failed messages
     Retry {
-        /// Its id
+        /// Batch ID
         id: String,
     },
-    /// Remove a batch that is over, with its results
+    /// Delete a finished batch and its results
     Delete {
-        /// Its id
+        /// Batch ID
         id: String,
     },
 }
@@ -169,32 +169,32 @@ pub enum BatchesCommand {
 /// Arguments of `batches submit`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SubmitArguments {
-    /// File with a message a line: a text in quotes, or an object with `prompt` or `body`; - reads the standard input
+    /// JSON Lines file, or - for standard input; each line is a string, or an object with `prompt` or `body`
     pub file: String,
-    /// Its queue
+    /// Queue to submit to
     #[arg(long)]
     pub queue: String,
-    /// Wait until the batch is over
+    /// Wait for the batch to finish
     #[arg(long)]
     pub wait: bool,
-    /// File for the results, of which the name ends in .csv, .json or .jsonl; waits until the batch is over
+    /// Write the results to a .csv, .json or .jsonl file; implies --wait
     #[arg(long, value_name = "FILE")]
     pub output: Option<String>,
-    /// Leave lines out that are no messages, and name them
+    /// Skip and report invalid lines
     #[arg(long)]
     pub skip_invalid: bool,
-    /// Priority, from 1, the highest, to 5 [default: that of the queue]
+    /// Priority, from 1 (highest) to 5 [default: the queue's priority]
     #[arg(long, value_name = "NUMBER")]
     pub priority: Option<u8>,
 }
 
 impl BatchesArguments {
-    /// Subcommand of the batches.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &BatchesCommand {
         self.command.as_ref().unwrap_or(&BatchesCommand::List)
     }
 
-    /// The call that carries it out, or the first of a submission.
+    /// Builds the subcommand's API call. For `submit`, this is the upload.
     pub(super) fn to_call(&self) -> Result<Call, Failure> {
         Ok(match self.command() {
             BatchesCommand::Submit(arguments) => arguments.to_call()?,
@@ -209,7 +209,7 @@ impl BatchesArguments {
 }
 
 impl SubmitArguments {
-    /// The upload, with what is in the file.
+    /// Reads the file and builds the upload call.
     pub(super) fn to_call(&self) -> Result<Call, Failure> {
         let lines = limit_file::read_text(&self.file)
             .map_err(|source| Failure::Unreadable { file: self.file.clone(), source })?;

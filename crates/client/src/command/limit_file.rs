@@ -1,4 +1,4 @@
-//! Reading a limit from a file or from standard input.
+//! Reads a limit definition from a file or standard input.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use tollgate_api::LimitDocument;
 
 use super::Failure;
 
-/// Stands for standard input.
+/// The file name that selects standard input.
 const STANDARD_INPUT: &str = "-";
 
-/// Reads the limit in `file`. One parser reads both notations: YAML 1.2 contains JSON.
+/// Parses `file` as a YAML or JSON limit. One parser handles both, because YAML 1.2 is a superset of JSON.
 ///
 /// # Errors
 /// [`Failure::Unreadable`] and [`Failure::NotALimit`].
@@ -24,7 +24,7 @@ pub(super) fn read(file: &str) -> Result<LimitDocument, Failure> {
     Ok(limit)
 }
 
-/// Text of a file, or of the standard input for `-`.
+/// Reads a file, or standard input for `-`.
 pub(super) fn read_text(file: &str) -> io::Result<String> {
     if file == STANDARD_INPUT { io::read_to_string(io::stdin().lock()) } else { std::fs::read_to_string(file) }
 }

@@ -1,4 +1,4 @@
-//! Commands that do more than one call: `backup`, `drain` and `cluster prune`.
+//! The steps that follow the first API call of `backup`, `drain` and `cluster prune`.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,10 +16,10 @@ use crate::Client;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// Interval at which `cluster prune` looks whether the nodes have left.
+/// Interval at which `cluster prune` checks whether the nodes have left.
 const POLL: Duration = Duration::from_millis(250);
 
-/// Carries out the rest of a command whose first call got `reply`, and returns the reply to show.
+/// Completes a command after its first `reply`. Returns the reply to display.
 pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) -> Result<Reply, Failure> {
     match command {
         _ if !reply.status.is_success() => {}
@@ -44,7 +44,7 @@ pub(super) async fn follow_up(command: &Command, client: &Client, reply: Reply) 
 fn write_atomically(file: &Path, content: &[u8]) -> io::Result<()> {
     // A rename would replace a device or a link, such as /dev/stdout, instead of writing to it.
     if file.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(io::Error::other("it is not a regular file: name one, or none for standard output"));
+        return Err(io::Error::other("not a regular file; omit the path to write to standard output"));
     }
 
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -55,7 +55,7 @@ fn write_atomically(file: &Path, content: &[u8]) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Numbers of the nodes above `keep`.
+/// Returns the node IDs above `keep`.
 pub(super) fn surplus(cluster: &ClusterAnswer, keep: u64) -> Vec<u64> {
     cluster.nodes.iter().map(|node| node.id).filter(|id| *id > keep).collect()
 }
@@ -71,12 +71,12 @@ async fn prune(arguments: &PruneArguments, client: &Client, reply: Reply) -> Res
         return Ok(reply);
     }
 
-    // All at once, so that no shard moves to a node that leaves next.
+    // Mark all nodes before waiting, so that no shard moves to a node that is about to leave.
     for node in cluster.nodes.iter().filter(|node| node.id > keep && node.duty != NodeDuty::Leaving) {
         client.remove_node(node.id).await?;
     }
 
-    // Only a node that is no longer listed can be switched off without costing a replica.
+    // Stopping a node while it is still listed would lose a replica.
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
     loop {
         let reply = client.send(&Call::cluster()).await?;

@@ -1,22 +1,22 @@
-//! Results of commands.
+//! The output and exit status of a command.
 
 use super::Failure;
 
 /// Output of a command, and its result.
 #[derive(Debug)]
 pub struct Outcome {
-    /// For standard output: empty, or whole lines.
+    /// Text for standard output: empty or newline-terminated.
     pub text: String,
-    /// The exit code's meaning.
+    /// Determines the exit code.
     pub verdict: Result<Verdict, Failure>,
 }
 
-/// Verdict on a node's answer.
+/// Whether a command's result is positive or negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Allowed, done or healthy; exit code 0.
     Yes,
-    /// Denied, or not able to serve; exit code 1.
+    /// Denied or unavailable; exit code 1.
     No,
 }
 
@@ -25,8 +25,8 @@ impl Outcome {
         Self { text: String::new(), verdict: Err(failure.into()) }
     }
 
-    /// The same outcome with `body` to print, ended by a line break. A refusal prints it too: a
-    /// script that asked for JSON gets the problem document.
+    /// Replaces the output with `body`, newline-terminated. This also applies to errors, so `--json` prints the problem
+    /// document.
     pub(super) fn with_raw(self, body: &[u8]) -> Self {
         let mut text = String::from_utf8_lossy(body).into_owned();
         if !text.is_empty() && !text.ends_with('\n') {
@@ -37,7 +37,7 @@ impl Outcome {
 }
 
 impl Verdict {
-    /// Yes if it `holds`.
+    /// Maps true to `Yes` and false to `No`.
     pub(super) fn from_bool(holds: bool) -> Self {
         if holds { Self::Yes } else { Self::No }
     }

@@ -13,20 +13,20 @@ use tollgate_api::{
 use super::{Failure, limit_file};
 use crate::call::Call;
 
-/// Kinds of providers that are known by their usual names.
+/// Provider kinds that are inferred from the provider ID.
 const KNOWN: [ProviderKind; 4] =
     [ProviderKind::OpenAi, ProviderKind::Anthropic, ProviderKind::Gemini, ProviderKind::DeepSeek];
 
 /// Arguments of `providers`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ProvidersArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<ProvidersCommand>,
 }
 
 impl ProvidersArguments {
-    /// Subcommand of the providers.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &ProvidersCommand {
         self.command.as_ref().unwrap_or(&ProvidersCommand::List)
     }
@@ -40,16 +40,16 @@ impl ProvidersArguments {
     }
 }
 
-/// Subcommands of providers.
+/// Subcommands of `providers`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ProvidersCommand {
-    /// List the providers of AI models, with their limits
+    /// List LLM providers and their limits
     List,
     /// Add a provider
     Add(Box<AddProviderArguments>),
-    /// Remove a provider, with its limits
+    /// Remove a provider and its limits
     Remove {
-        /// Its id
+        /// Provider ID
         id: String,
     },
 }
@@ -57,27 +57,27 @@ pub enum ProvidersCommand {
 /// Arguments of `providers add`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AddProviderArguments {
-    /// Names it in routes and limits, such as openai
+    /// Provider ID for use in routes and limits, such as openai
     pub id: String,
-    /// openai, azure_openai, anthropic, gemini, deepseek or openai_compatible [default: by its id]
+    /// API type: openai, azure_openai, anthropic, gemini, deepseek or openai_compatible [default: inferred from the ID]
     #[arg(long, value_parser = json_word::<ProviderKind>)]
     pub kind: Option<ProviderKind>,
-    /// Its address, as its own client takes it [default: that of its kind]
+    /// Base URL, as passed to the provider's SDK [default: depends on --kind]
     #[arg(long, value_name = "URL")]
     pub base_url: Option<String>,
-    /// File that holds its key; - reads it from the standard input
+    /// File that contains the API key, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub api_key_file: Option<String>,
-    /// A model that it has, or NAME=OWN where it knows it by another name; can be given several times [default: all]
+    /// Model to serve, as NAME or ALIAS=UPSTREAM_NAME (repeatable) [default: all]
     #[arg(long = "model", value_name = "NAME")]
     pub models: Vec<String>,
-    /// Requests a minute
+    /// Maximum requests per minute
     #[arg(long, value_name = "N")]
     pub rpm: Option<u64>,
-    /// Tokens a minute, input and output together
+    /// Maximum tokens per minute, input and output combined
     #[arg(long, value_name = "N")]
     pub tpm: Option<u64>,
-    /// Calls at once
+    /// Maximum concurrent calls
     #[arg(long, value_name = "N")]
     pub concurrency: Option<u64>,
 }
@@ -105,7 +105,7 @@ impl AddProviderArguments {
     }
 }
 
-/// Reads a key, without the line break at its end.
+/// Reads an API key and trims trailing whitespace.
 fn read_key(file: &str) -> Result<Secret, Failure> {
     let text = limit_file::read_text(file).map_err(|source| Failure::Unreadable { file: file.to_owned(), source })?;
     Ok(Secret::new(text.trim_end()))
@@ -114,13 +114,13 @@ fn read_key(file: &str) -> Result<Secret, Failure> {
 /// Arguments of `routes`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct RoutesArguments {
-    /// Subcommand; left out, they are listed.
+    /// The subcommand. Defaults to `list`.
     #[command(subcommand)]
     command: Option<RoutesCommand>,
 }
 
 impl RoutesArguments {
-    /// Subcommand of the routes.
+    /// Returns the subcommand, or `list` if none was given.
     pub fn command(&self) -> &RoutesCommand {
         self.command.as_ref().unwrap_or(&RoutesCommand::List)
     }
@@ -134,16 +134,16 @@ impl RoutesArguments {
     }
 }
 
-/// Subcommands of routes.
+/// Subcommands of `routes`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum RoutesCommand {
-    /// List the routes to providers of AI models
+    /// List LLM routes
     List,
     /// Create or replace a route
     Put(PutRouteArguments),
     /// Remove a route
     Remove {
-        /// Its name
+        /// Route name
         name: String,
     },
 }
@@ -151,36 +151,36 @@ pub enum RoutesCommand {
 /// Arguments of `routes put`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct PutRouteArguments {
-    /// Its name, which calls can give as their model
+    /// Route name, which requests can use as their model
     pub name: String,
-    /// A provider as ID, ID:PRIORITY (0 is tried first) or ID:PRIORITY:WEIGHT; can be given several times
+    /// Provider as ID, ID:PRIORITY or ID:PRIORITY:WEIGHT; priority 0 is tried first (repeatable)
     #[arg(long = "provider", value_name = "ID", required = true)]
     pub providers: Vec<RoutedProvider>,
-    /// A model that it serves; can be given several times [default: all of its providers']
+    /// Model to serve (repeatable) [default: all models of the route's providers]
     #[arg(long = "model", value_name = "NAME")]
     pub models: Vec<String>,
-    /// priority, weighted, least_loaded or lowest_cost
+    /// Provider selection strategy: priority, weighted, least_loaded or lowest_cost
     #[arg(long, default_value = "priority", value_parser = json_word::<RouteStrategy>)]
     pub strategy: RouteStrategy,
-    /// wait, fallback or fail, once a limit has no units left
+    /// Action when a limit is exhausted: wait, fallback or fail
     #[arg(long, default_value = "wait", value_parser = json_word::<RouteOnLimit>)]
     pub on_limit: RouteOnLimit,
-    /// The most attempts for a call, 1 to 10 [default: 4]
+    /// Maximum attempts per call, 1 to 10 [default: 4]
     #[arg(long, value_name = "NUMBER")]
     pub attempts: Option<u32>,
-    /// Longest time for a call with all its attempts and waits, in milliseconds [default: that of all its providers]
+    /// Call deadline in milliseconds, including retries and waits [default: sum of the providers' timeouts]
     #[arg(long, value_name = "MILLISECONDS")]
     pub deadline_ms: Option<u64>,
-    /// Keep no answers, and give none of before
+    /// Disable the response cache
     #[arg(long)]
     pub no_cache: bool,
-    /// Make each of several identical calls
+    /// Disable deduplication of identical in-flight calls
     #[arg(long)]
     pub no_deduplication: bool,
-    /// The model for calls that are too long for the one that they ask for
+    /// Fallback model for calls that exceed the requested model's context window
     #[arg(long, value_name = "NAME")]
     pub larger_model: Option<String>,
-    /// Make a slow call a second time, at the next provider: both are paid for
+    /// Also send a slow call to the next provider; both calls are billed
     #[arg(long)]
     pub hedge: bool,
 }
@@ -223,16 +223,18 @@ impl PutRouteArguments {
     }
 }
 
-/// Subcommands of secrets.
+/// Subcommands of `secrets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Subcommand)]
 pub enum SecretsCommand {
-    /// Encrypt the keys of all providers by the node's first master key; then the second can go
+    /// Re-encrypt provider API keys with the current master key
+    ///
+    /// Uses the node's first master key. Afterwards, you can remove the second.
     Rotate,
 }
 
-/// A word as it stands in JSON.
+/// Parses an enum variant from its JSON name.
 fn json_word<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    // The message lists the words that there are.
+    // Serde's error lists the valid names.
     serde_json::from_value(serde_json::Value::from(text)).map_err(|error| error.to_string())
 }
 

@@ -1,4 +1,4 @@
-//! From a reply to text for people.
+//! Renders API responses as human-readable text.
 
 mod alerts;
 mod cells;
@@ -32,14 +32,14 @@ use rendered::{Rendered, done};
 
 /// Output of `command` for `reply`.
 pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Outcome {
-    // A refusal of the node is an error of every command, so each reads its reply first.
+    // Each renderer checks the reply first, so an error response fails any command.
     let rendered = match command {
         Command::Acquire(_) | Command::Peek(_) | Command::Reserve(_) => acquired(reply, is_terminal),
         Command::Settle(_) => settled(reply),
         Command::Limits(arguments) => limits(arguments, reply, is_terminal),
         Command::Buckets(BucketsCommand::Get(_)) => bucket(reply, is_terminal),
         Command::Buckets(BucketsCommand::Reset(bucket)) => {
-            done(reply, &format!("the bucket of {} is reset", bucket.limit))
+            done(reply, &format!("reset the bucket of limit {}", bucket.limit))
         }
         Command::Cluster(arguments) => cluster(arguments, reply, is_terminal),
         Command::Audit(_) => tokens::audit(reply, is_terminal),
@@ -57,7 +57,7 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         Command::Redis(command) => redis::render(command, reply, is_terminal),
         Command::Health { ready: false } => health(reply, is_terminal),
         Command::Health { ready: true } => operations::ready(reply),
-        Command::Drain { .. } => done(reply, "the node is draining until its process ends"),
+        Command::Drain { .. } => done(reply, "the node is draining until its process exits"),
         Command::Backup { file } => operations::backup(file.as_deref(), reply),
         Command::Restore { .. } => operations::restored(reply, is_terminal),
     };
@@ -141,8 +141,8 @@ fn limits(arguments: &LimitsArguments, reply: &Reply, is_terminal: bool) -> Resu
     match arguments.command() {
         LimitsCommand::List => limit_table(reply, is_terminal),
         LimitsCommand::Get { .. } => limit_yaml(reply),
-        LimitsCommand::Put { .. } => done(reply, "the limit is set"),
-        LimitsCommand::Delete { name } => done(reply, &format!("{name} is deleted")),
+        LimitsCommand::Put { .. } => done(reply, "saved the limit"),
+        LimitsCommand::Delete { name } => done(reply, &format!("deleted limit {name}")),
     }
 }
 
@@ -193,7 +193,7 @@ fn notes(limit: &LimitDocument) -> Vec<String> {
         OnUnavailable::Allow => Some("allow when unavailable"),
     };
 
-    // Only what differs from the defaults is worth a column.
+    // Show only non-default settings.
     let flags = [
         limit.shadow.then_some("shadow"),
         (limit.consistency == Consistency::Eventual).then_some("eventual"),
@@ -203,7 +203,7 @@ fn notes(limit: &LimitDocument) -> Vec<String> {
     prefix.into_iter().chain(unit).chain(flags.into_iter().flatten().map(str::to_owned)).collect()
 }
 
-/// The limit as a file that `limits put` takes back.
+/// Renders the limit as YAML that `limits put` accepts.
 fn limit_yaml(reply: &Reply) -> Result<Rendered, Error> {
     let limit: LimitDocument = reply.answer()?;
     let text = serde_saphyr::to_string(&limit)
@@ -229,17 +229,17 @@ fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Re
     match arguments.command() {
         ClusterCommand::Show => cluster_tables(reply, is_terminal),
         ClusterCommand::Add { id, peer } if reply.status == StatusCode::CREATED => {
-            done(reply, &format!("node {id} is expected at {peer}"))
+            done(reply, &format!("registered node {id} at {peer}"))
         }
-        ClusterCommand::Add { id, peer } => done(reply, &format!("node {id} was known, and is expected at {peer}")),
+        ClusterCommand::Add { id, peer } => done(reply, &format!("registered existing node {id} at {peer}")),
         ClusterCommand::Token => {
             let JoinTokenAnswer { token, .. } = reply.answer()?;
             Ok((format!("{token}\n"), Verdict::Yes))
         }
-        ClusterCommand::Remove { id } => done(reply, &format!("node {id} leaves as soon as its shards have moved")),
+        ClusterCommand::Remove { id } => done(reply, &format!("node {id} will leave after its shards have moved")),
         ClusterCommand::Prune(arguments) => operations::pruned(arguments.keep, reply),
-        ClusterCommand::Drain { id } => done(reply, &format!("node {id} is to lead nothing")),
-        ClusterCommand::Undrain { id } => done(reply, &format!("node {id} may lead again")),
+        ClusterCommand::Drain { id } => done(reply, &format!("node {id} is draining")),
+        ClusterCommand::Undrain { id } => done(reply, &format!("node {id} can lead shards again")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The subcommands, and the call that carries out each.
+//! Defines the subcommands and maps each to its API call.
 
 use std::path::PathBuf;
 
@@ -17,93 +17,99 @@ use super::limit_file;
 use super::provider_arguments::{ProvidersArguments, RoutesArguments, SecretsCommand};
 use crate::call::Call;
 
-/// The commands that speak to a node.
+/// The commands that call a node.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum Command {
-    /// Ask whether a request may pass, and take its cost
+    /// Check a request against its limits and charge its cost
     #[command(after_help = examples::ACQUIRE_EXAMPLES)]
     Acquire(AcquireArguments),
-    /// Look at what a request would be told, without taking anything
+    /// Check a request against its limits without charging it
     #[command(after_help = examples::PEEK_EXAMPLES)]
     Peek(PeekArguments),
-    /// Take a cost that `settle` corrects later, or a permit that it gives back
+    /// Reserve an estimated cost or a concurrency permit
+    ///
+    /// Run `tollgate settle` afterwards to report the actual usage or release the permit.
     #[command(after_help = examples::RESERVE_EXAMPLES)]
     Reserve(AcquireArguments),
-    /// Tell what was really spent of a reservation
+    /// Report a reservation's actual usage
     #[command(after_help = examples::SETTLE_EXAMPLES)]
     Settle(SettleArguments),
-    /// List, show, set or remove limits
+    /// Manage limits
     #[command(after_help = examples::LIMITS_EXAMPLES)]
     Limits(LimitsArguments),
-    /// Show or reset one bucket of a limit
+    /// Show or reset a bucket
     #[command(subcommand, after_help = examples::BUCKETS_EXAMPLES)]
     Buckets(BucketsCommand),
-    /// Show the nodes and shards of the cluster, or change the nodes
+    /// Show cluster status and manage nodes
     #[command(after_help = examples::CLUSTER_EXAMPLES)]
     Cluster(ClusterArguments),
-    /// List the tokens by which clients are let in, make one, or revoke one
+    /// Manage API tokens
     #[command(after_help = examples::TOKENS_EXAMPLES)]
     Tokens(TokensArguments),
-    /// List the providers of AI models, add one, or remove one
+    /// Manage LLM providers
     #[command(after_help = examples::PROVIDERS_EXAMPLES)]
     Providers(ProvidersArguments),
-    /// List the routes to providers of AI models, set one, or remove one
+    /// Manage routes to LLM providers
     #[command(after_help = examples::ROUTES_EXAMPLES)]
     Routes(RoutesArguments),
-    /// List the queues of batches, create one, or have one pause, run on or drain
+    /// Manage batch job queues
     #[command(after_help = examples::QUEUES_EXAMPLES)]
     Queues(QueuesArguments),
-    /// Show the workers of a queue, or have more or fewer of them
+    /// List or scale a queue's workers
     #[command(after_help = examples::WORKERS_EXAMPLES)]
     Workers(WorkersArguments),
-    /// Submit a batch of messages to providers, see how far it is, and fetch the results
+    /// Submit and manage batch jobs
     #[command(after_help = examples::BATCHES_EXAMPLES)]
     Batches(BatchesArguments),
-    /// Encrypt the keys of providers by a new master key
+    /// Manage the encryption of provider API keys
     #[command(subcommand, after_help = examples::SECRETS_EXAMPLES)]
     Secrets(SecretsCommand),
-    /// Show who changed what, from where, and when
+    /// Show the audit log
     #[command(after_help = examples::AUDIT_EXAMPLES)]
     Audit(AuditArguments),
-    /// Show the alerts of the cluster, silence some, or test who is told
+    /// List, silence and test alerts
     #[command(after_help = examples::ALERTS_EXAMPLES)]
     Alerts(AlertsArguments),
-    /// Show what the node measured lately
+    /// Show a node's recent statistics
     #[command(after_help = examples::STATS_EXAMPLES)]
     Stats(StatsArguments),
-    /// Show the mode of the cluster, or choose one for a while
+    /// Show or override the cluster's operating mode
     #[command(after_help = examples::MODE_EXAMPLES)]
     Mode(ModeArguments),
-    /// Freeze the sizes of calls to upstreams, or have them adapt again
+    /// Freeze or resume adaptive batch sizing
     #[command(after_help = examples::SIZING_EXAMPLES)]
     Sizing(SizingArguments),
-    /// Charge what limiters that count in Redis have admitted
+    /// Import or restore usage from Redis
     #[command(subcommand, after_help = examples::REDIS_EXAMPLES)]
     Redis(RedisCommand),
-    /// Show how the node and its parts are
+    /// Show node and component health
     #[command(after_help = examples::HEALTH_EXAMPLES)]
     Health {
-        /// Ask instead whether it is ready for traffic
+        /// Check readiness for traffic instead
         #[arg(long)]
         ready: bool,
     },
-    /// Have the node hand over its leaderships until its process ends, such as in a preStop hook
+    /// Transfer shard leadership before shutdown
+    ///
+    /// The drain lasts until the node's process exits, which suits a Kubernetes preStop hook.
     #[command(after_help = examples::DRAIN_EXAMPLES)]
     Drain {
-        /// Wait this long afterwards, so that load balancers can withdraw the node
+        /// Time to wait afterwards, so that load balancers can deregister the node
         #[arg(long = "linger", value_name = "TIME", default_value = "0s", value_parser = arguments::milliseconds_or_none)]
         linger_ms: u64,
     },
-    /// Save the limits, providers, routes and tokens of the cluster
+    /// Back up limits, providers, routes and tokens
     #[command(after_help = examples::BACKUP_EXAMPLES)]
     Backup {
         /// File to write [default: -, standard output]
         file: Option<PathBuf>,
     },
-    /// Add what a backup holds and the cluster lacks; tokens get new secrets
+    /// Restore limits, providers, routes and tokens from a backup
+    ///
+    /// Adds the entries that are missing from the cluster. Restored tokens get new secrets.
     #[command(after_help = examples::RESTORE_EXAMPLES)]
     Restore {
-        /// File of `tollgate backup`; - reads standard input
+        /// File written by `tollgate backup`, or - for standard input
         file: String,
         /// Also replace limits, providers and routes that differ from the backup
         #[arg(long)]
@@ -112,7 +118,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The call that carries it out. Some commands read a file for it.
+    /// Builds the command's API call, reading its input file if it has one.
     pub(super) fn to_call(&self) -> Result<Call, Failure> {
         Ok(match self {
             Self::Acquire(arguments) => Call::acquire(&arguments.to_request()?),

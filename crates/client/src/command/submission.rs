@@ -1,4 +1,4 @@
-//! `batches submit`: uploads a file, shows how its batch goes on, and fetches the results.
+//! `batches submit`: uploads a file, shows the batch's progress and downloads the results.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::Client;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// Deadline of an upload, and of the results.
+/// Deadline for the upload and for the results download.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Interval at which the node is asked how far the batch is.
+/// Progress polling interval.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Submits a batch, waits for its end if that is asked for, and returns the reply that tells how far it is.
+/// Submits a batch and optionally waits for it to finish. Returns the latest status reply.
 pub(super) async fn submit(arguments: &SubmitArguments, connection: &Connection) -> Result<Reply, Failure> {
     let format = arguments.output.as_deref().map(format_of).transpose()?;
     let client = connection.client(DEADLINE)?;
     let submitted = client.send(&arguments.to_call()?).await?;
     let batch: BatchAnswer = submitted.answer()?;
     for line in &batch.skipped {
-        eprintln!("line {} is left out: {}", line.line, line.error);
+        eprintln!("skipped line {}: {}", line.line, line.error);
     }
     if batch.skipped_count > batch.skipped.len() as u64 {
-        eprintln!("{} lines are left out in all", batch.skipped_count);
+        eprintln!("skipped {} lines in total", batch.skipped_count);
     }
     if !arguments.wait && arguments.output.is_none() {
         return Ok(submitted);
@@ -45,7 +45,7 @@ pub(super) async fn submit(arguments: &SubmitArguments, connection: &Connection)
     Ok(ended)
 }
 
-/// The form of results that the name of a file asks for.
+/// Infers the results format from the file extension.
 fn format_of(file: &str) -> Result<&'static str, Failure> {
     let ending = file.rsplit_once('.').map_or("", |(_, ending)| ending);
     ["csv", "json", "jsonl"]
@@ -54,7 +54,7 @@ fn format_of(file: &str) -> Result<&'static str, Failure> {
         .ok_or_else(|| Failure::UnknownEnding { file: file.to_owned() })
 }
 
-/// Waits until a batch is over, with a progress bar for people.
+/// Polls until the batch finishes. Shows a progress bar on a terminal.
 async fn ended(client: &Client, submitted: &BatchAnswer) -> Result<Reply, Failure> {
     let is_shown = std::io::stderr().is_terminal();
     let bar = if is_shown { ProgressBar::new(submitted.request_count.into()) } else { ProgressBar::hidden() };
@@ -62,7 +62,7 @@ async fn ended(client: &Client, submitted: &BatchAnswer) -> Result<Reply, Failur
     bar.set_style(ProgressStyle::with_template(style).expect("the template is valid"));
     loop {
         let reply = client.send(&Call::batch(&submitted.id)).await?;
-        // While its group has no leader the batch cannot be asked for, but it will be.
+        // Keep polling after a 503: the batch's Raft group may be electing a leader.
         if reply.status != StatusCode::SERVICE_UNAVAILABLE {
             let batch: BatchAnswer = reply.answer()?;
             if ["completed", "cancelled", "expired"].contains(&batch.status.as_str()) {

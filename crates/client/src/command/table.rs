@@ -1,8 +1,8 @@
-//! Tables of text.
+//! Renders text tables.
 
 use tollgate_table::{Column, Style};
 
-/// Lines of `rows` under `header`, for a terminal or a pipe.
+/// Renders `rows` under `header`, styled for a terminal or a pipe.
 pub(super) fn render<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,

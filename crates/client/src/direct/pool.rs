@@ -1,4 +1,4 @@
-//! The connections that have no request in flight.
+//! A pool of idle connections.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,4 @@
-//! The blocking client, against servers that answer and others.
+//! Tests the blocking client against healthy and failing servers.
 
 use std::thread;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The client against a real HTTP server that answers from a script.
+//! Tests the single-node client against a scripted HTTP server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

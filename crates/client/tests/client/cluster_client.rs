@@ -1,4 +1,4 @@
-//! The client of a cluster against real HTTP servers, each of which plays a node.
+//! Tests the cluster client's routing and failover against fake nodes.
 
 use std::time::Duration;
 

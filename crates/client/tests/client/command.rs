@@ -1,4 +1,4 @@
-//! The command line: arguments as data, and whole commands against a scripted node.
+//! Tests CLI argument parsing, and runs commands against a scripted node.
 
 use std::fs;
 
@@ -256,7 +256,7 @@ async fn a_limit_that_was_printed_can_be_put_back() {
     let yaml = outcome(&server, "tollgate limits get search").await.text;
     fs::write(&file, yaml).expect("the folder is writable");
     let put = outcome(&server, &format!("tollgate limits put {}", file.display())).await;
-    assert_eq!(put.text, "the limit is set\n");
+    assert_eq!(put.text, "saved the limit\n");
     assert_eq!(server.seen(), ["GET /v1/limits/search".to_owned(), format!("PUT /v1/limits/search {document}")]);
 }
 
@@ -273,7 +273,7 @@ async fn limits_are_put_from_yaml_and_from_json() {
     ] {
         fs::write(&file, text).expect("the folder is writable");
         let line = format!("tollgate limits put {}", file.display());
-        check(&line, request, answer(200, &Value::Null), "the limit is set\n", Verdict::Yes).await;
+        check(&line, request, answer(200, &Value::Null), "saved the limit\n", Verdict::Yes).await;
     }
 }
 
@@ -307,7 +307,7 @@ async fn limits_are_deleted_and_buckets_are_reset() {
         "tollgate limits delete search",
         "DELETE /v1/limits/search",
         answer(204, &Value::Null),
-        "search is deleted\n",
+        "deleted limit search\n",
         Verdict::Yes,
     )
     .await;
@@ -315,7 +315,7 @@ async fn limits_are_deleted_and_buckets_are_reset() {
         "tollgate buckets reset search --label user=42",
         "DELETE /v1/buckets/search?user=42",
         answer(204, &Value::Null),
-        "the bucket of search is reset\n",
+        "reset the bucket of limit search\n",
         Verdict::Yes,
     )
     .await;
@@ -369,16 +369,16 @@ SHARD  LEADER  REPLICAS  TERM
 async fn the_nodes_of_a_cluster_are_changed() {
     let add = r#"POST /v1/cluster/nodes {"id":4,"peer":"d:9101"}"#;
     for (line, request, status, text) in [
-        ("tollgate cluster add 4 d:9101", add, 201, "node 4 is expected at d:9101\n"),
-        ("tollgate cluster add 4 d:9101", add, 200, "node 4 was known, and is expected at d:9101\n"),
+        ("tollgate cluster add 4 d:9101", add, 201, "registered node 4 at d:9101\n"),
+        ("tollgate cluster add 4 d:9101", add, 200, "registered existing node 4 at d:9101\n"),
         (
             "tollgate cluster remove 2",
             "DELETE /v1/cluster/nodes/2",
             202,
-            "node 2 leaves as soon as its shards have moved\n",
+            "node 2 will leave after its shards have moved\n",
         ),
-        ("tollgate cluster drain 2", "POST /v1/cluster/nodes/2/drain", 200, "node 2 is to lead nothing\n"),
-        ("tollgate cluster undrain 2", "DELETE /v1/cluster/nodes/2/drain", 200, "node 2 may lead again\n"),
+        ("tollgate cluster drain 2", "POST /v1/cluster/nodes/2/drain", 200, "node 2 is draining\n"),
+        ("tollgate cluster undrain 2", "DELETE /v1/cluster/nodes/2/drain", 200, "node 2 can lead shards again\n"),
     ] {
         check(line, request, answer(status, &cluster(false)), text, Verdict::Yes).await;
     }
@@ -390,7 +390,7 @@ async fn the_nodes_of_a_cluster_are_changed() {
 async fn workers_are_shown_and_scaled() {
     let worker = json!({"id":"worker_1_a","node":1,"queue":"mail","in_flight":2,"heard_at":"2026-01-01T00:00:00Z"});
     let workers = json!({"wanted": {"per_node": 2}, "workers": [worker]});
-    let text = "2 on each node\n\nID          NODE  RUNNING  HEARD\nworker_1_a  1     2        2026-01-01T00:00:00Z\n";
+    let text = "2 on each node\n\nID          NODE  RUNNING  LAST SEEN\nworker_1_a  1     2        2026-01-01T00:00:00Z\n";
     for (line, request) in [
         ("tollgate workers mail", "GET /v1/queues/mail/workers"),
         ("tollgate workers mail --per-node 2", r#"PUT /v1/queues/mail/workers {"per_node":2}"#),
@@ -414,7 +414,7 @@ async fn batches_are_shown_and_changed() {
         check(line, request, answer(200, &batch), table, Verdict::Yes).await;
     }
     check("tollgate batches", "GET /v1/batches", answer(200, &json!({"batches": [batch]})), table, Verdict::Yes).await;
-    let gone = "batch_1 is deleted\n";
+    let gone = "deleted batch_1\n";
     check(
         "tollgate batches delete batch_1",
         "DELETE /v1/batches/batch_1",
@@ -444,21 +444,21 @@ async fn alerts_are_shown_with_what_could_not_be_told_and_are_a_no_unless_they_a
     let table = |notes: &str| {
         format!(
             "\
-4 firing, 1 waiting, node 2 evaluates
+4 firing, 1 waiting, evaluated by node 2
 
-RULE             ABOUT                    METRIC     SEVERITY  VALUE  SINCE                 NOTES
+RULE             LABELS                   METRIC     SEVERITY  VALUE  SINCE                 NOTES
 limiter_failing  node=2 signal=disk_full  disk_full  critical  93.5   2026-11-23T17:09:11Z  flapping{notes}
 
-over lately:
-RULE         ABOUT  FROM                  UNTIL
-mode_change  -      1970-01-01T00:00:00Z  1970-01-01T00:01:01Z
+recently resolved:
+RULE         LABELS  FROM                  UNTIL
+mode_change  -       1970-01-01T00:00:00Z  1970-01-01T00:01:01Z
 
-not delivered yet:
-ID  RECEIVER  RULE  SAYS    WRITTEN               ATTEMPTS  NEXT
+pending notifications:
+ID  RECEIVER  RULE  KIND    CREATED               ATTEMPTS  NEXT
 7   slack     -     digest  1970-01-01T00:00:00Z  2         1970-01-01T00:00:01Z
 
-given up:
-RECEIVER  RULE      SAYS    GIVEN UP              REASON
+failed notifications:
+RECEIVER  RULE      KIND    FAILED AT             REASON
 slack     breaches  firing  1970-01-01T00:00:05Z  slack: no such hook
 "
         )
@@ -483,7 +483,7 @@ async fn alerts_are_tested_silenced_and_explained() {
             "tollgate alerts test --receiver slack",
             r#"POST /v1/alerts/test {"receiver":"slack"}"#,
             answer(200, &json!({"receiver":"slack","receipt":"answered 200 OK: ok"})),
-            "slack has got it: answered 200 OK: ok\n",
+            "delivered to slack: answered 200 OK: ok\n",
         ),
         (
             "tollgate alerts silence rule=disk_full node=1 node=2 --for 2h --author eve",
@@ -498,12 +498,12 @@ async fn alerts_are_tested_silenced_and_explained() {
             "ID  MATCHERS                 FROM                  UNTIL                 AUTHOR  COMMENT\n\
              17  node=1|2 rule=disk_full  1970-01-01T00:00:00Z  1970-01-01T02:00:00Z  eve     -\n",
         ),
-        ("tollgate alerts unsilence 17", "DELETE /v1/silences/17", answer(204, &Value::Null), "silence 17 is over\n"),
+        ("tollgate alerts unsilence 17", "DELETE /v1/silences/17", answer(204, &Value::Null), "ended silence 17\n"),
         (
             "tollgate alerts explain redis_latency --label node=2",
             "GET /v1/alerts/explain?rule=redis_latency&node=2",
             answer(200, &explained),
-            "METRIC         FIRES ABOVE  FOR  CLEARS AT  KEEPS FIRING  SEVERITY  ROUTE      TOLD         NOTES\n\
+            "METRIC         FIRES ABOVE  FOR  CLEARS AT  KEEPS FIRING  SEVERITY  ROUTE      RECEIVERS    NOTES\n\
              redis_latency  100          30s  100        1m            warning   routes[1]  slack email  silenced by 17, node 2 is down\n",
         ),
     ];
@@ -556,8 +556,8 @@ async fn json_is_the_answer_as_it_came() {
 async fn a_command_that_cannot_be_carried_out_says_why() {
     let none = Answer::text(200, "");
     fails("tollgate acquire users --label a=1 --label a=2", none.clone(), "`a` is given twice").await;
-    fails("tollgate limits get ..", none.clone(), "cannot be the name of a limit").await;
-    fails("tollgate health", none, "is not one of Tollgate's").await;
+    fails("tollgate limits get ..", none.clone(), "invalid name `..`").await;
+    fails("tollgate health", none, "not a valid Tollgate response").await;
     let line = format!("tollgate health --url {}", refusing_url());
     let parsed = parse(&line).expect(&line);
     let outcome = execute(&parsed.command, &parsed.connection, false).await;

@@ -1,4 +1,4 @@
-//! The clients and the command line, against scripted servers.
+//! Integration tests of the clients and the CLI against scripted servers.
 
 mod blocking;
 mod client;

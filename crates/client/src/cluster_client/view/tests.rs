@@ -1,3 +1,5 @@
+//! Tests node selection and shard map refreshes.
+
 use bytes::Bytes;
 use reqwest::header::HeaderMap;
 use tollgate_api::{AcquireRequest, NodeAnswer, NodeDuty, ShardAnswer};

@@ -1,4 +1,4 @@
-//! From alerts and silences to text.
+//! Renders the output of `tollgate alerts`.
 
 use reqwest::StatusCode;
 use tollgate_api::{
@@ -21,32 +21,32 @@ pub(super) fn render(arguments: &AlertsArguments, reply: &Reply, is_terminal: bo
         AlertsCommand::Test { .. } => tested(reply),
         AlertsCommand::Silence(_) => silenced(reply),
         AlertsCommand::Silences => silences(reply, is_terminal),
-        AlertsCommand::Unsilence { id } => done(reply, &format!("silence {id} is over")),
+        AlertsCommand::Unsilence { id } => done(reply, &format!("ended silence {id}")),
         AlertsCommand::Explain { .. } => explained(reply, is_terminal),
     }
 }
 
-/// All that is to be known of alerts; a no if something fires that people are to be told of.
+/// Renders alerts and notifications. The verdict is `No` if an unsuppressed alert is firing.
 fn list(answer: &AlertsAnswer, is_terminal: bool) -> Rendered {
-    // The command's exit code says whether anybody is told of something now; silenced and inhibited alerts are listed only.
+    // Silenced and inhibited alerts are listed, but do not affect the exit code.
     let is_told = |alert: &&FiringAlert| alert.silenced_by.is_empty() && alert.inhibited_by.is_none();
     let told = answer.firing.iter().filter(is_told).count();
     let firing = answer.firing.len() as u64 + answer.more_firing;
-    let evaluator = answer.evaluator.map_or("nobody evaluates".to_owned(), |node| format!("node {node} evaluates"));
-    let header = ["RULE", "ABOUT", "METRIC", "SEVERITY", "VALUE", "SINCE", "NOTES"];
+    let evaluator = answer.evaluator.map_or("no evaluator".to_owned(), |node| format!("evaluated by node {node}"));
+    let header = ["RULE", "LABELS", "METRIC", "SEVERITY", "VALUE", "SINCE", "NOTES"];
     let mut text =
         format!("{firing} firing, {} waiting, {evaluator}\n", answer.waiting.len() as u64 + answer.more_waiting);
     text += &section("", header, answer.firing.iter().map(firing_row), is_terminal);
-    let header = ["RULE", "ABOUT", "FROM", "UNTIL"];
-    text += &section("over lately", header, answer.recent.iter().map(recent_row), is_terminal);
-    let header = ["ID", "RECEIVER", "RULE", "SAYS", "WRITTEN", "ATTEMPTS", "NEXT"];
-    text += &section("not delivered yet", header, answer.waiting.iter().map(waiting_row), is_terminal);
-    let header = ["RECEIVER", "RULE", "SAYS", "GIVEN UP", "REASON"];
-    text += &section("given up", header, answer.undelivered.iter().map(undelivered_row), is_terminal);
+    let header = ["RULE", "LABELS", "FROM", "UNTIL"];
+    text += &section("recently resolved", header, answer.recent.iter().map(recent_row), is_terminal);
+    let header = ["ID", "RECEIVER", "RULE", "KIND", "CREATED", "ATTEMPTS", "NEXT"];
+    text += &section("pending notifications", header, answer.waiting.iter().map(waiting_row), is_terminal);
+    let header = ["RECEIVER", "RULE", "KIND", "FAILED AT", "REASON"];
+    text += &section("failed notifications", header, answer.undelivered.iter().map(undelivered_row), is_terminal);
     (text, Verdict::from_bool(told == 0))
 }
 
-/// A table behind an empty line and what it is of; nothing where there are no rows.
+/// Renders a blank line, a title and a table, or nothing if there are no rows.
 fn section<const N: usize>(
     title: &str,
     header: [&str; N],
@@ -113,7 +113,7 @@ fn undelivered_row(message: &UndeliveredMessage) -> [String; 5] {
 
 fn tested(reply: &Reply) -> Result<Rendered, Error> {
     let TestAlertAnswer { receiver, receipt } = reply.answer()?;
-    Ok((format!("{receiver} has got it: {receipt}\n"), Verdict::Yes))
+    Ok((format!("delivered to {receiver}: {receipt}\n"), Verdict::Yes))
 }
 
 fn silenced(reply: &Reply) -> Result<Rendered, Error> {
@@ -140,7 +140,7 @@ fn silences(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
 
 fn explained(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let ExplainAnswer { metrics, .. } = reply.answer()?;
-    let header = ["METRIC", "FIRES ABOVE", "FOR", "CLEARS AT", "KEEPS FIRING", "SEVERITY", "ROUTE", "TOLD", "NOTES"];
+    let header = ["METRIC", "FIRES ABOVE", "FOR", "CLEARS AT", "KEEPS FIRING", "SEVERITY", "ROUTE", "RECEIVERS", "NOTES"];
     Ok((table::render(header, metrics.iter().map(explained_row), is_terminal), Verdict::Yes))
 }
 
@@ -154,7 +154,7 @@ fn explained_row(metric: &ExplainedMetric) -> [String; 9] {
         metric.clear.to_string(),
         duration(metric.keep_firing_for_ms),
         severity(metric.severity).to_owned(),
-        metric.route.map_or("the rule's own".to_owned(), |route| format!("routes[{route}]")),
+        metric.route.map_or("rule default".to_owned(), |route| format!("routes[{route}]")),
         or_nothing(metric.receivers.join(" ")),
         or_nothing(silenced.chain(inhibited).collect::<Vec<_>>().join(", ")),
     ]

@@ -1,4 +1,4 @@
-//! Cells of tables.
+//! Formats labels, timestamps and durations for table cells.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ pub(super) fn or_nothing(text: String) -> String {
     if text.is_empty() { NOTHING.to_owned() } else { text }
 }
 
-/// A time in milliseconds since 1970, to the second, as RFC 3339 writes it.
+/// Formats Unix milliseconds as RFC 3339, truncated to seconds.
 pub(super) fn time(unix_ms: i64) -> String {
     let time = jiff::Timestamp::from_second(unix_ms.div_euclid(1_000));
     time.map_or(NOTHING.to_owned(), |time| time.to_string())
 }
 
-/// A duration in its two largest units, rounded up so that nobody is told to come back too early.
+/// Formats a duration in its two largest units. Rounds up, so that a retry delay is never too short.
 pub(super) fn duration(duration_ms: u64) -> String {
     let seconds = duration_ms.div_ceil(1000);
     match (duration_ms, seconds) {

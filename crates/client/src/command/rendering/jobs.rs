@@ -1,4 +1,4 @@
-//! Queues and batches.
+//! Renders the output of `tollgate queues`, `workers` and `batches`.
 
 use tollgate_api::{BatchAnswer, BatchList, QueueAnswer, QueueList, WorkerAnswer, WorkerList};
 
@@ -17,8 +17,8 @@ pub(super) fn queues(arguments: &QueuesArguments, reply: &Reply, is_terminal: bo
             let QueueList { queues } = reply.answer()?;
             Ok((queue_table(&queues, is_terminal), Verdict::Yes))
         }
-        QueuesCommand::Clear { name } => done(reply, &format!("all batches of {name} are cancelled")),
-        QueuesCommand::Delete { name } => done(reply, &format!("{name} is deleted")),
+        QueuesCommand::Clear { name } => done(reply, &format!("cancelled all batches in queue {name}")),
+        QueuesCommand::Delete { name } => done(reply, &format!("deleted queue {name}")),
         QueuesCommand::Create(_)
         | QueuesCommand::Pause { .. }
         | QueuesCommand::Resume { .. }
@@ -52,7 +52,7 @@ pub(super) fn workers(reply: &Reply, is_terminal: bool) -> Result<Rendered, Erro
     };
     let row =
         |worker: WorkerAnswer| [worker.id, worker.node.to_string(), worker.in_flight.to_string(), worker.heard_at];
-    let table = table::render(["ID", "NODE", "RUNNING", "HEARD"], workers.into_iter().map(row), is_terminal);
+    let table = table::render(["ID", "NODE", "RUNNING", "LAST SEEN"], workers.into_iter().map(row), is_terminal);
     Ok((format!("{wanted}\n\n{table}"), Verdict::Yes))
 }
 
@@ -67,7 +67,7 @@ pub(super) fn batches(arguments: &BatchesArguments, reply: &Reply, is_terminal: 
             reply.succeeded()?;
             Ok((String::from_utf8_lossy(&reply.body).into_owned(), Verdict::Yes))
         }
-        BatchesCommand::Delete { id } => done(reply, &format!("{id} is deleted")),
+        BatchesCommand::Delete { id } => done(reply, &format!("deleted {id}")),
         BatchesCommand::Submit(_) => {
             let batch: BatchAnswer = reply.answer()?;
             let verdict = Verdict::from_bool(batch.response_count == batch.succeeded);

@@ -1,17 +1,17 @@
-//! `tollgate stats --llm`.
+//! Renders the output of `tollgate stats --llm`.
 
 use tollgate_api::{LlmModelStats, LlmStatsAnswer, json_name};
 
 use super::cells::or_nothing;
 use crate::command::table;
 
-/// All that a node says of calls to AI providers.
+/// Renders a node's LLM statistics, one row per provider and model.
 pub(super) fn render(answer: &LlmStatsAnswer, is_terminal: bool) -> String {
     let header = ["PROVIDER", "MODEL", "CALLS", "ERRORS", "TOKENS", "SAVED", "COST", "RETRIES", "LATENCY"];
     let models = table::render(header, answer.models.iter().map(row), is_terminal);
     let hits = answer.hit_rate * 100.0;
     format!(
-        "node {}, mode {}, {hits:.1} % of the answers were there already\n\n{models}",
+        "node {}, mode {}, {hits:.1} % of calls cached or deduplicated\n\n{models}",
         answer.node,
         json_name(answer.mode)
     )
@@ -28,7 +28,7 @@ fn row(model: &LlmModelStats) -> [String; 9] {
         model.tokens.to_string(),
         model.tokens_saved.to_string(),
         format!("${:.4}", model.cost_micros as f64 / 1e6),
-        format!("{} ({} helped)", model.retries, model.rescued),
+        format!("{} ({} succeeded)", model.retries, model.rescued),
         format!("{:.0}ms{slow}", model.recent_latency_ms),
     ]
 }

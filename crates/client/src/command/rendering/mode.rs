@@ -1,13 +1,13 @@
-//! The mode of the cluster for people.
+//! Renders the output of `tollgate mode` and `sizing`.
 
 use tollgate_api::{GuardEvent, GuardSubject, ModeAnswer, NodeMode};
 
 use crate::command::table;
 
-/// Changes that are shown; `--json` has all.
+/// Maximum number of changes shown. `--json` prints all of them.
 const SHOWN: usize = 10;
 
-/// The mode, and below it the latest changes of it, of circuit breakers and of sizing.
+/// Renders the mode, followed by recent mode, circuit breaker and sizing changes.
 pub(super) fn render(answer: &ModeAnswer, is_terminal: bool) -> String {
     let name = match answer.mode {
         NodeMode::Normal => "normal",
@@ -15,7 +15,7 @@ pub(super) fn render(answer: &ModeAnswer, is_terminal: bool) -> String {
         NodeMode::Emergency => "emergency",
     };
 
-    let chosen = if answer.chosen_until_ms.is_some() { ", by choice" } else { "" };
+    let chosen = if answer.chosen_until_ms.is_some() { ", manual override" } else { "" };
     let frozen = if answer.sizes_frozen { ", sizes frozen" } else { "" };
     let mut text = format!("{name}{chosen}{frozen}\n");
     if !answer.history.is_empty() {

@@ -1,4 +1,4 @@
-//! `tollgate health --ready`, `backup`, `restore` and `cluster prune`.
+//! Renders the output of `tollgate health --ready`, `backup`, `restore` and `cluster prune`.
 
 use std::path::Path;
 
@@ -34,11 +34,11 @@ pub(super) fn backup(file: Option<&Path>, reply: &Reply) -> Result<Rendered, Err
 pub(super) fn restored(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let answer: RestoreAnswer = reply.answer()?;
     if answer == RestoreAnswer::default() {
-        return done(reply, "nothing to restore: the cluster has all of the backup");
+        return done(reply, "nothing to restore: the cluster already has everything in the backup");
     }
 
     let restored = answer.restored.iter().map(|name| format!("restored {name}\n"));
-    let kept = answer.kept.iter().map(|name| format!("kept {name}, which differs: --replace restores it\n"));
+    let kept = answer.kept.iter().map(|name| format!("kept {name}, which differs; use --replace to overwrite it\n"));
     let mut text: String = restored.chain(kept).collect();
     if !answer.tokens.is_empty() {
         let rows = answer.tokens.into_iter().map(|token| [token.name, token.token.unwrap_or_default()]);

@@ -1,4 +1,4 @@
-//! `tollgate providers`, `tollgate routes` and `tollgate secrets`.
+//! Renders the output of `tollgate providers`, `routes` and `secrets`.
 
 use tollgate_api::{
     ProviderAnswer, ProviderLimitsDocument, ProviderList, ProviderStatus, RotationAnswer, RouteList, json_name,
@@ -22,7 +22,7 @@ pub(super) fn providers(arguments: &ProvidersArguments, reply: &Reply, is_termin
             let added: ProviderAnswer = reply.answer()?;
             Ok((table_of(vec![added], is_terminal), Verdict::Yes))
         }
-        ProvidersCommand::Remove { id } => done(reply, &format!("provider {id} is removed")),
+        ProvidersCommand::Remove { id } => done(reply, &format!("removed provider {id}")),
     }
 }
 
@@ -69,12 +69,12 @@ pub(super) fn routes(arguments: &RoutesArguments, reply: &Reply, is_terminal: bo
             });
             Ok((table::render(header, rows, is_terminal), Verdict::Yes))
         }
-        RoutesCommand::Put(route) => done(reply, &format!("route {} is set", route.name)),
-        RoutesCommand::Remove { name } => done(reply, &format!("route {name} is removed")),
+        RoutesCommand::Put(route) => done(reply, &format!("saved route {}", route.name)),
+        RoutesCommand::Remove { name } => done(reply, &format!("removed route {name}")),
     }
 }
 
 pub(super) fn rotated(reply: &Reply) -> Result<Rendered, Error> {
     let RotationAnswer { rotated } = reply.answer()?;
-    Ok((format!("{rotated} keys are encrypted by the first master key now\n"), Verdict::Yes))
+    Ok((format!("re-encrypted {rotated} keys with the first master key\n"), Verdict::Yes))
 }

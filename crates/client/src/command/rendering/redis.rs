@@ -1,4 +1,4 @@
-//! From keys of older limiters to text.
+//! Renders the output of `tollgate redis`.
 
 use tollgate_api::{RedisImportAnswer, RedisKey};
 
@@ -9,7 +9,7 @@ use crate::command::outcome::Verdict;
 use crate::command::table;
 use crate::reply::Reply;
 
-/// Output of `redis`: a no if something that counts is charged to no limit.
+/// Renders the imported keys. The verdict is `No` if some usage could not be charged to a limit.
 pub(super) fn render(command: &RedisCommand, reply: &Reply, is_terminal: bool) -> Result<(String, Verdict), Error> {
     let RedisImportAnswer { keys, total, charged, problems } = reply.answer()?;
     let is_dry = match command {
@@ -19,7 +19,7 @@ pub(super) fn render(command: &RedisCommand, reply: &Reply, is_terminal: bool) -
     let mut text = format!("{total} keys, {charged} {verb}\n");
     let more = total.saturating_sub(keys.len() as u64);
     if !keys.is_empty() {
-        let header = ["KEY", "SPENT", "OFF", "LIMITS", "PROBLEM"];
+        let header = ["KEY", "SPENT", "SKEWED", "LIMITS", "PROBLEM"];
         text += &table::render(header, keys.into_iter().map(row), is_terminal);
     }
     if more > 0 {

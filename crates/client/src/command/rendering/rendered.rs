@@ -1,13 +1,13 @@
-//! Replies that were understood, as text.
+//! The result type and confirmation helper shared by the renderers.
 
 use crate::Error;
 use crate::command::outcome::Verdict;
 use crate::reply::Reply;
 
-/// Text and verdict of a reply that was understood.
+/// The text and verdict of a parsed reply.
 pub(super) type Rendered = (String, Verdict);
 
-/// The text for a change that was made.
+/// Returns `text` as a confirmation if the call succeeded.
 pub(super) fn done(reply: &Reply, text: &str) -> Result<Rendered, Error> {
     reply.succeeded()?;
     Ok((format!("{text}\n"), Verdict::Yes))

@@ -1,11 +1,11 @@
-//! From statistics to text.
+//! Renders the output of `tollgate stats`.
 
 use tollgate_api::{BreakerState, KeyDenials, LimitDenials, NodeMode, StatsAnswer, WindowStats};
 
 use super::cells::NOTHING;
 use crate::command::table;
 
-/// All that a node says of what it measured.
+/// Renders a node's request statistics and denial counts.
 pub(super) fn render(answer: &StatsAnswer, is_terminal: bool) -> String {
     let windows = &answer.windows;
     let rows = [("1m", &windows.one_minute), ("15m", &windows.fifteen_minutes), ("24h", &windows.one_day)];
@@ -73,7 +73,7 @@ fn key_row(denied: &KeyDenials) -> [String; 3] {
     [denied.limit.clone(), denied.key.clone(), denied.denials.to_string()]
 }
 
-/// A table behind an empty line; nothing where there are no rows.
+/// Renders a blank line and a table, or nothing if there are no rows.
 fn section<const N: usize>(
     header: [&str; N],
     rows: impl ExactSizeIterator<Item = [String; N]>,

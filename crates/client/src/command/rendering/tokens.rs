@@ -1,4 +1,4 @@
-//! `tollgate tokens` and `tollgate audit`.
+//! Renders the output of `tollgate tokens` and `audit`.
 
 use tollgate_api::{AuditList, TokenAnswer, TokenList, json_name};
 
@@ -15,12 +15,12 @@ const ANY_PREFIX_WARNING: &str = "warning: a token marked (!) has labels and acc
 pub(super) fn tokens(arguments: &TokensArguments, reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     match arguments.command() {
         TokensCommand::List => list(reply, is_terminal),
-        // Nothing else, so that a script can keep it.
+        // Print only the token, so that a script can capture it.
         TokensCommand::Create(_) => {
             let TokenAnswer { token, .. } = reply.answer()?;
             Ok((format!("{}\n", token.unwrap_or_default()), Verdict::Yes))
         }
-        TokensCommand::Revoke { id } => done(reply, &format!("token {id} lets nobody in any more")),
+        TokensCommand::Revoke { id } => done(reply, &format!("revoked token {id}")),
     }
 }
 
@@ -47,10 +47,10 @@ fn list(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     Ok((table::render(header, rows, is_terminal) + warning, Verdict::Yes))
 }
 
-/// The latest change last, where a terminal ends.
+/// Renders the audit log oldest first, so that the latest change is next to the prompt.
 pub(super) fn audit(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let AuditList { entries } = reply.answer()?;
-    let header = ["TIME", "BY", "FROM", "CHANGE", "OF"];
+    let header = ["TIME", "BY", "FROM", "CHANGE", "SUBJECT"];
     let rows = entries.into_iter().rev().map(|entry| {
         let from = entry.address.unwrap_or_default();
         [time(entry.at_ms), entry.by, or_nothing(from), entry.action.replace('_', " "), or_nothing(entry.subject)]
