@@ -1,4 +1,4 @@
-//! Arguments of the command line.
+//! Arguments of `tollgate replay`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,13 +11,13 @@ use super::error::ReplayError;
 use super::log_format::LogFormat;
 use super::logged_request::Mapping;
 
-/// Labels that a line can give: `user`, `ip`, `method`, `status`, `path`, `host`, `referer`, `agent`.
+/// Number of labels derived from a line: `user`, `ip`, `method`, `status`, `path`, `host`, `referer`, `agent`.
 const LABELS_OF_A_LINE: usize = 8;
 
-/// The most labels that can be given beside them.
+/// Maximum number of labels from the command line.
 const MAX_FIXED_LABELS: usize = MAX_LABELS - LABELS_OF_A_LINE;
 
-/// Shows what a configuration would have done to past traffic.
+/// Replay an access log against a configuration's limits
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "Every line counts as one request of cost 1, at the time that it was logged, with the prefix `app` and the labels
@@ -32,61 +32,62 @@ Examples:
 Exit code: 0 reported, 2 error"
 )]
 pub struct ReplayArgs {
-    /// Access log of Apache, nginx, Caddy, Traefik or Envoy, plain or gzip; - reads standard input
+    /// Apache, nginx, Caddy, Traefik or Envoy access log (plain or gzip), or - for standard input
     #[arg(value_name = "ACCESS_LOG")]
     pub(super) log: PathBuf,
-    /// auto, combined, common, vhost_combined, json, or a pattern as in nginx: '$remote_addr $time_iso8601 "$request"'
+    /// Log format: auto, combined, common, vhost_combined, json, or an nginx pattern such as '$remote_addr
+    /// $time_iso8601 "$request"'
     #[arg(long, default_value = "auto")]
     pub(super) format: LogFormat,
-    /// Configuration whose limits are tried; variables of the environment do not change it
+    /// Configuration file with the limits to test; environment overrides are ignored
     #[arg(long, value_name = "FILE")]
     pub(super) config: PathBuf,
-    /// Second configuration, to compare the first one with
+    /// Second configuration file to compare against
     #[arg(long, value_name = "FILE")]
     pub(super) against: Option<PathBuf>,
     /// Print the report as one JSON document
     #[arg(long)]
     pub(super) json: bool,
-    /// Endpoint of a request
+    /// How to derive the endpoint from the request path
     #[arg(long, value_enum, default_value_t)]
     pub(super) endpoint: EndpointStyle,
-    /// Value of the label `user`
+    /// Source of the `user` label
     #[arg(long, value_enum, default_value_t)]
     pub(super) by: UserSource,
     /// Tier of all requests; short for --label tier=NAME
     #[arg(long, value_name = "NAME")]
     pub(super) tier: Option<String>,
-    /// A label of all requests, such as region=eu, in place of what a line says; can be given several times
+    /// Label to set on all requests, such as region=eu; overrides the log (repeatable)
     #[arg(long = "label", value_name = "NAME=VALUE")]
     pub(super) labels: Vec<FixedLabel>,
 }
 
-/// Endpoint of a request.
+/// How a request path maps to an endpoint.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub(super) enum EndpointStyle {
-    /// The path without its leading slash; `_` for characters that an endpoint cannot hold; `root` for `/`.
+    /// The path without its leading slash; invalid characters become `_`, and `/` becomes `root`.
     #[default]
     Path,
-    /// The path with `_` for numbers, UUIDs and hashes too, so that users/41 and users/42 are one endpoint.
+    /// Like `path`, but numbers, UUIDs and hashes also become `_`, so users/41 and users/42 share an endpoint.
     Route,
 }
 
-/// Value of the label `user`.
+/// Source of the `user` label.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub(super) enum UserSource {
     /// The client's address.
     #[default]
     Address,
-    /// The login; requests without one have no label `user`.
+    /// The login name; anonymous requests have no `user` label.
     Login,
 }
 
-/// A label as it is written: `tier=pro`.
+/// A label argument, such as `tier=pro`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct FixedLabel {
     /// The part before the first `=`.
     pub(super) name: String,
-    /// All that stands after it.
+    /// The part after the first `=`.
     pub(super) value: String,
 }
 
@@ -102,10 +103,10 @@ impl FromStr for FixedLabel {
 }
 
 impl ReplayArgs {
-    /// Mapping of lines to requests.
+    /// Builds the mapping from log lines to requests.
     ///
     /// # Errors
-    /// Labels that no request could have.
+    /// Fails if the command-line labels are invalid.
     pub(super) fn mapping(&self) -> Result<Mapping, ReplayError> {
         Ok(Mapping { endpoint: self.endpoint, user: self.by, fixed: self.fixed_labels()? })
     }
@@ -116,7 +117,7 @@ impl ReplayArgs {
         let mut labels = BTreeMap::new();
         for (name, value) in tier.chain(given) {
             if name == "endpoint" {
-                return Err(ReplayError::label(name, "is what --endpoint makes of the path"));
+                return Err(ReplayError::label(name, "is derived from the path; use --endpoint"));
             }
 
             if labels.insert(name.to_owned(), value.clone()).is_some() {
@@ -124,12 +125,12 @@ impl ReplayArgs {
             }
         }
 
-        // The same bounds as those of a request: a replay must not decide what the server would refuse.
+        // Apply the API's validation, so that a replay accepts only requests that the server would.
         validate_labels(&labels).map_err(|error| ReplayError::Label { field: error.field, problem: error.problem })?;
         if labels.len() > MAX_FIXED_LABELS {
             return Err(ReplayError::Label {
                 field: "labels".to_owned(),
-                problem: format!("at most {MAX_FIXED_LABELS} can be given beside those of a line"),
+                problem: format!("at most {MAX_FIXED_LABELS} can be added to the labels from the log"),
             });
         }
 

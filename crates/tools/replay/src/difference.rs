@@ -1,4 +1,4 @@
-//! Effects of a second configuration.
+//! Compares the replay results of two configurations.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct Difference {
     pub(super) newly_allowed: u64,
     /// Requests that pass under the first configuration only.
     pub(super) newly_denied: u64,
-    /// Every limit of either, in the order of their names.
+    /// The limits of both configurations, sorted by name.
     pub(super) limits: Vec<LimitDifference>,
     /// The buckets whose denials changed most.
     pub(super) keys: Vec<KeyDifference>,
@@ -29,11 +29,11 @@ pub(super) struct LimitDifference {
     pub(super) configuration: Option<LimitReport>,
     /// `None` when only the first configuration has it.
     pub(super) against: Option<LimitReport>,
-    /// Denials more (less when negative) under the second configuration.
+    /// Denials under the second configuration minus those under the first.
     pub(super) denied_change: i64,
 }
 
-/// Difference in the denials of one bucket. Those of a limit in shadow do not count.
+/// Change in one bucket's denials, excluding shadow denials.
 #[derive(Debug, Serialize)]
 pub(super) struct KeyDifference {
     pub(super) limit: String,
@@ -44,7 +44,7 @@ pub(super) struct KeyDifference {
     pub(super) denied_change: i64,
 }
 
-/// Figures of the same thing under both configurations.
+/// A value under each of the two configurations.
 #[derive(Clone, Copy)]
 struct Both<T> {
     first: Option<T>,
@@ -71,7 +71,7 @@ impl Bucket<'_> {
 }
 
 impl Difference {
-    /// Difference of `second` from `first`; the requests whose outcome differs were counted as they passed.
+    /// Compares two tallies. The caller counts the changed decisions during the replay.
     pub(super) fn between(first: &Tally, second: &Tally, newly_allowed: u64, newly_denied: u64) -> Self {
         Self { newly_allowed, newly_denied, limits: limits(first, second), keys: keys(first, second) }
     }
@@ -98,7 +98,7 @@ impl LimitDifference {
     }
 }
 
-/// Buckets are the same when limit and label values are: then so is their key.
+/// Returns the buckets whose denials changed most, pairing them by limit name and key.
 fn keys(first: &Tally, second: &Tally) -> Vec<KeyDifference> {
     let mut both: BTreeMap<(&LimitName, Key), Both<Bucket<'_>>> = BTreeMap::new();
     for (id, bucket) in buckets(first) {
@@ -112,7 +112,7 @@ fn keys(first: &Tally, second: &Tally) -> Vec<KeyDifference> {
     let changed = both.into_iter().map(|((name, _), both)| KeyDifference::new(name, both));
     let mut changed: Vec<_> = changed.filter(|key| key.denied_change != 0).collect();
 
-    // Largest changes first, then by name, so that two runs print the same.
+    // Largest changes first. Ties sort by name, so that the output is deterministic.
     let rank =
         |key: &KeyDifference| (u64::MAX - key.denied_change.unsigned_abs(), key.limit.clone(), key.labels.clone());
     changed.sort_by_cached_key(rank);

@@ -1,4 +1,4 @@
-//! Why a replay could not be reported.
+//! Replay errors.
 
 use std::io;
 use std::path::Path;
@@ -6,52 +6,52 @@ use std::path::Path;
 use super::log_line::LineProblem;
 use tollgate_config::ConfigError;
 
-/// Why a replay could not be reported. Displayed, it is one line that names what is at fault.
+/// A failed replay. Displays as one line that names the cause.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// A configuration is wrong.
+    /// A configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A label of the command line is one that no request could have.
+    /// A command-line label is invalid.
     #[error("{field}: {problem}")]
     Label {
         /// The label.
         field: String,
-        /// Description of the mistake.
+        /// Description of the error.
         problem: String,
     },
     /// The log cannot be read.
     #[error("{file}: {source}")]
     Unreadable {
-        /// The log, as it was given.
+        /// The path from the command line.
         file: String,
-        /// Error of the operating system.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The log holds nothing.
-    #[error("{file}: it is empty")]
+    /// The log is empty.
+    #[error("{file}: the log is empty")]
     Empty {
-        /// The log, as it was given.
+        /// The path from the command line.
         file: String,
     },
-    /// The log holds something else.
+    /// No line of the log is a valid request.
     #[error("{file}: not an access log: none of its {lines} lines is a request (line {line}: {problem})")]
     NotALog {
-        /// The log, as it was given.
+        /// The path from the command line.
         file: String,
         /// Number of lines that were read.
         lines: u64,
         /// Number of the first line, from 1.
         line: u64,
-        /// Description of the mistake.
+        /// Description of the error.
         problem: String,
     },
-    /// The log is gzip and ends, or is damaged, before its first line.
+    /// The gzip stream is truncated or corrupt before the first request.
     #[error("{file}: damaged before its first request: {problem}")]
     Damaged {
-        /// The log, as it was given.
+        /// The path from the command line.
         file: String,
-        /// Description of the mistake.
+        /// Description of the error.
         problem: String,
     },
     /// The report cannot be written.
@@ -60,17 +60,17 @@ pub enum ReplayError {
 }
 
 impl ReplayError {
-    /// A label of the command line that cannot be.
+    /// Creates the error for an invalid command-line label.
     pub(super) fn label(name: &str, problem: &str) -> Self {
         Self::Label { field: format!("label {name}"), problem: problem.to_owned() }
     }
 
-    /// The file of a log that the system does not give.
+    /// Creates the error for a log that cannot be opened or read.
     pub(super) fn unreadable(file: &Path, source: io::Error) -> Self {
         Self::Unreadable { file: file.display().to_string(), source }
     }
 
-    /// A log of which the first line is not a request, and no other is.
+    /// Creates the error for a log without requests, citing its first invalid line.
     pub(super) fn not_a_log(file: String, lines: u64, line: u64, problem: &LineProblem) -> Self {
         Self::NotALog { file, lines, line, problem: problem.to_string() }
     }

@@ -1,11 +1,11 @@
-//! Named fields of a line, as nginx, Caddy, Traefik and Envoy call them.
+//! Maps the field names of nginx, Caddy, Traefik and Envoy logs to a request.
 
 use std::collections::BTreeMap;
 
 use super::log_line::{LineProblem, LogLine, excerpt, parse_request, present};
 use super::{log_address, log_time};
 
-// The first name that a line has counts. Fields of nested objects are joined by dots.
+// Each list is in order of precedence. Dots separate the names of nested fields.
 pub(super) const ADDRESS: &[&str] = &[
     "remote_addr",
     "request.client_ip",

@@ -1,24 +1,24 @@
-//! Notes on the log itself, whatever the limits say.
+//! Tracks a log's line counts, time span and parse errors.
 
 use tollgate_limiter::ShardTime;
 
 use super::log_line::LineProblem;
 
-/// Lines that are named of those that are no requests; the others are counted.
+/// Maximum number of skipped lines to report individually.
 const NAMED_LINES: usize = 5;
 
-/// Facts about the log.
+/// Log statistics that do not depend on the configuration.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     /// Lines that were read.
     pub(super) lines: u64,
-    /// Lines that are no requests.
+    /// Lines that could not be parsed.
     pub(super) skipped: u64,
-    /// The first of these: number, from 1, and problem.
+    /// The first skipped lines: 1-based line number and error.
     pub(super) named: Vec<(u64, LineProblem)>,
-    /// Requests with an earlier time than one before them.
+    /// Requests with an earlier timestamp than a preceding request.
     pub(super) out_of_order: u64,
-    /// Largest distance back in time, in nanoseconds.
+    /// Maximum lag of an out-of-order request, in nanoseconds.
     pub(super) most_late_ns: i64,
     /// The earliest and the latest time of a request.
     pub(super) span: Option<(ShardTime, ShardTime)>,
@@ -27,7 +27,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// The next line is a request.
+    /// Records a valid line.
     pub(super) fn request(&mut self, at: ShardTime) {
         self.lines += 1;
         let (first, last) = self.span.unwrap_or((at, at));
@@ -36,7 +36,7 @@ impl Journal {
         self.span = Some((first.min(at), last.max(at)));
     }
 
-    /// The next line is no request.
+    /// Records a skipped line.
     pub(super) fn skip(&mut self, problem: LineProblem) {
         self.lines += 1;
         self.skipped += 1;

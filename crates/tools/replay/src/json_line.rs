@@ -1,20 +1,21 @@
-//! A line that is a JSON object.
+//! Parses JSON log lines.
 
 use serde_json::{Map, Value};
 
 use super::fields::Fields;
 use super::log_line::LineProblem;
 
-/// Longest name of a field that is kept: longer than any that is read.
+/// Fields with longer names are ignored. All recognized names are shorter.
 const MAX_NAME_BYTES: usize = 32;
 
-/// The object of a line, behind whatever a log collector has put in front. In a line of text, the quoted request comes before any brace.
+/// Returns the line's JSON object, skipping any log collector prefix. Text lines do not match, because their quoted
+/// request precedes any brace.
 pub(super) fn object(line: &str) -> Option<&str> {
     let (before, _) = line.split_once('"')?;
     Some(&line[before.trim_end().strip_suffix('{')?.len()..])
 }
 
-/// The fields of a line.
+/// Parses a line into flattened fields.
 pub(super) fn fields(line: &str) -> Result<Fields, LineProblem> {
     let object = serde_json::from_str(object(line).unwrap_or(line)).map_err(|_| LineProblem::NoJson)?;
     let mut fields = Fields::default();

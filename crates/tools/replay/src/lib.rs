@@ -1,14 +1,13 @@
-//! `tollgate replay`: what a configuration would have done to past traffic.
+//! `tollgate replay`: tests a configuration's limits against an access log.
 //!
-//! An access log goes through three stages that know nothing of each other:
+//! A replay has three independent stages:
 //!
-//! 1. Bytes become requests with their times (`log_source`, `log_lines`, `log_format`, `logged_request`).
-//! 2. The real limiter decides them at those times (`replayer`, `shard`), so a limit that was tried here does the same
-//!    when it is live.
-//! 3. What it said is counted (`tally`, `series`) and reported (`report`, `difference`, `rendering`, `plot`).
+//! 1. Parse the log into timestamped requests (`log_source`, `log_lines`, `log_format`, `logged_request`).
+//! 2. Decide each request at its timestamp (`replayer`). This uses the production limiter, so results match a live
+//!    node.
+//! 3. Count the decisions (`tally`, `series`) and report them (`report`, `difference`, `rendering`, `plot`).
 //!
-//! A log can be larger than the memory and can hold anything, since anybody can write into it: nothing is kept of a line
-//! but counts, and these are bounded.
+//! A log is untrusted input and can be larger than memory, so a replay streams it and stores only bounded counts.
 
 mod arguments;
 mod difference;
@@ -52,7 +51,7 @@ use report::Report;
 use screen::Screen;
 use trial::Trial;
 
-/// Reads a line that may hold anything: for fuzzing.
+/// Fuzzing entry point: parses arbitrary bytes as a log line.
 #[cfg(fuzzing)]
 pub fn read_line(bytes: &[u8]) {
     if let Ok(line) = str::from_utf8(bytes) {
@@ -60,13 +59,14 @@ pub fn read_line(bytes: &[u8]) {
     }
 }
 
-/// Reports on standard output what the limits of a configuration would have done to the requests of an access log.
+/// Replays an access log against a configuration and prints the report to standard output.
 ///
 /// # Errors
-/// A mistake in a configuration or a label, a log that cannot be read or holds no request, a report that cannot be written.
+/// Fails if a configuration or label is invalid, the log is unreadable or has no requests, or the report cannot be
+/// written.
 pub fn run(args: &ReplayArgs) -> Result<(), ReplayError> {
     match run_to(args, Screen::of_stdout(), &mut io::stdout().lock()) {
-        // A reader that has closed the pipe, such as `head`, has what it wants.
+        // A reader such as `head` may close the pipe early. That is not an error.
         Err(ReplayError::Write(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         result => result,
     }
@@ -90,11 +90,11 @@ fn run_to(args: &ReplayArgs, screen: Screen, out: &mut impl Write) -> Result<(),
     Ok(out.flush()?)
 }
 
-/// One replay on its way.
+/// The state of a running replay.
 struct Replay {
     mapping: Mapping,
     first: Trial,
-    /// The one to compare with.
+    /// The configuration from `--against`.
     second: Option<Trial>,
     journal: Journal,
     /// Requests that pass under the second configuration only.
@@ -112,7 +112,7 @@ impl Replay {
             match lines.next() {
                 Ok(Some(line)) => self.line(&line, format),
                 Ok(None) => break Ok(()),
-                // A log that is still being written ends within a compressed block: what came before is worth a report.
+                // A log that is still being written ends in the middle of a gzip block. Report the readable part.
                 Err(error) if is_gzip => {
                     self.journal.damage = Some(error.to_string());
                     break Ok(());

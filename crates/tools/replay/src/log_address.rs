@@ -1,17 +1,18 @@
-//! Finds the client in what precedes the time of a line: `[collector's prefix] [host:port] client[, proxies] identity login`.
+//! Finds the client in the fields before the timestamp: `[collector's prefix] [host:port] client[, proxies] identity
+//! login`.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// The sender of a request, and the virtual host that it asked.
+/// The client and virtual host of a request.
 pub(super) struct Sender<'a> {
     pub(super) host: Option<&'a str>,
     pub(super) address: &'a str,
     pub(super) login: &'a str,
 }
 
-/// Reads the fields before the time; `None` if it is unclear which of them is the client.
+/// Parses the fields before the timestamp. Returns `None` if the client is ambiguous.
 pub(super) fn sender(fields: &str) -> Option<Sender<'_>> {
-    // The identity (RFC 1413) is nearly always `-`. The search is from the left, because a client can put anything into its login.
+    // The identity (RFC 1413) is nearly always `-`. Search from the left, because the client controls the login.
     let dashed = fields.match_indices(" - ").map(|(index, dash)| (&fields[..index], &fields[index + dash.len()..]));
     let mut places =
         dashed.chain(fields.rsplit_once(' ').and_then(|(rest, login)| Some((rest.rsplit_once(' ')?.0, login))));
@@ -22,14 +23,14 @@ pub(super) fn sender(fields: &str) -> Option<Sender<'_>> {
             client = earlier;
         }
 
-        // Of two addresses side by side, either may be a proxy's.
+        // Two adjacent addresses are ambiguous: either could be a proxy.
         let previous = words.next();
         if previous.is_some_and(|word| word.parse::<IpAddr>().is_ok()) {
             return None;
         }
         let host = previous.and_then(without_port);
 
-        // A name in place of an address counts only where nothing else is there to be taken for the client.
+        // Accept a host name only if no other field could be the client.
         let is_alone = before.split(' ').count() == 1 + usize::from(host.is_some()) && !login.contains(' ');
         let address = ip(client).or(Some(client).filter(|name| is_alone && is_host_name(name)))?;
         Some(Sender { host, address, login })

@@ -1,4 +1,4 @@
-//! The formats of access logs.
+//! Selects the parser for each access log format.
 
 use std::str::FromStr;
 
@@ -9,13 +9,13 @@ use super::template::Template;
 /// The value of `--format`.
 #[derive(Clone, Debug)]
 pub(super) enum LogFormat {
-    /// Text or JSON, as each line looks.
+    /// Detects text or JSON for each line.
     Auto,
     /// The common or the combined format, with or without a virtual host in front.
     Text,
-    /// One object a line.
+    /// One JSON object per line.
     Json,
-    /// A `log_format` of nginx.
+    /// An nginx `log_format` pattern.
     Custom(Template),
 }
 
@@ -37,7 +37,7 @@ impl LogFormat {
     /// Reads a line, and passes its fields to `take`.
     ///
     /// # Errors
-    /// The defect of the line.
+    /// Fails if the line does not match the format.
     pub(super) fn read<T>(&self, line: &str, take: impl FnOnce(&LogLine<'_>) -> T) -> Result<T, LineProblem> {
         match self {
             Self::Text => Ok(take(&LogLine::parse(line)?)),

@@ -1,20 +1,20 @@
-//! One line of an access log in the common or the combined format.
+//! Parses access log lines in the common and combined formats.
 //!
 //! ```text
 //! 192.0.2.7 - ann [17/May/2015:10:05:03 +0000] "GET /a?b HTTP/1.1" 200 203023 "http://example.com/" "Mozilla/5.0"
 //! ```
 //!
-//! Apache and nginx write both alike. What follows the known fields is left alone: servers are often told to add some.
+//! Apache and nginx use the same syntax. Trailing fields, which many configurations add, are ignored.
 
 use tollgate_limiter::ShardTime;
 
 use super::log_address::{self, Sender};
 use super::log_time;
 
-/// The most characters of a line that a message repeats.
+/// Maximum number of characters quoted in an error message.
 const MAX_QUOTED_CHARS: usize = 40;
 
-/// The fields of a line, as they are written there, escapes and all. A field that is `-` is `None`.
+/// The raw, still escaped fields of a line. A `-` field is `None`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct LogLine<'a> {
     /// The client's address, or its name.
@@ -36,12 +36,12 @@ pub(super) struct LogLine<'a> {
     pub(super) agent: Option<&'a str>,
 }
 
-/// Why a line is not one of an access log.
+/// A parse error in one log line.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(super) enum LineProblem {
-    #[error("it is empty")]
+    #[error("empty line")]
     Empty,
-    #[error("it is longer than {0} bytes")]
+    #[error("longer than {0} bytes")]
     TooLong(usize),
     #[error("expected an address, two fields and a time in brackets")]
     NoTime,
@@ -55,21 +55,21 @@ pub(super) enum LineProblem {
     BadStatus(String),
     #[error("the {0} has no closing quote")]
     OpenQuote(&'static str),
-    #[error("no address of a client is recognised in `{0}`: describe the line with --format")]
+    #[error("no client address found in `{0}`; describe the line with --format")]
     BadAddress(String),
-    #[error("it is not a JSON object")]
+    #[error("not a JSON object")]
     NoJson,
-    #[error("it has none of the fields {}", .0.join(", "))]
+    #[error("expected one of the fields {}", .0.join(", "))]
     NoField(&'static [&'static str]),
-    #[error("it does not fit --format from `{0}` on")]
+    #[error("does not match --format at `{0}`")]
     OtherFormat(String),
 }
 
 impl<'a> LogLine<'a> {
-    /// Reads a line, without its end.
+    /// Parses a line without its line terminator.
     ///
     /// # Errors
-    /// The defect of the line.
+    /// Fails if the line is malformed.
     pub(super) fn parse(line: &'a str) -> Result<Self, LineProblem> {
         if line.trim().is_empty() {
             return Err(LineProblem::Empty);
@@ -86,7 +86,7 @@ impl<'a> LogLine<'a> {
     }
 }
 
-/// Splits a line at its time. A login may hold any character, ` [` among them, so the first that reads as a time counts.
+/// Splits a line at the first valid bracketed timestamp. An earlier ` [` can be part of the login.
 fn split_at_time(line: &str) -> Result<(&str, ShardTime, &str), LineProblem> {
     let opened = || line.match_indices(" [").map(|(index, bracket)| (&line[..index], &line[index + bracket.len()..]));
     let timed = opened().find_map(|(who, rest)| {
@@ -106,8 +106,8 @@ fn parse_sender(fields: &str) -> Result<Sender<'_>, LineProblem> {
     log_address::sender(fields).ok_or_else(|| LineProblem::BadAddress(excerpt(fields)))
 }
 
-/// The method and target of a request line. HTTP/0.9 has no version in it, and a client that does not escape its paths
-/// puts spaces into the target.
+/// Parses the method and target of a request line. Accepts a missing version (HTTP/0.9) and unescaped spaces in the
+/// target.
 pub(super) fn parse_request(request: &str) -> Option<(&str, &str)> {
     let (method, rest) = request.split_once(' ')?;
     let target = match rest.rsplit_once(' ') {
@@ -119,7 +119,7 @@ pub(super) fn parse_request(request: &str) -> Option<(&str, &str)> {
     (is_method && !target.trim().is_empty()).then_some((method, target))
 }
 
-/// The status of ` 200 2326`, and what follows the size.
+/// Parses a status and size such as ` 200 2326`. Returns the status and the rest of the line.
 fn parse_status(rest: &str) -> Option<(Option<&str>, &str)> {
     let (status, rest) = rest.strip_prefix(' ')?.split_once(' ')?;
     let (size, rest) = rest.split_at(rest.find(' ').unwrap_or(rest.len()));
@@ -129,7 +129,7 @@ fn parse_status(rest: &str) -> Option<(Option<&str>, &str)> {
     (is_status && is_size).then_some((present(status), rest))
 }
 
-/// A quoted field, if there is one, and what follows it.
+/// Parses an optional quoted field. Returns it and the rest of the line.
 fn parse_quoted<'a>(rest: &'a str, name: &'static str) -> Result<(Option<&'a str>, &'a str), LineProblem> {
     match quoted(rest) {
         None => Ok((None, rest)),
@@ -138,7 +138,8 @@ fn parse_quoted<'a>(rest: &'a str, name: &'static str) -> Result<(Option<&'a str
     }
 }
 
-/// The text in quotes after one space, and the rest: `None` when no quote opens, a field of `None` when none closes.
+/// Splits off a space and a quoted field. Returns `None` without an opening quote, and a `None` field without a closing
+/// quote.
 fn quoted(rest: &str) -> Option<(Option<&str>, &str)> {
     let text = rest.strip_prefix(" \"")?;
     let mut is_escaped = false;
@@ -154,7 +155,7 @@ pub(super) fn present(field: &str) -> Option<&str> {
     Some(field).filter(|field| !matches!(*field, "" | "-"))
 }
 
-/// The beginning of a text, fit to be shown in a terminal.
+/// Truncates and escapes text for display in a terminal.
 pub(super) fn excerpt(text: &str) -> String {
     let shown: String = text.trim().chars().take(MAX_QUOTED_CHARS).flat_map(char::escape_debug).collect();
     if text.trim().chars().count() > MAX_QUOTED_CHARS { shown + "…" } else { shown }

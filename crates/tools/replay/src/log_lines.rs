@@ -1,23 +1,23 @@
-//! The lines of a log, whatever they are.
+//! Splits arbitrary bytes into lines of bounded length.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
-/// The longest line that is looked at. Servers cut theirs far below; what is longer is not a log.
+/// Maximum line length, far above the length at which web servers truncate their lines.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 10;
 
-/// Reads line by line, and never holds more than one.
+/// A line reader that buffers one line at a time.
 pub(super) struct LogLines<R> {
     reader: R,
     buffer: Vec<u8>,
 }
 
-/// A line, without its end.
+/// A line without its terminator.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum RawLine<'a> {
-    /// Its text; `U+FFFD` stands for bytes that are not UTF-8.
+    /// The text, with invalid UTF-8 replaced by `U+FFFD`.
     Text(Cow<'a, str>),
-    /// It has more than [`MAX_LINE_BYTES`].
+    /// The line exceeds [`MAX_LINE_BYTES`].
     TooLong,
 }
 
@@ -29,7 +29,7 @@ impl<R: BufRead> LogLines<R> {
     /// The next line; `None` at the end.
     ///
     /// # Errors
-    /// Error of the reader. A line that it cuts off is lost.
+    /// Returns the reader's error and discards any partial line.
     pub(super) fn next(&mut self) -> io::Result<Option<RawLine<'_>>> {
         self.skip_zeros()?;
         self.buffer.clear();
@@ -40,7 +40,7 @@ impl<R: BufRead> LogLines<R> {
 
         let ended = self.buffer.last() == Some(&b'\n');
 
-        // The rest of an overlong line is skipped without being kept.
+        // Skip the rest of an overlong line without buffering it.
         if !ended && self.buffer.len() > MAX_LINE_BYTES {
             self.reader.skip_until(b'\n')?;
             return Ok(Some(RawLine::TooLong));

@@ -1,4 +1,4 @@
-//! Where a log comes from: a file or standard input, plain or gzip.
+//! Opens a plain or gzip log from a file or standard input.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -10,18 +10,18 @@ use indicatif::ProgressBar;
 use super::error::ReplayError;
 use super::progress;
 
-/// With these bytes gzip begins (RFC 1952 §2.3.1).
+/// The first bytes of a gzip stream (RFC 1952 §2.3.1).
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Bytes that are read at once. Greater than the default, since logs are.
+/// Read buffer size. It exceeds the default because logs are large.
 const BUFFER_BYTES: usize = 128 << 10;
 
 /// An open log.
 pub(super) struct LogSource {
     pub(super) reader: Box<dyn BufRead>,
-    /// It may be cut off or damaged in the middle.
+    /// True for gzip, where a read error can mean truncated or corrupt data.
     pub(super) is_gzip: bool,
-    /// Shows how much of it is read.
+    /// Tracks the bytes read.
     pub(super) progress: ProgressBar,
 }
 
@@ -29,7 +29,7 @@ impl LogSource {
     /// Opens a log; `-` is standard input.
     ///
     /// # Errors
-    /// Error of the system.
+    /// Fails if the log cannot be opened or read.
     pub(super) fn open(path: &Path) -> Result<Self, ReplayError> {
         let unreadable = |source| ReplayError::unreadable(path, source);
         if path.as_os_str() == "-" {
@@ -40,7 +40,7 @@ impl LogSource {
         Self::new(file, progress::bar(Some(bytes))).map_err(unreadable)
     }
 
-    /// A log that is read from `reader`, which may give gzip.
+    /// Wraps `reader`, and decompresses it if it is gzip.
     pub(super) fn new(reader: impl Read + 'static, progress: ProgressBar) -> io::Result<Self> {
         let mut reader = progress.wrap_read(reader);
         let mut start = Vec::new();

@@ -1,4 +1,4 @@
-//! The times of access logs, and times in reports.
+//! Parses log timestamps and formats times for reports.
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -7,7 +7,7 @@ use tollgate_limiter::ShardTime;
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Reads `17/May/2015:10:05:03 +0000`; `None` for anything else, days that are not in the calendar among it.
+/// Parses `17/May/2015:10:05:03 +0000`. Returns `None` for other formats and invalid dates.
 pub(super) fn parse(text: &str) -> Option<ShardTime> {
     let (local, zone) = text.split_once(' ')?;
     let (date, clock) = local.split_once(':')?;
@@ -16,7 +16,7 @@ pub(super) fn parse(text: &str) -> Option<ShardTime> {
     let month = MONTHS.iter().position(|name| *name == month)? as i8 + 1;
     let year = i16::try_from(digits(year, 4)?).ok()?;
 
-    // A leap second, which a day in jiff does not have, counts as the second before it.
+    // Clamp a leap second to 59, because jiff does not represent it.
     let second = digits(second, 2)?;
     let second = if second == 60 { 59 } else { second };
     let small = |number: u16| i8::try_from(number).ok();
@@ -27,7 +27,7 @@ pub(super) fn parse(text: &str) -> Option<ShardTime> {
     i64::try_from(at.as_nanosecond()).ok().map(ShardTime::from_nanos)
 }
 
-/// Reads a time as [`parse`] does, by RFC 3339, or as seconds since 1970.
+/// Parses RFC 3339, Unix seconds or the format of [`parse`].
 pub(super) fn parse_any(text: &str) -> Option<ShardTime> {
     let since_epoch = match text.parse::<Timestamp>() {
         Ok(at) => Some(at.as_duration()),
@@ -36,7 +36,7 @@ pub(super) fn parse_any(text: &str) -> Option<ShardTime> {
     since_epoch.and_then(|span| i64::try_from(span.as_nanos()).ok()).map(ShardTime::from_nanos).or_else(|| parse(text))
 }
 
-/// Reads `+0530`.
+/// Parses a UTC offset such as `+0530`.
 fn offset(text: &str) -> Option<Offset> {
     let (sign, text) = match text.strip_prefix('-') {
         Some(text) => (-1, text),
@@ -54,13 +54,13 @@ fn parts(text: &str, separator: char) -> Option<[&str; 3]> {
     parts.next().is_none().then_some(three)
 }
 
-/// The number that exactly so many decimal digits make, at most four.
+/// Parses exactly `count` decimal digits. `count` must be at most 4.
 fn digits(text: &str, count: usize) -> Option<u16> {
     let is_number = text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().ok()).flatten()
 }
 
-/// `2015-05-17T10:05:03Z`, as RFC 3339 has it.
+/// Formats as RFC 3339: `2015-05-17T10:05:03Z`.
 pub(super) fn rfc3339(at: ShardTime) -> String {
     timestamp(at).to_string()
 }
@@ -75,7 +75,7 @@ pub(super) fn readable_minute(at: ShardTime) -> String {
     Offset::UTC.to_datetime(timestamp(at)).strftime("%Y-%m-%d %H:%M").to_string()
 }
 
-/// The two greatest units of a span: `3d 11h`, `2m 5s`, `0s`.
+/// Formats a duration in its two largest units: `3d 11h`, `2m 5s`, `0s`.
 pub(super) fn span(span_ns: i64) -> String {
     let seconds = SignedDuration::from_nanos(span_ns).as_secs().max(0);
     let units = [("d", 86_400, i64::MAX), ("h", 3_600, 24), ("m", 60, 60), ("s", 1, 60)];

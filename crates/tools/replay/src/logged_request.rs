@@ -1,4 +1,4 @@
-//! From a line of the log to the question that a service would have asked.
+//! Converts a log line to a rate limit request.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use super::log_line::LogLine;
 /// The longest endpoint, in bytes, as in the HTTP API.
 const MAX_ENDPOINT_BYTES: usize = 128;
 
-/// The endpoint of a request for the root of the site, which has no path.
+/// The endpoint for the path `/`.
 const ROOT: &str = "root";
 
-/// Text in an endpoint in place of a character that it may not hold, and for a segment that names one thing of many.
+/// Replaces invalid characters and identifier segments in an endpoint.
 const PLACEHOLDER: &str = "_";
 
-/// Letters and digits from which on a segment of hexadecimal digits is taken for an identifier and not for a word.
+/// Minimum number of hexadecimal digits for a segment to count as an identifier.
 const MIN_HEX_IDENTIFIER: usize = 8;
 
 /// A request as the limiter sees it.
@@ -35,7 +35,7 @@ impl LoggedRequest {
         DEFAULT_PREFIX
     }
 
-    /// The value of a label, `endpoint` among them.
+    /// Returns the value of a label, including `endpoint`.
     pub(super) fn label(&self, name: &str) -> Option<&str> {
         if name == "endpoint" { Some(&self.endpoint) } else { self.labels.get(name).map(String::as_str) }
     }
@@ -46,12 +46,12 @@ impl LoggedRequest {
 pub(super) struct Mapping {
     pub(super) endpoint: EndpointStyle,
     pub(super) user: UserSource,
-    /// Labels that every request has, whatever its line says.
+    /// Labels set on every request, overriding the log.
     pub(super) fixed: BTreeMap<String, String>,
 }
 
 impl Mapping {
-    /// The request of a line. What the line does not say is left out of the labels.
+    /// Builds the request for a line. Missing fields produce no label.
     pub(super) fn request(&self, line: &LogLine<'_>) -> LoggedRequest {
         let target = Target::of(line.target);
         let address = Grouping::new("ip").normalised(line.address);
@@ -71,7 +71,7 @@ impl Mapping {
             ("agent", line.agent),
         ];
 
-        // Labels that are given on the command line win over those of the line.
+        // Command-line labels override those from the log.
         let known = labels.into_iter().filter_map(|(name, value)| Some((name.to_owned(), label_value(value?))));
         let mut labels: BTreeMap<_, _> = known.collect();
         labels.extend(self.fixed.clone());
@@ -81,7 +81,7 @@ impl Mapping {
 
 /// The target of a request line (RFC 9112 §3.2), without its query.
 struct Target<'a> {
-    /// Only in the absolute form, which proxies are asked in.
+    /// Present only in the absolute form, which clients send to proxies.
     host: Option<&'a str>,
     path: &'a str,
 }
@@ -97,7 +97,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The endpoint of a path, in the characters that the API allows.
+/// Converts a path to a valid endpoint.
 fn endpoint(path: &str, style: EndpointStyle) -> String {
     let path = path.strip_prefix('/').unwrap_or(path);
     if path.is_empty() {
@@ -119,7 +119,7 @@ fn route(path: &str) -> String {
     segments.collect::<Vec<_>>().join("/")
 }
 
-/// True if a segment is a number, or hexadecimal digits (a UUID, a hash) with a decimal one among them.
+/// True for a number, or a hexadecimal string (a UUID or hash) with at least one decimal digit.
 fn is_identifier(segment: &str) -> bool {
     let digits = segment.bytes().filter(u8::is_ascii_digit).count();
     let hex = segment.bytes().filter(u8::is_ascii_hexdigit).count();
@@ -128,7 +128,7 @@ fn is_identifier(segment: &str) -> bool {
     is_number || is_hex
 }
 
-/// A field of the log as a label's value: without the server's escapes, without control characters, and not too long.
+/// Converts a field to a label value: unescapes it, replaces control characters and truncates it.
 fn label_value(field: &str) -> String {
     let text = if field.contains('\\') { unescaped(field) } else { field.to_owned() };
     let mut value = text.replace(char::is_control, "\u{fffd}");
@@ -136,7 +136,7 @@ fn label_value(field: &str) -> String {
     value
 }
 
-/// Undoes what Apache and nginx do to quotes, backslashes and bytes that do not print: `\"`, `\\`, `\n`, `\x1b`.
+/// Decodes the escapes of Apache and nginx, such as `\"`, `\\`, `\n` and `\x1b`.
 fn unescaped(field: &str) -> String {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field.as_bytes();
@@ -148,7 +148,7 @@ fn unescaped(field: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The byte that is written after a backslash, and what follows it.
+/// Decodes one escape sequence. Returns the byte and the remaining input.
 fn escaped_byte(after_backslash: &[u8]) -> (u8, &[u8]) {
     match after_backslash {
         [b'x', high, low, tail @ ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {

@@ -1,30 +1,30 @@
-//! Allowed and denied requests over time, drawn in a terminal.
+//! Plots allowed and denied requests over time as a text chart.
 
 use super::log_time;
 use super::screen::Screen;
 use super::series::{Bin, Series};
 
-/// Lines that the columns are drawn in.
+/// Plot height, in lines.
 const ROWS: u64 = 8;
 
 const ALLOWED: char = '█';
 const DENIED: char = '░';
 
-/// The top of a column that ends within a line, by eighths.
+/// Partial blocks for the top of a bar, indexed by eighths.
 const EIGHTHS: [char; 8] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇'];
 
-/// The space that numbers and the axis take.
+/// Width of the vertical axis and its labels.
 const AXIS_COLUMNS: usize = 10;
 
 const RED: &str = "\x1b[31m";
 const PLAIN: &str = "\x1b[0m";
 
-/// Columns of blocks, what was denied on top of what was allowed; lines that end in a line break.
+/// Draws a bar chart with denied requests stacked on allowed ones. Each line ends with a newline.
 pub(super) fn draw(series: &Series, screen: Screen) -> String {
     let series = series.within(screen.columns.saturating_sub(AXIS_COLUMNS));
     let bins: Vec<Bin> = series.bins().map(|(_, bin)| bin).collect();
 
-    // The scale ends at the fullest bin, and an empty plot has one row of height all the same.
+    // Scale to the largest bin. The minimum of 1 avoids division by zero.
     let most = bins.iter().map(|bin| bin.total()).max().unwrap_or(0).max(1);
     let row = |row| {
         let label = match row {
@@ -41,11 +41,11 @@ pub(super) fn draw(series: &Series, screen: Screen) -> String {
     format!("{rows}{}{}", time_axis(&series, bins.len()), legend(&series, screen))
 }
 
-/// Character in one place of the plot; row 0 is the lowest.
+/// Returns the character for one cell. Row 0 is the lowest.
 fn cell(bin: Bin, most: u64, row: u64) -> char {
     let eighths = (bin.total() * ROWS * 8).div_ceil(most);
     let height = eighths.div_ceil(8);
-    // However few were denied, they are seen.
+    // Round up, so that even a single denial is visible.
     let denied = (bin.denied * ROWS).div_ceil(most).min(height);
     match (eighths.saturating_sub(row * 8), row + denied >= height) {
         (0, _) => ' ',
@@ -59,7 +59,7 @@ fn painted(cells: &str, screen: Screen) -> String {
     if screen.has_colour { cells.replace(DENIED, &format!("{RED}{DENIED}{PLAIN}")) } else { cells.to_owned() }
 }
 
-/// The line under the columns, and the times of the first and the last.
+/// Draws the horizontal axis, labeled with the times of the first and last bins.
 fn time_axis(series: &Series, columns: usize) -> String {
     let start = |at| log_time::readable_minute(at);
     let first = series.bins().next().map(|(at, _)| start(at)).unwrap_or_default();
@@ -73,5 +73,5 @@ fn time_axis(series: &Series, columns: usize) -> String {
 fn legend(series: &Series, screen: Screen) -> String {
     let denied = painted(&DENIED.to_string(), screen);
     let width = log_time::span(series.width_s().saturating_mul(1_000_000_000));
-    format!("{}{ALLOWED} allowed  {denied} denied, requests in {width} a column, UTC\n", " ".repeat(AXIS_COLUMNS))
+    format!("{}{ALLOWED} allowed  {denied} denied, {width} per column, UTC\n", " ".repeat(AXIS_COLUMNS))
 }

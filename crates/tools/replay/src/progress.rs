@@ -1,10 +1,10 @@
-//! The progress bar, on standard error while a terminal shows it.
+//! Shows replay progress on standard error.
 
 use std::io::IsTerminal;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar over so many bytes, or a spinner where nobody knows how many; hidden unless standard error is a terminal.
+/// Creates a progress bar, or a spinner if the size is unknown. Hidden unless standard error is a terminal.
 pub(super) fn bar(bytes: Option<u64>) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -1,4 +1,4 @@
-//! A report as text.
+//! Renders a replay report as text.
 
 use std::collections::BTreeMap;
 use tollgate_table::{Column, Style};
@@ -9,10 +9,10 @@ use super::plot;
 use super::report::{KeyReport, LimitReport, LogReport, Report, TrialReport};
 use super::screen::Screen;
 
-/// The most characters that the labels of a key take in a table. A user agent can have more than a line.
+/// Maximum width of a key's labels in a table. A user agent alone can exceed a line.
 const MAX_LABELS_CHARS: usize = 48;
 
-/// The text of a report; its lines end in line breaks.
+/// Renders the report. Each line ends with a newline.
 pub(super) fn render(report: &Report, screen: Screen) -> String {
     let outcome = match (&report.against, &report.difference) {
         (Some(against), Some(difference)) => compared(&report.configuration, against, difference, screen),
@@ -27,20 +27,20 @@ fn log(log: &LogReport) -> String {
     let (first, last) = (log_time::readable(first), log_time::readable(last));
     let mut text = format!("{}: {} requests in {span}, {first} to {last} UTC\n", log.file, log.requests);
     if let Some(damage) = &log.damage {
-        text += &format!("damaged after line {}: {damage}; what came before is counted\n", log.lines);
+        text += &format!("damaged after line {}: {damage}; earlier lines are counted\n", log.lines);
     }
 
     if log.skipped > 0 {
-        text += &format!("lines skipped, since they are no requests: {} of {}\n", log.skipped, log.lines);
+        text += &format!("invalid lines skipped: {} of {}\n", log.skipped, log.lines);
         text.extend(log.skipped_lines.iter().map(|line| format!("  line {}: {}\n", line.line, line.problem)));
         text += if log.skipped > log.skipped_lines.len() as u64 { "  …\n" } else { "" };
     }
 
-    // Servers log a request when it ends, so lines can be late against each other.
+    // Servers log a request when it finishes, so timestamps can be out of order.
     if log.out_of_order > 0 {
         let late = log_time::span(log.most_late_ms.saturating_mul(1_000_000));
-        text += &format!("logged up to {late} late, and counted at the time that was reached: {}\n", log.out_of_order);
-        text += "  sorted by time, the log would have them counted at their own: fewer may be denied\n";
+        text += &format!("requests out of order by up to {late}: {}\n", log.out_of_order);
+        text += "  these count at the latest timestamp seen; sorting the log by time may reduce denials\n";
     }
 
     text
@@ -60,7 +60,7 @@ fn totals(trial: &TrialReport) -> String {
     let share = |part| percent(part, requests);
     let (allowed, denied) = (share(trial.allowed), share(trial.denied));
     let refused = if trial.refused > 0 {
-        format!(", {} refused ({}): max_buckets is reached", trial.refused, share(trial.refused))
+        format!(", {} rejected ({}): max_buckets reached", trial.refused, share(trial.refused))
     } else {
         String::new()
     };

@@ -1,7 +1,6 @@
-//! The engine of a replay: requests and their times in, what every limit says out.
+//! The replay engine: decides timestamped requests, independently of log and report formats.
 //!
-//! It knows nothing of logs and reports. It decides as a node does that is asked the same requests at the same times and
-//! whose commits take no time; `tests::live` holds the two against each other.
+//! Its decisions match those of a node with zero commit latency. `tests::live` verifies this.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
 
 use super::logged_request::LoggedRequest;
 
-/// Time of a commit before one is measured, in nanoseconds: as on a node.
+/// Initial commit latency estimate, in nanoseconds. Matches a node's.
 const FIRST_COMMIT_NS: i64 = 1_000_000;
 
 /// Units that every logged request costs.
@@ -26,54 +25,54 @@ pub(super) struct ReplayerOptions {
     pub(super) limits: Vec<Limit>,
     /// Number of shards that the buckets are spread over; at least 1.
     pub(super) shards: u32,
-    /// Time ahead of now up to which buckets may be spent without asking their group, in nanoseconds.
+    /// How far ahead buckets may be spent without a new commit, in nanoseconds.
     pub(super) horizon_lead_ns: i64,
-    /// The most buckets that are held.
+    /// Maximum number of buckets in memory.
     pub(super) max_buckets: u64,
 }
 
-/// Decides requests by the real limiter, at the times that they come with.
+/// Decides requests with the production limiter, using their timestamps as the clock.
 pub(super) struct Replayer {
     limits: Limits,
     leader: LeaderOptions,
     shard_count: u32,
-    /// Empty until the first request, whose time they begin at.
+    /// Created at the first request's timestamp.
     shards: Vec<SoloShard>,
-    /// The latest time that a request came with.
+    /// The latest timestamp seen.
     now: ShardTime,
 }
 
-/// The answer to a request.
+/// The decision for a request.
 #[derive(Clone, Debug)]
 pub(super) struct Ruling {
-    /// When it was decided: the request's time, or the latest of those before it.
+    /// Decision time: the latest timestamp seen, including this request's.
     pub(super) at: ShardTime,
     /// True if the request may pass.
     pub(super) allowed: bool,
-    /// Rulings of all limits that the request met, in the order of their names.
+    /// Decisions of all matching limits, sorted by name.
     pub(super) limits: Vec<LimitRuling>,
 }
 
-/// Ruling of one limit on a request.
+/// One limit's decision for a request.
 #[derive(Clone, Debug)]
 pub(super) struct LimitRuling {
     /// The bucket.
     pub(super) bucket: BucketId,
     /// The limit.
     pub(super) limit: Arc<Limit>,
-    /// True if it lets the request pass. A limit in shadow may say no and the request passes all the same.
+    /// True if this limit allows the request. A shadow limit's denial does not block it.
     pub(super) allowed: bool,
 }
 
-/// As many buckets are held as may be: a node answers 503.
+/// `max_buckets` is reached. A node would return 503.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("as many buckets are held as max_buckets allows")]
+#[error("max_buckets reached")]
 pub(super) struct NoRoom;
 
 impl Replayer {
-    /// An engine whose buckets are all whole.
+    /// Creates an engine with all buckets full.
     pub(super) fn new(options: ReplayerOptions) -> Self {
-        // In the order in which a node numbers the limits of its file.
+        // Sort by name to assign the same limit IDs as a node.
         let mut in_order = options.limits;
         in_order.sort_by(|left, right| left.name.cmp(&right.name));
         let mut limits = Limits::default();
@@ -86,16 +85,16 @@ impl Replayer {
         Self { limits, leader, shard_count: options.shards.max(1), shards: Vec::new(), now: ShardTime::MIN }
     }
 
-    /// The limits that it decides by.
+    /// Returns the limits being replayed.
     pub(super) fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Decides a request that came at `at`. Time only moves forward: a request that comes with an earlier time than one
-    /// before it is decided at the time that was reached.
+    /// Decides a request at time `at`. The clock never moves backwards, so an out-of-order request uses the latest
+    /// timestamp seen.
     ///
     /// # Errors
-    /// As many buckets are held as may be; then nothing was charged.
+    /// Fails without charging anything if `max_buckets` is reached.
     pub(super) fn decide(&mut self, at: ShardTime, request: &LoggedRequest) -> Result<Ruling, NoRoom> {
         self.advance(at);
         let matching = self.limits.matching(request.prefix(), Costs::of_requests(COST), |name| request.label(name));
@@ -118,9 +117,9 @@ impl Replayer {
         }
     }
 
-    /// Asks every shard for all that the request wants of it.
+    /// Groups the request's buckets by shard and acquires from each shard.
     fn ask_shards(&mut self, asks: &mut [Asked]) {
-        // A ban has decided already.
+        // Skip bans, which already have an outcome.
         let mut by_shard: BTreeMap<ShardId, Vec<&mut Asked>> = BTreeMap::new();
         for asked in asks.iter_mut().filter(|asked| asked.outcome.is_none()) {
             by_shard.entry(asked.matched.bucket.key.shard(self.shard_count)).or_default().push(asked);
@@ -136,7 +135,7 @@ impl Replayer {
         }
     }
 
-    /// Gives back what was taken: all limits are charged or none.
+    /// Refunds the acquired units, so that a request charges all its limits or none.
     fn give_back(&mut self, asks: &[Asked]) {
         for receipt in asks.iter().filter_map(receipt_of) {
             let shard = receipt.bucket.key.shard(self.shard_count);
@@ -160,12 +159,12 @@ impl Asked {
     }
 }
 
-/// Clocks that all show the log's time.
+/// Returns a reading with both clocks set to the log's time.
 fn clocks(at: ShardTime) -> ClockReading {
     ClockReading { mono_ns: at.nanos(), wall_ns: at.nanos(), boot: 0 }
 }
 
-/// True if the request may not pass because of this limit.
+/// True if this limit blocks the request.
 fn denies(asked: &Asked) -> bool {
     matches!(asked.outcome, Some(Outcome::Denied(_))) && !asked.matched.limit.shadow
 }

@@ -1,6 +1,6 @@
-//! The figures of a replay as one document: what `--json` prints and what the text is made of.
+//! The replay report, which is the source of both the JSON and the text output.
 //!
-//! Fields may be added to version 1 of the schema; none is renamed or given another meaning.
+//! Schema version 1 may gain fields. Existing fields keep their names and meanings.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use super::series::Series;
 use super::tally::{KeyTally, LimitTally, Tally};
 use super::trial::Trial;
 
-/// Keys that are named in a report.
+/// Maximum number of keys listed in a report.
 pub(super) const NAMED_KEYS: usize = 10;
 
-/// The most bins of a series: as many as the widest plot has columns.
+/// Maximum number of bins in a series, equal to the maximum plot width.
 const MOST_BINS: usize = 100;
 
 const SCHEMA_VERSION: u32 = 1;
@@ -36,7 +36,7 @@ pub(super) struct Report {
     pub(super) difference: Option<Difference>,
 }
 
-/// The log, whatever the limits say.
+/// Log statistics that do not depend on the configuration.
 #[derive(Debug, Serialize)]
 pub(super) struct LogReport {
     pub(super) file: String,
@@ -44,17 +44,17 @@ pub(super) struct LogReport {
     pub(super) lines: u64,
     /// Lines that are requests.
     pub(super) requests: u64,
-    /// Lines that are not.
+    /// Lines that could not be parsed.
     pub(super) skipped: u64,
-    /// The first of these.
+    /// The first skipped lines.
     pub(super) skipped_lines: Vec<SkippedLine>,
-    /// Requests with an earlier time than one before them, which count at the time that was reached.
+    /// Requests with an earlier timestamp than a preceding request. They count at the latest timestamp seen.
     pub(super) out_of_order: u64,
-    /// Largest distance back in time, in milliseconds.
+    /// Maximum lag of an out-of-order request, in milliseconds.
     pub(super) most_late_ms: i64,
-    /// The earliest time of a request.
+    /// The earliest request timestamp.
     pub(super) first: Time,
-    /// The latest.
+    /// The latest request timestamp.
     pub(super) last: Time,
     /// Why the log could not be read to its end.
     pub(super) damage: Option<String>,
@@ -63,7 +63,7 @@ pub(super) struct LogReport {
 /// A line that is not a request.
 #[derive(Debug, Serialize)]
 pub(super) struct SkippedLine {
-    /// Its number, from 1.
+    /// Line number, starting at 1.
     pub(super) line: u64,
     pub(super) problem: String,
 }
@@ -74,13 +74,13 @@ pub(super) struct TrialReport {
     pub(super) file: String,
     pub(super) allowed: u64,
     pub(super) denied: u64,
-    /// The part of the requests that was denied, 0 to 1.
+    /// Fraction of requests denied, 0 to 1.
     pub(super) denied_share: f64,
-    /// Requests that a node with this `max_buckets` refuses with 503, because it holds as many buckets as it may.
+    /// Requests that a node would reject with 503 because `max_buckets` is reached.
     pub(super) refused: u64,
-    /// In the order of their names.
+    /// Sorted by name.
     pub(super) limits: Vec<LimitReport>,
-    /// The buckets with most denials, shadow ones among them.
+    /// The buckets with the most denials, including shadow denials.
     pub(super) most_denied: Vec<KeyReport>,
     pub(super) series: Series,
 }
@@ -90,20 +90,20 @@ pub(super) struct TrialReport {
 pub(super) struct LimitReport {
     pub(super) name: String,
     pub(super) shadow: bool,
-    /// Requests that met it.
+    /// Requests that matched the limit.
     pub(super) matched: u64,
-    /// Requests that it let pass; another limit may have denied them.
+    /// Requests that this limit allowed. Another limit may have denied them.
     pub(super) allowed: u64,
     /// Requests that it denied.
     pub(super) denied: u64,
-    /// Requests that it would have denied if it were not in shadow.
+    /// Requests that a shadow limit would have denied.
     pub(super) shadow_denied: u64,
     pub(super) distinct_keys: u64,
-    /// True if there are no more than that.
+    /// False if `distinct_keys` is only a lower bound.
     pub(super) distinct_keys_exact: bool,
 }
 
-/// Figures of one bucket.
+/// Statistics of one bucket.
 #[derive(Debug, Serialize)]
 pub(super) struct KeyReport {
     pub(super) limit: String,
@@ -114,14 +114,14 @@ pub(super) struct KeyReport {
     pub(super) worst_minute: WorstMinute,
 }
 
-/// The minute of UTC with most denials.
+/// The UTC minute with the most denials.
 #[derive(Debug, Serialize)]
 pub(super) struct WorstMinute {
     pub(super) start: Time,
     pub(super) denied: u64,
 }
 
-/// An instant, in JSON as RFC 3339 has it.
+/// A timestamp that serializes as RFC 3339.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Time(pub(super) ShardTime);
 
@@ -143,7 +143,7 @@ impl Report {
         }
     }
 
-    /// The same with a second configuration, and how it differs.
+    /// Adds the second configuration's results and the comparison.
     pub(super) fn compared(self, against: &Trial, difference: Difference) -> Self {
         Self { against: Some(TrialReport::new(against)), difference: Some(difference), ..self }
     }

@@ -1,29 +1,29 @@
-//! Medium of a report's text.
+//! Detects the width and color support of standard output.
 
 use std::io::IsTerminal;
 
-/// The widest plot, and what a pipe gets.
+/// Maximum plot width, also used for pipes.
 const MOST_COLUMNS: usize = 100;
 
-/// The narrowest plot that still shows anything.
+/// Minimum plot width.
 const FEWEST_COLUMNS: usize = 40;
 
-/// Medium of a report's text.
+/// Capabilities of the output device.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Screen {
-    /// Characters that fit beside each other, 40 to 100.
+    /// Width in characters, 40 to 100.
     pub(super) columns: usize,
     pub(super) has_colour: bool,
-    /// A person reads it, who is helped by rules in tables.
+    /// True for a terminal, where tables have ruled lines.
     pub(super) is_terminal: bool,
 }
 
 impl Screen {
-    /// Standard output, whatever it is.
+    /// Detects the capabilities of standard output.
     pub(super) fn of_stdout() -> Self {
         let is_terminal = std::io::stdout().is_terminal();
 
-        // https://no-color.org: any value but an empty one.
+        // Any non-empty value disables color: https://no-color.org
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let columns = rustix::termios::tcgetwinsize(std::io::stdout()).ok().map(|size| usize::from(size.ws_col));
         let columns = columns.filter(|columns| *columns > 0).unwrap_or(MOST_COLUMNS);

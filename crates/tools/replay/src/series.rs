@@ -1,4 +1,4 @@
-//! Requests over time, in a bounded number of bins.
+//! Counts requests over time in a bounded number of bins.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,25 @@ use tollgate_limiter::ShardTime;
 
 use super::log_time;
 
-/// The most bins. A terminal shows a tenth of it.
+/// Maximum number of bins: about ten times as many as a plot shows.
 const MOST_BINS: i64 = 1_024;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// Widths of bins, in seconds. Each divides the next, so that bins can be joined, and people know them.
+/// Bin widths in seconds. Each is a round duration and divides the next, so that bins can be merged.
 const WIDTHS_S: [i64; 14] = [1, 5, 10, 30, 60, 300, 600, 1_800, 3_600, 7_200, 21_600, 43_200, 86_400, 7 * 86_400];
 
-/// Counts requests over time. How long that will be is not known before: bins begin a second wide, and are joined into wider
-/// ones when there are too many.
+/// A time series of request counts. The time span is unknown in advance, so bins start one second wide and merge when
+/// there are too many.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Series {
-    /// Which of [`WIDTHS_S`]; beyond them, the last one doubled again and again.
+    /// Index into [`WIDTHS_S`]. Each step past the end doubles the last width.
     step: usize,
-    /// By number: the bin that begins at `number × width`.
+    /// Bins by index. A bin starts at `index × width`.
     bins: BTreeMap<i64, Bin>,
 }
 
-/// Figures of one bin.
+/// Request counts of one bin.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
 pub(super) struct Bin {
     pub(super) allowed: u64,
@@ -34,7 +34,7 @@ pub(super) struct Bin {
 }
 
 impl Bin {
-    /// All that happened.
+    /// Returns the number of allowed and denied requests.
     pub(super) fn total(self) -> u64 {
         self.allowed + self.denied
     }
@@ -56,7 +56,8 @@ impl Series {
         }
     }
 
-    /// The same with at most so many bins; 2 if fewer are asked for, since bins on two sides of 1970 are never joined.
+    /// Returns a copy merged into at most `most` bins. The minimum for `most` is 2, because bins never merge across the
+    /// Unix epoch.
     pub(super) fn within(&self, most: usize) -> Self {
         let most = i64::try_from(most).unwrap_or(i64::MAX).max(2);
         let mut series = self.clone();
@@ -71,7 +72,7 @@ impl Series {
         width_s(self.step)
     }
 
-    /// Every bin from the first to the last with its start, empty ones among them.
+    /// Iterates over the bins and their start times, including empty bins.
     pub(super) fn bins(&self) -> impl Iterator<Item = (ShardTime, Bin)> {
         let (first, _) = self.span().unwrap_or((0, 0));
         (first..first + self.len()).map(|number| {
@@ -90,7 +91,7 @@ impl Series {
         Some((*self.bins.first_key_value()?.0, *self.bins.last_key_value()?.0))
     }
 
-    /// The same in the next wider bins.
+    /// Returns a copy with the next larger bin width.
     fn widened(&self) -> Self {
         let step = self.step + 1;
         let joined = width_s(step) / self.width_s();

@@ -1,4 +1,4 @@
-//! Effects of a configuration on the requests, counted as they pass.
+//! Counts a replay's decisions by limit and key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,36 +9,36 @@ use super::logged_request::LoggedRequest;
 use super::replayer::{LimitRuling, NoRoom, Ruling};
 use super::series::Series;
 
-/// The most keys that are counted apart. A log with more still gives right sums, but says of its keys only "at least".
+/// Maximum number of keys tracked individually. Beyond it, totals stay exact but key counts are lower bounds.
 pub(super) const MOST_KEYS: usize = 1_000_000;
 
 const MINUTE_NS: i64 = 60_000_000_000;
 
-/// The figures of one configuration.
+/// Counters for one configuration.
 pub(super) struct Tally {
     pub(super) allowed: u64,
     pub(super) denied: u64,
-    /// Not decided, because too many buckets were held.
+    /// Requests rejected because `max_buckets` was reached.
     pub(super) refused: u64,
     pub(super) limits: BTreeMap<LimitId, LimitTally>,
     pub(super) series: Series,
-    /// Number of further keys that may be counted apart.
+    /// Number of additional keys that can be tracked.
     room: usize,
 }
 
-/// The figures of one limit.
+/// Counters for one limit.
 pub(super) struct LimitTally {
     pub(super) limit: Arc<Limit>,
-    /// Requests that met it.
+    /// Requests that matched the limit.
     pub(super) matched: u64,
-    /// Requests that it said no to; in shadow they passed all the same.
+    /// Denials, including shadow denials.
     pub(super) denied: u64,
     pub(super) keys: Table<KeyTally>,
-    /// Some keys found no room.
+    /// True if some keys were not tracked.
     pub(super) overflowed: bool,
 }
 
-/// The figures of one bucket. A log has many that are never denied, so those take as little as can be.
+/// Counters for one bucket. Denials are boxed to save memory, because many buckets have none.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyTally {
     pub(super) requests: u64,
@@ -48,16 +48,16 @@ pub(super) struct KeyTally {
 /// The denials of one bucket.
 #[derive(Clone, Debug)]
 pub(super) struct Denials {
-    /// Labels by which the limit counts, as the request gave them; a label that it lacked is missing.
+    /// The request's values for the limit's `by` labels. Missing labels are omitted.
     pub(super) labels: BTreeMap<String, String>,
     pub(super) count: u64,
-    /// The minute with most of them.
+    /// The minute with the most denials.
     pub(super) worst: Minute,
-    /// The latest minute with one.
+    /// The latest minute with a denial.
     latest: Minute,
 }
 
-/// Denials in one minute of UTC.
+/// Denials in one UTC minute.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Minute {
     pub(super) start: ShardTime,
@@ -65,7 +65,7 @@ pub(super) struct Minute {
 }
 
 impl Tally {
-    /// Nothing counted yet, under these limits; at most `most_keys` keys are counted apart.
+    /// Creates an empty tally that tracks up to `most_keys` keys.
     pub(super) fn new(limits: &Limits, most_keys: usize) -> Self {
         Self {
             allowed: 0,
@@ -77,7 +77,7 @@ impl Tally {
         }
     }
 
-    /// Counts a request and its answer.
+    /// Counts a request and its decision.
     pub(super) fn count(&mut self, request: &LoggedRequest, ruling: &Result<Ruling, NoRoom>) {
         let Ok(ruling) = ruling else {
             self.refused += 1;
@@ -92,7 +92,7 @@ impl Tally {
         }
     }
 
-    /// All requests.
+    /// Returns the total number of requests.
     pub(super) fn requests(&self) -> u64 {
         self.allowed + self.denied + self.refused
     }
@@ -116,12 +116,12 @@ impl LimitTally {
         }
     }
 
-    /// The figures of every key that was ever denied.
+    /// Iterates over the keys with at least one denial.
     pub(super) fn denied_keys(&self) -> impl Iterator<Item = &KeyTally> {
         self.keys.iter().map(|(_, key)| key).filter(|key| key.denials.is_some())
     }
 
-    /// The figures of a key, if it is counted already or there is room for another.
+    /// Returns a key's counters, or `None` if the key is new and the tally is full.
     fn key(&mut self, key: Key, room: &mut usize) -> Option<&mut KeyTally> {
         if self.keys.get(key).is_none() {
             if *room == 0 {
@@ -159,7 +159,7 @@ impl Denials {
     }
 }
 
-/// The start of the minute that holds `at`.
+/// Rounds `at` down to the minute.
 fn minute(at: ShardTime) -> ShardTime {
     at.plus(-at.nanos().rem_euclid(MINUTE_NS))
 }

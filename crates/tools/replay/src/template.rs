@@ -1,16 +1,16 @@
-//! A custom format, written as nginx's `log_format` is: `$remote_addr [$time_local] "$request"`.
+//! Parses custom formats in nginx's `log_format` syntax, such as `$remote_addr [$time_local] "$request"`.
 
 use std::str::FromStr;
 
 use super::fields::{ADDRESS, Fields, TIME};
 use super::log_line::{LineProblem, excerpt};
 
-/// A pattern of a line.
+/// A parsed log format pattern.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     /// Text before the first variable.
     start: String,
-    /// Each variable, and the text that ends its value. Only the last may have none.
+    /// Each variable and the delimiter after it. Only the last delimiter may be empty.
     variables: Vec<(String, String)>,
 }
 

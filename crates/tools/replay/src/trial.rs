@@ -1,4 +1,4 @@
-//! One configuration, and what it does to the requests.
+//! Runs requests through one configuration and counts the decisions.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use super::replayer::{Replayer, ReplayerOptions};
 use super::tally::{MOST_KEYS, Tally};
 use tollgate_config::{Config, Flags};
 
-/// A configuration that is tried.
+/// A configuration under test.
 pub(super) struct Trial {
-    /// Its file, as it was given.
+    /// Path of the configuration file.
     pub(super) file: String,
     pub(super) tally: Tally,
     replayer: Replayer,
 }
 
 impl Trial {
-    /// Reads a configuration. The environment does not change it: what is reported is what the file says.
+    /// Loads a configuration. Ignores environment overrides, so that the report depends only on the file.
     ///
     /// # Errors
-    /// A mistake in the file.
+    /// Fails if the file is unreadable or invalid.
     pub(super) fn load(file: &Path) -> Result<Self, ReplayError> {
         let flags = Flags { config: Some(file.to_owned()), ..Flags::default() };
         let config = Config::load(&flags, [])?;
@@ -36,13 +36,13 @@ impl Trial {
         Ok(Self::new(file.display().to_string(), options))
     }
 
-    /// A configuration that is called `file`.
+    /// Creates a trial that the report labels as `file`.
     pub(super) fn new(file: String, options: ReplayerOptions) -> Self {
         let replayer = Replayer::new(options);
         Self { file, tally: Tally::new(replayer.limits(), MOST_KEYS), replayer }
     }
 
-    /// Decides and counts a request; whether it may pass.
+    /// Decides and counts a request. Returns true if it is allowed.
     pub(super) fn decide(&mut self, at: ShardTime, request: &LoggedRequest) -> bool {
         let ruling = self.replayer.decide(at, request);
         self.tally.count(request, &ruling);

@@ -1,4 +1,4 @@
-//! Lines as servers, proxies and log collectors write them.
+//! Tests the log formats of servers, proxies and log collectors.
 
 use crate::log_format::LogFormat;
 use crate::log_time::rfc3339;
@@ -83,9 +83,9 @@ fn a_wrong_format_or_line_is_told() {
         ("apache", "", "expected auto"),
         ("$msec $request", "", "needs one of $remote_addr"),
         ("$msec$remote_addr", "", "nothing separates $msec"),
-        ("$remote_addr [$msec]", "192.0.2.7 5", "does not fit --format"),
+        ("$remote_addr [$msec]", "192.0.2.7 5", "does not match --format"),
         ("json", "text", "not a JSON object"),
-        ("auto", r#"{"level":"info"}"#, "none of the fields remote_addr"),
+        ("auto", r#"{"level":"info"}"#, "expected one of the fields remote_addr"),
         ("auto", r#"{"remote_addr":"::1","ts":1431857103000,"request":"GET /"}"#, "is not a time"),
     ] {
         let read = read(format, line);

@@ -1,4 +1,4 @@
-//! Helpers of several tests: logs and configurations in files, and a replay of them.
+//! Test helpers that write logs and configurations to files and replay them.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Lines of an access log, and others.
+//! Tests the parsing of valid and malformed log lines.
 
 use super::harness::at;
 use crate::log_line::LogLine;
@@ -58,8 +58,8 @@ fn lines_of_the_common_and_the_combined_format_are_read() {
 fn what_is_wrong_with_a_line_is_told() {
     let long = format!("192.0.2.7 - - [{TIME}] \"{}\" 200 5", "x".repeat(500));
     let cases = [
-        ("", "it is empty"),
-        (" \t", "it is empty"),
+        ("", "empty line"),
+        (" \t", "empty line"),
         ("hello", "expected an address, two fields and a time in brackets"),
         (
             " - - [17/May/2015:10:05:03 +0000] \"GET / HTTP/1.1\" 200 5",

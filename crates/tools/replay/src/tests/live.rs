@@ -1,8 +1,8 @@
-//! A replayed limit and the same limit live decide identically.
+//! Verifies that a replay and a live node make identical decisions.
 //!
-//! The same requests go to the engine and to a real node, in one process, whose clock stands still but when a request
-//! comes. Between two requests the node gets to finish what it does behind its answers. Its timers stand still, too, but
-//! where it waits for one, so that a run is the same every time.
+//! The same requests go to the replay engine and to an in-process node whose clock advances only with each request. The
+//! node finishes its background work between requests. Its timers advance only when it waits for one, so runs are
+//! deterministic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Tests of log parsing, replay decisions and reports.
+
 mod formats;
 mod generated_log;
 mod harness;

@@ -1,4 +1,4 @@
-//! Counting over time, and drawing it.
+//! Tests time series binning and plots.
 
 use tollgate_limiter::ShardTime;
 
@@ -63,7 +63,7 @@ fn denied_requests_stand_on_top_of_allowed_ones_and_are_never_too_few_to_see() {
        0 │███▄ █░
          └───────
           1970-01-01 00:00  1970-01-01 06:00
-          █ allowed  ░ denied, requests in 1h a column, UTC
+          █ allowed  ░ denied, 1h per column, UTC
 ";
     let drawn = plot::draw(&series, PIPE);
     assert_eq!(format!("\n{drawn}"), expected);

@@ -1,4 +1,4 @@
-//! Whole reports: of one configuration and of two, as text and as JSON.
+//! Tests text and JSON reports, for one configuration and for a comparison.
 
 use std::fmt::Write;
 
@@ -53,10 +53,10 @@ fn desk() -> Desk {
 fn a_report_shows_what_would_have_been_denied_and_to_whom() {
     let expected = "\
 log: 12 requests in 3m 10s, 2015-05-17 10:00:00 to 2015-05-17 10:03:10 UTC
-lines skipped, since they are no requests: 1 of 13
+invalid lines skipped: 1 of 13
   line 7: expected an address, two fields and a time in brackets
-logged up to 3s late, and counted at the time that was reached: 1
-  sorted by time, the log would have them counted at their own: fewer may be denied
+requests out of order by up to 3s: 1
+  these count at the latest timestamp seen; sorting the log by time may reduce denials
 
 today.yaml: 9 allowed (75.0 %), 3 denied (25.0 %)
 
@@ -81,7 +81,7 @@ reports (shadow)  ip=192.0.2.7 method=GET         2       1  1 at 2015-05-17 10:
        0 │█                           █         █
          └───────────────────────────────────────
           2015-05-17 10:00       2015-05-17 10:03
-          █ allowed  ░ denied, requests in 5s a column, UTC
+          █ allowed  ░ denied, 5s per column, UTC
 ";
     let report = desk().replay("@log --config @today.yaml").expect("it can be reported");
     assert_eq!(report, expected, "\n{report}");
@@ -91,10 +91,10 @@ reports (shadow)  ip=192.0.2.7 method=GET         2       1  1 at 2015-05-17 10:
 fn a_comparison_shows_what_a_second_configuration_changes() {
     let expected = "\
 log: 12 requests in 3m 10s, 2015-05-17 10:00:00 to 2015-05-17 10:03:10 UTC
-lines skipped, since they are no requests: 1 of 13
+invalid lines skipped: 1 of 13
   line 7: expected an address, two fields and a time in brackets
-logged up to 3s late, and counted at the time that was reached: 1
-  sorted by time, the log would have them counted at their own: fewer may be denied
+requests out of order by up to 3s: 1
+  these count at the latest timestamp seen; sorting the log by time may reduce denials
 
 A  today.yaml: 9 allowed (75.0 %), 3 denied (25.0 %)
 B  tomorrow.yaml: 8 allowed (66.7 %), 4 denied (33.3 %)
@@ -123,7 +123,7 @@ A
        0 │█                           █         █
          └───────────────────────────────────────
           2015-05-17 10:00       2015-05-17 10:03
-          █ allowed  ░ denied, requests in 5s a column, UTC
+          █ allowed  ░ denied, 5s per column, UTC
 
 B
        6 │█
@@ -136,7 +136,7 @@ B
        0 │█                           █         ░
          └───────────────────────────────────────
           2015-05-17 10:00       2015-05-17 10:03
-          █ allowed  ░ denied, requests in 5s a column, UTC
+          █ allowed  ░ denied, 5s per column, UTC
 ";
     let report = desk().replay("@log --config @today.yaml --against @tomorrow.yaml").expect("it can be reported");
     assert_eq!(report, expected, "\n{report}");

@@ -1,4 +1,4 @@
-//! The request that a line becomes.
+//! Tests the mapping from log lines to requests.
 
 use std::collections::BTreeMap;
 

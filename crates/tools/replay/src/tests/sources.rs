@@ -1,4 +1,4 @@
-//! Where a log may come from, and what may be wrong with it.
+//! Tests plain, compressed, damaged and invalid inputs.
 
 use std::io::Write;
 
@@ -44,7 +44,7 @@ fn of_a_log_that_is_cut_off_what_can_be_read_counts() {
     let head = head(&whole[..whole.len() / 2]).expect("half a log can be reported");
     assert!(head.contains("damaged after line "), "{head}");
     assert!(!head.contains("log: 20000 requests"), "{head}");
-    assert!(!head.contains("no requests"), "the line that is cut in two is not held against the log: {head}");
+    assert!(!head.contains("lines skipped"), "the line that is cut in two is not held against the log: {head}");
 }
 
 #[test]
@@ -60,10 +60,10 @@ fn lines_that_are_not_requests_are_counted_and_the_first_are_named() {
     let log = format!("{LINE}hello\n{long}\n\n{LINE}\u{1b}]0;x\n-\n-\n-\n");
     let expected = "\
 log: 2 requests in 0s, 2015-05-17 10:05:03 to 2015-05-17 10:05:03 UTC
-lines skipped, since they are no requests: 7 of 9
+invalid lines skipped: 7 of 9
   line 2: expected an address, two fields and a time in brackets
-  line 3: it is longer than 65536 bytes
-  line 4: it is empty
+  line 3: longer than 65536 bytes
+  line 4: empty line
   line 6: expected an address, two fields and a time in brackets
   line 7: expected an address, two fields and a time in brackets
   …";
@@ -74,8 +74,8 @@ lines skipped, since they are no requests: 7 of 9
 fn a_log_without_a_request_is_an_error_that_names_it() {
     let cut = &gzip(LINE)[..12];
     let cases: [(&[u8], &str); 5] = [
-        (b"", "log: it is empty"),
-        (b"\n", "log: not an access log: none of its 1 lines is a request (line 1: it is empty)"),
+        (b"", "log: the log is empty"),
+        (b"\n", "log: not an access log: none of its 1 lines is a request (line 1: empty line)"),
         (
             b"a\nb\n",
             "log: not an access log: none of its 2 lines is a request (line 1: expected an address, two fields and a time in brackets)",
@@ -99,7 +99,7 @@ fn what_cannot_be_used_is_named() {
             "@log --config @tollgate.yaml --against @wrong.yaml",
             "wrong.yaml:1:31: limits[0].per: must be between 1ns and 100 years",
         ),
-        ("@log --config @tollgate.yaml --label endpoint=x", "label endpoint: is what --endpoint makes of the path"),
+        ("@log --config @tollgate.yaml --label endpoint=x", "label endpoint: is derived from the path; use --endpoint"),
         ("@log --config @tollgate.yaml --tier a --label tier=b", "label tier: is given twice"),
         ("@log --config @tollgate.yaml --label a:b=c", "labels: must have label names of 1 to 64 of A-Z a-z 0-9 _ . -"),
     ];
@@ -119,5 +119,5 @@ fn a_directory_is_not_a_log() {
 fn more_labels_than_a_request_may_have_are_an_error() {
     let labels: String = (0..9).map(|number| format!(" --label l{number}=x")).collect();
     let error = desk(LINE.as_bytes()).replay(&format!("@log --config @tollgate.yaml{labels}"));
-    assert_eq!(error, Err("labels: at most 8 can be given beside those of a line".to_owned()));
+    assert_eq!(error, Err("labels: at most 8 can be added to the labels from the log".to_owned()));
 }

@@ -1,4 +1,4 @@
-//! Tests of the tallies.
+//! Tests the decision counts per limit and key.
 
 use std::collections::BTreeMap;
 
