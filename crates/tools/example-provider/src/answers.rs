@@ -1,4 +1,4 @@
-//! Answers in the forms of providers.
+//! Builds responses in the OpenAI and Anthropic formats.
 
 use std::io;
 
@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 use crate::Script;
 use crate::question::Question;
 
-/// Tokens of an answer that nobody bounds.
+/// Default response length, in tokens.
 const USUAL_TOKENS: usize = 12;
 
-/// Words that answers are made of; each is a token.
+/// The words of a response. Each counts as one token.
 const WORDS: [&str; 12] =
     ["Every", "gate", "has", "its", "keeper", "and", "each", "keeper", "counts", "what", "passes", "through."];
 
-/// A form of questions and answers.
+/// An API format.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Form {
     /// OpenAI's chat completions.
@@ -32,7 +32,7 @@ pub(crate) enum Form {
     Messages,
 }
 
-/// The words of an answer: always the same for a question.
+/// Generates the words of a response, deterministically.
 pub(crate) fn output_of(question: &Question, script: &Script) -> Vec<String> {
     let wanted = script.tokens.unwrap_or(USUAL_TOKENS).min(question.max_tokens.unwrap_or(usize::MAX));
     (0..wanted).map(|place| format!("{} ", WORDS[place % WORDS.len()])).collect()
@@ -51,10 +51,10 @@ impl Form {
         (status, Json(error)).into_response()
     }
 
-    /// An error that looks like an answer.
+    /// Builds an error response with status 200.
     pub(crate) fn broken(self, question: &Question) -> Response {
         let error =
-            json!({"type": "error", "error": {"type": "overloaded_error", "message": "as the message asks for"}});
+            json!({"type": "error", "error": {"type": "overloaded_error", "message": "simulated failure"}});
         let error = if self == Self::Messages { error } else { json!({"error": error["error"]}) };
         if question.is_streamed {
             return ([(CONTENT_TYPE, "text/event-stream")], format!("event: error\ndata: {error}\n\n")).into_response();
@@ -136,10 +136,10 @@ fn message_events(question: &Question, output: &[String], input: &Value, written
     events.into_iter().map(event).collect()
 }
 
-/// A stream of events, which breaks off if it is to.
+/// Streams the events, applying the script's `/pace` and `/break` commands.
 fn streamed(events: Vec<String>, script: &Script) -> Response {
     let most = script.events.unwrap_or(usize::MAX);
-    let breaks_off = (most < events.len()).then(|| Err(io::Error::other("as the message asks for")));
+    let breaks_off = (most < events.len()).then(|| Err(io::Error::other("simulated failure")));
     let events = events.into_iter().take(most).map(Ok).chain(breaks_off);
     let pace = script.pace;
     let events = stream::iter(events.enumerate()).then(move |(place, event)| async move {

@@ -1,11 +1,10 @@
-//! `tollgate example-provider`: a server that speaks OpenAI's and Anthropic's forms, costs nothing, and always gives the same answer to the same
-//! question. For trials, and for tests of whatever calls providers.
+//! `tollgate example-provider`: a deterministic mock of the OpenAI and Anthropic APIs, for demos and tests.
 //!
-//! A line of a message that begins with a slash has it misbehave: see [`Script`]. It counts the tokens of its calls by itself, and tells them at
-//! `/calls`, so that limits can be checked from outside.
+//! Slash commands in a message inject faults: see [`Script`]. `/calls` reports the server's own call and token counts,
+//! so tests can verify limits independently.
 
 #![warn(missing_docs)]
-#![expect(clippy::disallowed_types, reason = "a server of its own, in the place of one elsewhere")]
+#![expect(clippy::disallowed_types, reason = "a standalone mock of an external server")]
 
 mod answers;
 mod question;
@@ -33,7 +32,7 @@ use tally::Tally;
 
 pub use script::Script;
 
-/// Models that it says it has. It takes any other name, too.
+/// Models listed by `/v1/models`. Requests may use any model name.
 const MODELS: [&str; 2] = ["example-large", "example-small"];
 
 /// Arguments of `example-provider`.
@@ -45,10 +44,10 @@ const MODELS: [&str; 2] = ["example-large", "example-small"];
 
 A message with a line such as `/status 429 2` has it answer so: `/delay 500`, `/tokens 200`, `/break 3`, `/html`, `/usage -1`, `/left 100`, `/holds 5000`, `/needs MODEL` and `/fail 2 500` are others.")]
 pub struct ExampleProviderArgs {
-    /// Address to listen on; port 0 takes a free one
+    /// Address to listen on; port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9555")]
     address: SocketAddr,
-    /// Key that calls must have [default: none is looked at]
+    /// API key to require [default: no authentication]
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 }
@@ -58,10 +57,10 @@ struct Provider {
     tally: Tally,
 }
 
-/// Answers until the process ends.
+/// Serves requests until the process exits.
 ///
 /// # Errors
-/// An address that cannot be listened on.
+/// Fails if the address cannot be bound.
 pub fn run(arguments: ExampleProviderArgs) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
         let listener = TcpListener::bind(arguments.address).await?;
@@ -121,7 +120,7 @@ impl Provider {
             let mut response = if script.is_html {
                 (status, Html("<html><body>Try again later</body></html>")).into_response()
             } else {
-                form.error(status, "as the message asks for")
+                form.error(status, "simulated failure")
             };
             if let Some(pause) = script.retry_after.as_deref().and_then(|pause| pause.parse().ok()) {
                 response.headers_mut().insert("retry-after", pause);

@@ -1,18 +1,18 @@
-//! Questions, as far as the example provider reads them.
+//! Extracts the request fields that the example provider uses.
 
 use serde_json::Value;
 
-/// A question.
+/// A parsed LLM request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Question {
     pub(crate) model: String,
     /// Text of the latest message.
     pub(crate) text: String,
-    /// A token for each four bytes of all texts, begun ones among them.
+    /// One token per four bytes of input text, rounded up.
     pub(crate) input_tokens: u64,
     pub(crate) max_tokens: Option<usize>,
     pub(crate) is_streamed: bool,
-    /// The usage is to come at the end of a stream, too.
+    /// True if a stream should end with a usage event.
     pub(crate) wants_usage: bool,
 }
 
@@ -34,7 +34,7 @@ impl Question {
     }
 }
 
-/// A text, or those of a list of parts.
+/// Returns the text of a string or of an array of content parts.
 fn text_of(content: &Value) -> String {
     match content {
         Value::String(text) => text.clone(),

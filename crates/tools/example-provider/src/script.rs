@@ -1,24 +1,24 @@
-//! Misbehaviour that a message asks for.
+//! Parses the fault injection commands in a message.
 
 use std::time::Duration;
 
-/// Misbehaviour, one command a line of the message:
+/// Fault injection commands, one per line of a message:
 ///
-/// | command | effect |
+/// | Command | Effect |
 /// | --- | --- |
-/// | `/status 429 2` | an error of this status, with this `Retry-After` if there is one |
-/// | `/fail 2 429 1` | the same for the first two calls with this message alone |
-/// | `/delay 500` | an answer only after so many milliseconds |
-/// | `/slow 1 500` | the same for the first call with this message alone |
-/// | `/pace 20` | so many milliseconds between the events of a stream |
-/// | `/tokens 200` | an answer of so many tokens |
-/// | `/break 3` | a stream that breaks off after so many events |
-/// | `/html` | an answer that is no JSON, or an error, if there is one |
-/// | `/error` | an error with the status 200 |
-/// | `/left 100` | the header that says so many tokens are left of its limit |
-/// | `/holds 5000` | the header that says its limit holds so many tokens |
-/// | `/needs example-large` | an error that the call is too long for the model, unless it is this one |
-/// | `/usage -1` | so many tokens in the usage, whatever the answer has |
+/// | `/status 429 2` | Returns status 429, with an optional `Retry-After` of 2 |
+/// | `/fail 2 429 1` | Like `/status 429 1`, for the first 2 calls with this message |
+/// | `/delay 500` | Delays the response by 500 ms |
+/// | `/slow 1 500` | Like `/delay 500`, for the first call with this message |
+/// | `/pace 20` | Waits 20 ms between stream events |
+/// | `/tokens 200` | Generates 200 tokens |
+/// | `/break 3` | Aborts the stream after 3 events |
+/// | `/html` | Returns the response or error as HTML instead of JSON |
+/// | `/error` | Returns an error body with status 200 |
+/// | `/left 100` | Sets `x-ratelimit-remaining-tokens` to 100 |
+/// | `/holds 5000` | Sets `x-ratelimit-limit-tokens` to 5000 |
+/// | `/needs example-large` | Returns a context length error for any other model |
+/// | `/usage -1` | Reports -1 tokens of usage, regardless of the actual count |
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Script {
     pub(crate) status: Option<u16>,
@@ -26,7 +26,7 @@ pub struct Script {
     /// Calls that fail before one succeeds; `None` if all do.
     pub(crate) failures: Option<u64>,
     pub(crate) delay: Duration,
-    /// Calls that are slow before one is not, and their delay.
+    /// Number of initial calls to delay, and the delay.
     pub(crate) slow: Option<(u64, Duration)>,
     pub(crate) pace: Duration,
     pub(crate) tokens: Option<usize>,
@@ -34,16 +34,16 @@ pub struct Script {
     pub(crate) is_html: bool,
     pub(crate) is_error: bool,
     pub(crate) usage: Option<i64>,
-    /// Tokens that are left of its limit.
+    /// Value of `x-ratelimit-remaining-tokens`.
     pub(crate) left: Option<u64>,
-    /// Tokens that its limit holds.
+    /// Value of `x-ratelimit-limit-tokens`.
     pub(crate) holds: Option<u64>,
-    /// The only model for which the call is not too long.
+    /// The only model that does not return a context length error.
     pub(crate) model: Option<String>,
 }
 
 impl Script {
-    /// Reads the commands in a message. What is none is text.
+    /// Parses the commands in a message and ignores all other lines.
     pub fn read(text: &str) -> Self {
         let mut script = Self::default();
         for line in text.lines().filter_map(|line| line.trim().strip_prefix('/')) {

@@ -1,4 +1,4 @@
-//! Calls as the example provider counts them.
+//! Counts the example provider's calls and tokens.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ struct Counts {
     refused: u64,
     input_tokens: u64,
     output_tokens: u64,
-    /// Calls so far by messages of which only the first ones misbehave.
+    /// Faults injected per message, for `/fail` and `/slow`.
     misbehaved: BTreeMap<String, u64>,
 }
 
 impl Tally {
-    /// The status of the error that the message asks for at this call.
+    /// Returns the error status to inject for this call, if any.
     pub(crate) fn refusal(&self, text: &str, script: &Script) -> Option<StatusCode> {
         let status = StatusCode::from_u16(script.status?).ok()?;
         if script.failures.is_some_and(|wanted| !self.is_among_first(text, wanted)) {
@@ -32,7 +32,7 @@ impl Tally {
         Some(status)
     }
 
-    /// True for the first so many calls with a message.
+    /// Counts a call with this message. Returns true for the first `calls` of them.
     pub(crate) fn is_among_first(&self, text: &str, calls: u64) -> bool {
         let mut counts = self.0.lock();
         let seen = counts.misbehaved.entry(text.to_owned()).or_default();
