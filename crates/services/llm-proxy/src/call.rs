@@ -92,7 +92,8 @@ pub enum CallError {
     NotDecided(#[from] NotDecided),
     /// This node cannot decrypt the provider's key.
     #[error(
-        "the provider `{0}` needs reconfiguration: its API key cannot be decrypted with this node's master key (`secrets.master_key_file`)"
+        "the provider `{0}` needs reconfiguration: this node's master key (`secrets.master_key_file`) \
+         cannot decrypt its API key"
     )]
     NeedsReconfiguration(String),
     /// The provider rejected the stored key.
