@@ -1,4 +1,4 @@
-//! Changes as they are applied, alike on every replica.
+//! Applies log entries to a job group's state, deterministically on every replica.
 
 use tollgate_kv::{Read, Store, StoreError, Table};
 
@@ -10,12 +10,12 @@ use crate::{closing, delivering, files, leasing, queues, redriving, retention, s
 /// The time of the last entry.
 const LAST_TIME: Table<u8, Time> = Table::new(23);
 
-/// Applies the command at position `index` of the log. All that it changes should become durable at once.
+/// Applies the command at log position `index`. The caller should persist its changes atomically.
 ///
 /// # Errors
-/// See [`StoreError`]. What was changed before it must be dropped, and this replica cannot go on.
+/// See [`StoreError`]. After an error, the caller must discard the partial changes and stop the replica.
 pub fn apply(store: &mut dyn Store, index: u64, command: &Command) -> Result<Applied, StoreError> {
-    // The clock never goes back, whoever leads.
+    // The clock is monotonic, even across leader changes.
     let last = last_time(store.as_read())?;
     let time = Time { now_ms: command.time.now_ms.max(last.now_ms), unix_ms: command.time.unix_ms };
     LAST_TIME.put(store, &0, &time)?;

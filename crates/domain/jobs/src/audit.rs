@@ -1,4 +1,4 @@
-//! A check of the whole state, for tests and simulations: numbers are what they count, and every open message can be run.
+//! Consistency checks for tests and simulations: counters match the records, and every open message can run.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -16,20 +16,20 @@ use crate::tables::{
     WORKERS,
 };
 
-/// Finds what is wrong with a state.
+/// Checks the invariants of the entire state.
 ///
 /// # Errors
-/// See [`StoreError`]; a state that contradicts itself is damaged.
+/// See [`StoreError`]. A violated invariant is reported as `Damaged`.
 pub fn audit(store: &dyn Read) -> Result<(), StoreError> {
     let mut sums = Sums::default();
     for (id, batch) in all(store, &BATCHES)? {
         let progress = PROGRESS.get(store, &id)?;
-        let Some(progress) = progress else { return Err(wrong(format!("{id} has no progress"))) };
+        let Some(progress) = progress else { return Err(wrong(format!("{id} has no progress record"))) };
         let messages: Vec<_> = MESSAGES.page(store, &id, None, usize::MAX)?;
         let queue = &batch.submitted.queue;
         let load = sums.loads.entry(queue.clone()).or_default();
         let is_open = OPEN_BATCHES.get(store, &(queue.clone(), id))?.is_some();
-        expect(is_open != is_over(&progress), || format!("{id} is in the wrong list"))?;
+        expect(is_open != is_over(&progress), || format!("the open batch index contradicts the phase of {id}"))?;
         load.open_batches += u64::from(is_open);
 
         // Of a batch that is being removed some messages are gone already.
@@ -47,7 +47,7 @@ pub fn audit(store: &dyn Read) -> Result<(), StoreError> {
         }
     }
     let (stored, told) = (files::stored_bytes(store)?, files::TOTAL.get(store, &0)?.unwrap_or_default());
-    expect(stored == told, || format!("files have {stored} bytes and say {told}"))?;
+    expect(stored == told, || format!("files have {stored} bytes, but the counter is {told}"))?;
     sums.check(store)
 }
 
@@ -71,11 +71,11 @@ impl Sums {
         let is_used = |load: &QueueLoad| *load != QueueLoad::default();
         self.loads.retain(|_, load| is_used(load));
         kept.retain(|_, load| is_used(load));
-        expect(self.loads == kept, || format!("queues have {:?} and say {kept:?}", self.loads))?;
+        expect(self.loads == kept, || format!("queues have {:?}, but the counters are {kept:?}", self.loads))?;
 
         self.open.retain(|_, open| open.messages > 0);
         let kept: BTreeMap<_, _> = all(store, &OPEN)?.into_iter().collect();
-        expect(self.open == kept, || format!("tenants have {:?} open and say {kept:?}", self.open))
+        expect(self.open == kept, || format!("tenants have {:?} open, but the counters are {kept:?}", self.open))
     }
 }
 
@@ -107,7 +107,7 @@ fn check_counts(id: BatchId, progress: &Progress, messages: &[(MessageId, Messag
     let is_discarded = progress.phase == BatchPhase::Discarded;
     let found = (waiting, leased, ended);
     let kept = (progress.waiting, progress.leased, progress.ended);
-    expect(is_discarded || found == kept, || format!("{id} has {found:?} and says {kept:?}"))?;
+    expect(is_discarded || found == kept, || format!("{id} has {found:?}, but its counters are {kept:?}"))?;
     let has_open = waiting + leased > 0;
     let may_be_open = matches!(progress.phase, BatchPhase::Uploading | BatchPhase::Running | BatchPhase::Closing);
     expect(has_open == may_be_open || progress.phase == BatchPhase::Uploading || is_discarded, || {
@@ -126,7 +126,7 @@ fn open_tokens(message: &Message, progress: &Progress) -> u64 {
     if is_open { u64::from(message.tokens) } else { 0 }
 }
 
-/// A message that waits is in a line or behind another of its key; one that is leased is its worker's.
+/// Checks that a waiting message is either ready or parked behind its key, and that a leased message has a worker.
 fn check_message(
     store: &dyn Read,
     id: MessageId,
@@ -145,10 +145,10 @@ fn check_message(
             let line = (queue.clone(), tenant.clone(), message.priority, batch.order);
             let (is_held, is_lined_up) = (progress.held_until_ms.is_some(), LINES.get(store, &line)?.is_some());
             expect(!is_ready || is_held != is_lined_up, || {
-                format!("{id} is ready, and its batch is held: {is_held}, and stands in a line: {is_lined_up}")
+                format!("{id} is ready, and its batch is held: {is_held}, scheduled: {is_lined_up}")
             })?;
             let holder = KEYS.get(store, &key)?;
-            expect(!is_parked || holder.is_some_and(|holder| holder != id), || format!("{id} waits for nobody"))?;
+            expect(!is_parked || holder.is_some_and(|holder| holder != id), || format!("{id} is parked, but no other message holds its key"))?;
         }
         MessagePhase::Leased(lease) => {
             let is_held = LEASED.get(store, &(lease.worker, id))?.is_some();
@@ -159,7 +159,7 @@ fn check_message(
     }
     let holds = HELD.get(store, &id)?.is_some();
     let is_next = !message.key.is_empty() && KEYS.get(store, &key)? == Some(id);
-    expect(holds == is_next, || format!("{id} holds its key: {holds}, and is the next of it: {is_next}"))
+    expect(holds == is_next, || format!("{id} holds its key: {holds}, is listed as the key's holder: {is_next}"))
 }
 
 fn all<K: Key, V: serde::Serialize + serde::de::DeserializeOwned>(

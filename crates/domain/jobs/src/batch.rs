@@ -1,4 +1,4 @@
-//! Batches, as they are submitted and as they go on.
+//! Batch submissions, stored batches and their progress.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{BatchId, QueueName};
 use crate::webhook::Webhook;
 
-/// The most messages of a batch.
+/// Maximum number of messages in a batch.
 pub const MAX_MESSAGES: u32 = 50_000;
-/// The most bytes of a batch's messages.
+/// Maximum total size of a batch's messages, in bytes.
 pub const MAX_BATCH_BYTES: u64 = 200 << 20;
 
 /// A batch that is submitted.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NewBatch {
-    /// Id, which whoever submits it has chosen.
+    /// The ID, chosen by the submitting node.
     pub id: BatchId,
     /// The queue.
     pub queue: QueueName,
     /// Its tenant: a prefix, or `prefix@id` for a token with labels. Tenants of a queue are served in turns.
     pub tenant: String,
-    /// Labels of its calls, by which limits know whose they are.
+    /// The labels that limits match its calls on.
     pub labels: BTreeMap<String, String>,
     /// Priority of its messages, from 1, the highest, to 5.
     pub priority: u8,
@@ -29,9 +29,9 @@ pub struct NewBatch {
     pub delay_ms: i64,
     /// Milliseconds after which messages that wait expire; `None` if they never do.
     pub expires_in_ms: Option<i64>,
-    /// Receiver of the news that the batch has ended.
+    /// The completion webhook.
     pub webhook: Option<Webhook>,
-    /// Free text of whoever submits it.
+    /// Free-form client metadata.
     pub metadata: String,
     /// State of a foreign protocol, such as OpenAI's, stored with the batch as JSON; empty for the native API.
     pub protocol: String,
@@ -49,7 +49,7 @@ pub struct Completion {
 pub struct IdempotencyKey {
     /// The key, as the client chose it.
     pub key: String,
-    /// Hash of all that the client submitted: another body must not be taken for the same.
+    /// Hash of the submission, which detects reuse of the key with a different body.
     pub digest: [u8; 32],
 }
 
@@ -64,12 +64,12 @@ pub struct Batch {
     pub order: u64,
 }
 
-/// How far a batch is.
+/// The state and counters of a batch.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Progress {
-    /// Where it stands.
+    /// The lifecycle phase.
     pub phase: BatchPhase,
-    /// Why no message is begun any more; those that waited then have ended so. `None` while it is not closed.
+    /// Why the batch was closed, if it was. This is also the outcome of all messages that were waiting.
     pub closed: Option<Closed>,
     /// Time of the closing, in Unix milliseconds.
     pub closed_unix_ms: Option<i64>,
@@ -89,30 +89,31 @@ pub struct Progress {
     pub usage: Usage,
     /// Messages that ended, by the provider that was called last.
     pub by_provider: BTreeMap<String, u32>,
-    /// Number of times that it ended: once, and again each time that failed messages were run anew.
+    /// How many times the batch has ended. A redrive makes it end again.
     pub endings: u32,
     /// When it ended last, in Unix milliseconds.
     pub ended_unix_ms: Option<i64>,
     /// By the group's clock, the time before which no message is begun; `None` once it has come.
     pub(crate) held_until_ms: Option<i64>,
-    /// By the group's clock, the time since which its messages wait for limits; `None` once one was called. Their priority rises from then on.
+    /// When its messages started waiting for limits, on the group's clock. Used for priority aging, and cleared by a
+    /// call.
     pub(crate) lined_up_ms: Option<i64>,
     /// Messages in a row that were postponed.
     pub(crate) postponed_in_a_row: u32,
     /// Payloads and results are gone.
     pub is_emptied: bool,
-    /// Milliseconds for which results and counts are kept after the end, as its queue said last: that may be gone by then.
+    /// Retention of results and of counts, in milliseconds. Copied from the queue, which may be deleted first.
     pub(crate) keep_ms: (i64, i64),
-    /// By the group's clock, when the upload went on last.
+    /// Time of the last upload activity, on the group's clock.
     pub(crate) touched_ms: i64,
 }
 
-/// Where a batch stands.
+/// The lifecycle phase of a batch.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum BatchPhase {
-    /// Messages are still being uploaded, and none is run. The batch does not exist yet for whoever asks.
+    /// Messages are still being uploaded. None runs, and clients cannot see the batch.
     Uploading,
-    /// It is being removed: somebody asked for it, its time was over, or its upload was cut off.
+    /// The batch is being removed after a delete request, the end of its retention or an abandoned upload.
     Discarded,
     /// Its messages are run.
     Running,
@@ -120,11 +121,11 @@ pub enum BatchPhase {
     Closing,
     /// All messages have ended.
     Finalizing,
-    /// It is over, and whoever waits was told or is being told.
+    /// The batch has ended. Its webhook may still be pending.
     Ended,
 }
 
-/// Why no message of a batch is begun any more.
+/// Why a batch stopped starting messages.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Closed {
     /// Cancelled by a client.

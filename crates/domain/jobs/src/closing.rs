@@ -1,4 +1,4 @@
-//! Ends of messages and batches.
+//! Completes, cancels and expires messages and batches.
 
 use tollgate_kv::StoreError;
 
@@ -14,7 +14,7 @@ use crate::transaction::{BatchRecord, MessageRecord, Transaction};
 use crate::webhook::{Delivery, DeliveryPhase};
 use crate::{keys, ready};
 
-/// A message ends.
+/// Moves a message to its final state.
 pub(crate) fn end(
     transaction: &mut Transaction<'_>,
     mut record: MessageRecord,
@@ -26,7 +26,7 @@ pub(crate) fn end(
     release(transaction, &record)?;
     keys::leave(transaction, record.id)?;
 
-    // The numbers of the batch, its queue and its tenant.
+    // Update the batch, queue and tenant counters.
     let (id, tokens) = (record.id, record.message.tokens);
     let progress = &mut record.of.progress;
     if is_leased {
@@ -57,7 +57,7 @@ pub(crate) fn end(
     record.save(transaction)
 }
 
-/// A worker has the message no longer.
+/// Releases the message's lease, if it has one.
 pub(crate) fn release(transaction: &mut Transaction<'_>, record: &MessageRecord) -> Result<(), StoreError> {
     match record.message.phase {
         MessagePhase::Leased(lease) => LEASED.remove(transaction.store, &(lease.worker, record.id)),
@@ -83,7 +83,7 @@ fn count(progress: &mut Progress, outcome: Outcome, messages: u32) {
     } += messages;
 }
 
-/// If all messages of a batch have ended, it is to be finalized, and whoever submitted it is to be told: both in the entry that ended the last.
+/// If all messages have ended, schedules the batch's finalization and webhook in the current log entry.
 pub(crate) fn end_if_over(transaction: &mut Transaction<'_>, record: &mut BatchRecord) -> Result<(), StoreError> {
     let progress = &mut record.progress;
     if progress.waiting > 0
@@ -111,7 +111,7 @@ pub(crate) fn end_if_over(transaction: &mut Transaction<'_>, record: &mut BatchR
     Ok(())
 }
 
-/// Notes how long a batch is kept after its end, while its queue is there.
+/// Copies the queue's retention settings to the batch, if the queue still exists.
 fn note_retention(transaction: &Transaction<'_>, record: &mut BatchRecord) -> Result<(), StoreError> {
     if let Some(Queue { settings, .. }) = QUEUES.get(transaction.read(), record.queue())? {
         record.progress.keep_ms = (settings.keep_results_ms, settings.keep_counts_ms.max(settings.keep_results_ms));
@@ -119,7 +119,7 @@ fn note_retention(transaction: &Transaction<'_>, record: &mut BatchRecord) -> Re
     Ok(())
 }
 
-/// A batch whose messages have ended is over.
+/// Marks a batch as ended and starts its retention timers.
 pub(crate) fn finalize(transaction: &mut Transaction<'_>, batch: BatchId) -> Result<(), StoreError> {
     let Some(mut record) = BatchRecord::load(transaction.read(), batch)? else { return Ok(()) };
     if record.progress.phase != BatchPhase::Finalizing {
@@ -130,7 +130,7 @@ pub(crate) fn finalize(transaction: &mut Transaction<'_>, batch: BatchId) -> Res
     record.progress.ended_unix_ms = Some(transaction.time.unix_ms);
     OPEN_BATCHES.remove(transaction.store, &(record.queue().clone(), batch))?;
     transaction.change_load(record.queue(), |load| load.open_batches -= 1)?;
-    // Where no worker has looked since its last messages were cancelled, it still stands there.
+    // The batch is still scheduled if no lease was requested since its last messages were cancelled.
     ready::close_lines(transaction, &record.batch)?;
     let Progress { endings, keep_ms: (results_ms, counts_ms), .. } = record.progress;
     transaction.after(results_ms, &Timer::Empty(batch, endings))?;
@@ -138,7 +138,7 @@ pub(crate) fn finalize(transaction: &mut Transaction<'_>, batch: BatchId) -> Res
     record.save(transaction)
 }
 
-/// No message of the batch is begun any more. Those that wait end with it, all at once and without being touched.
+/// Closes a batch. Its waiting messages end implicitly, without a write to each.
 pub(crate) fn close(transaction: &mut Transaction<'_>, batch: BatchId, closed: Closed) -> Result<Applied, StoreError> {
     let Some(mut record) = BatchRecord::load(transaction.read(), batch)? else {
         return Ok(Applied::Refused(Refusal::UnknownBatch));
@@ -165,7 +165,7 @@ pub(crate) fn close(transaction: &mut Transaction<'_>, batch: BatchId, closed: C
     Ok(Applied::Done)
 }
 
-/// Cancels a message, also one that a worker has: its report will not count.
+/// Cancels a message. If it is leased, the worker's report will be ignored.
 pub(crate) fn cancel_message(transaction: &mut Transaction<'_>, id: MessageId) -> Result<Applied, StoreError> {
     let Some(record) = MessageRecord::load(transaction.read(), id)? else {
         return Ok(Applied::Refused(Refusal::UnknownMessage));

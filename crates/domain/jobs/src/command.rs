@@ -1,4 +1,4 @@
-//! Changes of a job group, as they stand in its log.
+//! The commands in a job group's Raft log, and their results.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use crate::tables::LogLine;
 use crate::webhook::AttemptOutcome;
 use crate::{Completion, NewBatch, QueueLoad};
 
-/// A change, and when its proposer made it.
+/// A change and the time at which it was proposed.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Command {
     /// The time.
@@ -23,7 +23,7 @@ pub struct Command {
 /// The time of a change.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Time {
-    /// By the group's clock, in milliseconds: it goes on as its leaders have seen time pass, whatever becomes of their wall clocks.
+    /// The group's monotonic clock, in milliseconds. Changes to a leader's wall clock do not affect it.
     pub now_ms: i64,
     /// By the leader's wall clock, in Unix milliseconds, for people to read.
     pub unix_ms: i64,
@@ -38,14 +38,14 @@ pub enum Change {
         queue: QueueName,
         /// All of its settings.
         settings: Box<QueueSettings>,
-        /// Refused if it exists, or if it does not; `None` for either.
+        /// Whether the queue must already exist (`true`) or must not (`false`). `None` accepts both.
         exists: Option<bool>,
     },
     /// Removes a queue that has nothing to run. Calls of cancelled batches may still end.
     DeleteQueue(QueueName),
-    /// Has a queue run, pause or drain.
+    /// Resumes, pauses or drains a queue.
     SetPhase(QueueName, QueuePhase),
-    /// Cancels open batches of a queue, the latest first, from behind this one on.
+    /// Cancels a page of a queue's open batches, newest first, starting after the given one.
     Clear(QueueName, Option<BatchId>),
     /// Submits a batch with its first messages.
     Submit {
@@ -53,10 +53,10 @@ pub enum Change {
         batch: Box<NewBatch>,
         /// Messages, from the first on.
         messages: Vec<NewMessage>,
-        /// No others follow: the batch exists from then on.
+        /// Set on the last part of the upload, which makes the batch visible.
         completion: Option<Completion>,
     },
-    /// Goes on with an upload.
+    /// Appends messages to an upload.
     Append {
         /// The batch.
         batch: BatchId,
@@ -64,10 +64,10 @@ pub enum Change {
         from: u32,
         /// Messages.
         messages: Vec<NewMessage>,
-        /// No others follow: the batch exists from then on.
+        /// Set on the last part of the upload, which makes the batch visible.
         completion: Option<Completion>,
     },
-    /// Goes on with the payload of the last message that was uploaded.
+    /// Appends to the payload of the last uploaded message.
     AppendPayload {
         /// The message.
         message: MessageId,
@@ -76,7 +76,7 @@ pub enum Change {
         /// Bytes.
         bytes: Bytes,
     },
-    /// Gives an upload up, as if it had never begun.
+    /// Aborts an upload and removes its data.
     Discard(BatchId),
     /// Gives messages to a worker.
     Lease(LeaseRequest),
@@ -84,13 +84,13 @@ pub enum Change {
     Heartbeat(Vec<WorkerBeat>),
     /// A worker has stopped: the messages that it has are given to others.
     EndWorker(WorkerId),
-    /// Gives a queue so many workers more.
+    /// Adds workers to a queue.
     AddWorkers(QueueName, u32),
-    /// Has a worker end when its calls have, and its queue have one less.
+    /// Stops a worker after its calls finish, and reduces its queue's worker count by one.
     DismissWorker {
         /// The worker.
         worker: WorkerId,
-        /// Number of nodes: a queue that had so many workers on each has a number of them in the cluster from then on.
+        /// Number of nodes, used to convert a per-node worker count to a cluster total.
         nodes: u32,
     },
     /// A part of a large answer, before the report.
@@ -114,20 +114,20 @@ pub enum Change {
     Redrive(Redrive),
     /// Removes a batch that is over, with all that it has.
     Delete(BatchId),
-    /// An attempt to deliver news is about to be made.
+    /// Records a webhook delivery attempt before it is made.
     ClaimDelivery {
         /// The batch.
         batch: BatchId,
-        /// Number of the ending that it tells of, from 1 on.
+        /// Which ending of the batch the webhook reports, starting at 1.
         ending: u32,
         /// Number of attempts that were made before.
         attempts: u32,
     },
-    /// Outcome of an attempt to deliver news.
+    /// Records the outcome of a webhook delivery attempt.
     NoteDelivery {
         /// The batch.
         batch: BatchId,
-        /// Number of the ending that it tells of.
+        /// Which ending of the batch the webhook reports.
         ending: u32,
         /// Outcome.
         outcome: AttemptOutcome,
@@ -145,7 +145,7 @@ pub enum Change {
     },
     /// Removes a file.
     DeleteFile(FileId),
-    /// Does what is due.
+    /// Fires the timers that are due.
     Tick,
 }
 
@@ -156,13 +156,13 @@ pub struct LeaseRequest {
     pub queue: QueueName,
     /// The worker.
     pub worker: WorkerId,
-    /// The most messages.
+    /// Maximum number of messages to lease.
     pub most: u32,
-    /// Its number among those of the worker, from 1 on. One that comes again, because its answer was lost, gives the same messages.
+    /// The worker's request sequence number, starting at 1. A retry with the same number returns the same messages.
     pub number: u64,
 }
 
-/// A sign of life of a worker.
+/// A worker's heartbeat.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct WorkerBeat {
     /// The worker.
@@ -183,7 +183,7 @@ pub struct Redrive {
     pub queue: QueueName,
     /// Which of them.
     pub selection: Selection,
-    /// Place behind which to go on; see [`Applied::Redriven`].
+    /// The cursor to resume after. See [`Applied::Redriven`].
     pub after: Option<DeadPlace>,
 }
 
@@ -220,11 +220,11 @@ pub enum Applied {
     Submitted(BatchId),
     /// Messages that the worker has now.
     Leased(Vec<LeasedMessage>),
-    /// For each report whether it counts: one of a lease that is over does not.
+    /// Whether each report was accepted. A report with a stale lease is ignored.
     Reported(Vec<bool>),
-    /// Number of messages that will be run again, and the place to go on from if there may be more.
+    /// The number of requeued messages, and a cursor if there may be more.
     Redriven(u32, Option<DeadPlace>),
-    /// Number of batches that were cancelled, and the one to go on from if there may be more.
+    /// The number of cancelled batches, and a cursor if there may be more.
     Cleared(u32, Option<BatchId>),
     /// It cannot be done.
     Refused(Refusal),
@@ -241,26 +241,26 @@ pub struct LeasedMessage {
     pub attempt: u32,
 }
 
-/// Why a change was not made.
+/// Why a change was rejected.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize, thiserror::Error)]
 pub enum Refusal {
     /// No queue has this name.
-    #[error("there is no such queue")]
+    #[error("no such queue")]
     UnknownQueue,
     /// A queue has this name already.
-    #[error("a queue has this name already")]
+    #[error("a queue with this name already exists")]
     QueueExists,
     /// The queue still has messages.
-    #[error("the queue has {} open batches with {} messages to run: clear it first", load.open_batches, load.waiting)]
+    #[error("the queue has {} open batches with {} waiting messages; clear it first", load.open_batches, load.waiting)]
     QueueInUse {
         /// Numbers of its messages.
         load: QueueLoad,
     },
     /// The queue takes no messages.
-    #[error("the queue is draining and takes no messages")]
+    #[error("the queue is draining and does not accept new messages")]
     Draining,
     /// The tenant has too many open messages, or tokens.
-    #[error("the tenant's quota for this queue is used up: {messages} messages and {tokens} tokens are open")]
+    #[error("the tenant's quota for this queue is exceeded: {messages} messages and {tokens} tokens are pending")]
     QuotaExceeded {
         /// Its open messages, without the refused.
         messages: u64,
@@ -271,45 +271,45 @@ pub enum Refusal {
     #[error("the batch is larger than the tenant's quota for this queue, and will never fit")]
     AboveQuota,
     /// The idempotency key was used with another body.
-    #[error("the idempotency key was used for another submission")]
+    #[error("the idempotency key was already used for a different submission")]
     KeyReused,
     /// The batch has too many messages, or they are too large.
-    #[error("a batch has at most 50,000 messages and 200 MiB")]
+    #[error("the batch exceeds the maximum of 50,000 messages or 200 MiB")]
     TooLarge,
     /// No batch has this id.
-    #[error("there is no such batch")]
+    #[error("no such batch")]
     UnknownBatch,
     /// No message has this id.
-    #[error("there is no such message")]
+    #[error("no such message")]
     UnknownMessage,
     /// The upload is over, or its parts are out of order.
-    #[error("the batch takes no such part: its upload is over, or parts are missing")]
+    #[error("unexpected upload part: the upload has ended, or earlier parts are missing")]
     NotExpected,
     /// The batch is not over yet.
-    #[error("the batch is not over yet: cancel it first")]
+    #[error("the batch has not ended yet; cancel it first")]
     NotOver,
     /// The batch was cancelled, or has expired.
-    #[error("the batch was cancelled or has expired: submit it anew")]
+    #[error("the batch was cancelled or has expired; submit a new batch")]
     Closed,
     /// Another claimed the delivery, or it is over.
-    #[error("the delivery is not due")]
+    #[error("the webhook delivery is not due")]
     NotDue,
     /// No file has this id.
-    #[error("there is no such file")]
+    #[error("no such file")]
     UnknownFile,
     /// The file is too large.
-    #[error("a file has at most 200 MiB")]
+    #[error("the file exceeds the maximum size of 200 MiB")]
     FileTooLarge,
     /// All files together are too large.
-    #[error("there is no room for more files: delete some")]
+    #[error("the file storage quota is exceeded; delete unused files")]
     TooManyFiles,
     /// No worker has this id.
-    #[error("there is no such worker")]
+    #[error("no such worker")]
     UnknownWorker,
-    /// The worker is to end.
+    /// The worker was dismissed and must stop.
     #[error("the worker was dismissed")]
     Dismissed,
     /// The lease is over.
-    #[error("the lease of the message is over")]
+    #[error("the message's lease has expired or was revoked")]
     StaleLease,
 }

@@ -1,4 +1,4 @@
-//! News for whoever submitted a batch: claimed before each attempt, so that an attempt that was not written down was never made.
+//! Tracks completion webhook deliveries. Each attempt is committed before it is made, so none goes unrecorded.
 
 use tollgate_kv::StoreError;
 
@@ -9,7 +9,7 @@ use crate::tables::{DELIVERIES, DUE_DELIVERIES};
 use crate::transaction::Transaction;
 use crate::webhook::{AttemptOutcome, Delivery, DeliveryPhase, SCHEDULE_MS};
 
-/// An attempt is about to be made. Should its outcome never be noted, the next follows at its time.
+/// Claims the next attempt. Also schedules the one after it, in case the outcome is never recorded.
 pub(crate) fn claim(
     transaction: &mut Transaction<'_>,
     batch: BatchId,
@@ -40,7 +40,7 @@ pub(crate) fn claim(
     Ok(Applied::Done)
 }
 
-/// Wait for the outcome of the last attempt, which else counts as failed.
+/// How long to wait for the outcome of the final attempt before counting it as failed.
 const LAST_OUTCOME_MS: i64 = 60_000;
 
 /// Notes the outcome of an attempt.

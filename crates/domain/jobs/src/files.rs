@@ -1,4 +1,4 @@
-//! Files that clients upload, to submit batches from.
+//! Stores and expires uploaded batch input files.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ pub(crate) const TOTAL: Table<u8, u64> = Table::new(27);
 /// Bytes of the files of a tenant.
 const OF_TENANTS: Table<String, u64> = Table::new(29);
 
-/// The most bytes of all files of a group, and of those of one tenant.
+/// Maximum total file size per job group and per tenant, in bytes.
 const MAX_TOTAL_BYTES: u64 = 10 << 30;
 const MAX_TENANT_BYTES: u64 = 2 << 30;
 
-/// An upload that has not gone on for so long was cut off.
+/// Idle time after which an upload counts as abandoned.
 const UPLOAD_PAUSE_MS: i64 = 60 * 60 * 1_000;
 
 /// Parts of a file that one entry removes.
@@ -35,13 +35,13 @@ const REMOVED_AT_ONCE: usize = 100;
 /// A file that is uploaded.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NewFile {
-    /// Id, which whoever uploads it has chosen.
+    /// The ID, chosen by the uploading node.
     pub id: FileId,
     /// Name that it had at the client.
     pub name: String,
     /// Tenant that owns it.
     pub tenant: String,
-    /// Labels of whoever uploads it.
+    /// The uploader's labels.
     pub labels: BTreeMap<String, String>,
     /// Milliseconds for which it is kept, as the last part says.
     pub life_ms: i64,
@@ -58,9 +58,9 @@ pub struct File {
     pub bytes: u64,
     /// Number of its parts.
     pub parts: u32,
-    /// All of it is there. Before that it does not exist for whoever asks.
+    /// Whether the upload is complete. Clients cannot see an incomplete file.
     pub is_complete: bool,
-    /// By the group's clock, when the upload went on last.
+    /// Time of the last upload activity, on the group's clock.
     pub(crate) touched_ms: i64,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn append(
         }
         None => return Ok(Applied::Refused(Refusal::UnknownFile)),
     };
-    // The same proposal once more: its answer was lost.
+    // This is a retry of a proposal whose response was lost.
     if part < file.parts {
         return Ok(Applied::Done);
     }
@@ -125,7 +125,7 @@ pub(crate) fn age(transaction: &mut Transaction<'_>, id: FileId) -> Result<(), S
     if left_ms > 0 { transaction.after(left_ms, &Timer::AgeFile(id)) } else { remove(transaction, id) }
 }
 
-/// Removes a file, because somebody asks for it.
+/// Deletes a file at a client's request.
 pub(crate) fn delete(transaction: &mut Transaction<'_>, id: FileId) -> Result<Applied, StoreError> {
     if FILES.get(transaction.read(), &id)?.is_none() {
         return Ok(Applied::Refused(Refusal::UnknownFile));
@@ -162,7 +162,7 @@ pub(crate) fn file(store: &dyn Read, id: FileId) -> Result<Option<File>, StoreEr
     Ok(FILES.get(store, &id)?.filter(|file| file.is_complete))
 }
 
-/// Up to `most` files, the latest first, from behind this one on.
+/// Lists up to `most` files after `after`, newest first.
 pub(crate) fn files(store: &dyn Read, after: Option<FileId>, most: usize) -> Result<Vec<File>, StoreError> {
     let page = FILES.page(store, &(), after.as_ref(), most)?;
     Ok(page.into_iter().map(|(_, file)| file).collect())

@@ -1,11 +1,11 @@
-//! The messages of a tenant that are ready, in lines.
+//! A tenant's fair queuing state in a queue: its virtual time and the age of each priority's backlog.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::BatchId;
 use crate::queue::{HIGHEST_PRIORITY, LOWEST_PRIORITY};
 
-/// Waiting so long raises a message by one priority, so that none waits for ever behind others.
+/// A message gains one priority level per this much waiting, which prevents starvation.
 const AGEING_MS: i64 = 60_000;
 
 const PRIORITIES: usize = LOWEST_PRIORITY as usize;
@@ -33,7 +33,7 @@ impl Flow {
         self.since_ms.iter().all(Option::is_none)
     }
 
-    /// The highest priority of a line, raised by the time of waiting, and the priority as it was given. Among equals the one that waits longest.
+    /// Returns the aged and original priority of the line to serve next. Ties go to the longest wait.
     pub(crate) fn first(&self, now_ms: i64) -> Option<(u8, u8)> {
         let lines = (HIGHEST_PRIORITY..).zip(&self.since_ms);
         let raised = lines.filter_map(|(priority, since_ms)| {

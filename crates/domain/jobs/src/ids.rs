@@ -6,23 +6,23 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use tollgate_kv::Key;
 
-/// A name or an id that cannot be one.
+/// An invalid name or ID.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum IdError {
     /// Not the name of a queue.
-    #[error("the name of a queue has 1 to 64 characters of A-Z a-z 0-9 _ . -, the first not a dot")]
+    #[error("a queue name must have 1 to 64 characters of A-Z a-z 0-9 _ . - and must not start with a dot")]
     QueueName,
     /// Not the id of a batch.
-    #[error("the id of a batch is batch_ and 32 hexadecimal digits")]
+    #[error("a batch ID must be `batch_` followed by 32 hexadecimal digits")]
     Batch,
     /// Not the id of a worker.
-    #[error("the id of a worker is worker_, the number of its node, _ and 16 hexadecimal digits")]
+    #[error("a worker ID must be `worker_` followed by a node number, `_` and 16 hexadecimal digits")]
     Worker,
     /// Not the id of a file.
-    #[error("the id of a file is file- and 32 hexadecimal digits")]
+    #[error("a file ID must be `file-` followed by 32 hexadecimal digits")]
     File,
     /// Not the id of a message.
-    #[error("the id of a message is msg_, 32 hexadecimal digits, _ and a number")]
+    #[error("a message ID must be `msg_` followed by 32 hexadecimal digits, `_` and a number")]
     Message,
 }
 
@@ -64,9 +64,9 @@ impl Key for QueueName {
     }
 }
 
-/// Id of a batch: when it was made (48 bits of Unix milliseconds), its job group (8 bits), and 72 bits that nobody can guess.
+/// A batch ID: the creation time (48 bits of Unix milliseconds), the job group (8 bits) and 72 random bits.
 ///
-/// Whoever submits a batch chooses the id, so that a submission that is repeated is recognised.
+/// The submitting node chooses the ID, so that a retried proposal is recognized.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct BatchId(u128);
 
@@ -218,7 +218,7 @@ impl FromStr for WorkerId {
             node: parts.0.parse().map_err(|_| IdError::Worker)?,
             random: u64::from_str_radix(parts.1, 16).map_err(|_| IdError::Worker)?,
         };
-        // Each has one way to be written.
+        // Accept only the canonical form.
         if id.to_string() == text { Ok(id) } else { Err(IdError::Worker) }
     }
 }

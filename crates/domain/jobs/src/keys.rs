@@ -1,4 +1,4 @@
-//! Messages of one key, which are run one after the other.
+//! Runs messages that share an ordering key sequentially.
 
 use tollgate_kv::StoreError;
 
@@ -11,10 +11,10 @@ use crate::tables::{HELD, KEYS, MESSAGES, PARKED};
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, MessageRecord, Transaction};
 
-/// Messages that are passed over in one entry, because they have ended while they were parked.
+/// Maximum number of parked but already ended messages that one log entry skips.
 const PASSED_OVER: usize = 500;
 
-/// The name of a message's key among those of its queue: tenants know nothing of each other's.
+/// Scopes a message's ordering key to its queue and tenant.
 pub(crate) fn name(batch: &Batch, key: &str) -> (QueueName, String) {
     let NewBatch { queue, tenant, .. } = &batch.submitted;
     (queue.clone(), format!("{}:{tenant}{key}", tenant.len()))
@@ -45,7 +45,7 @@ fn hold(transaction: &mut Transaction<'_>, name: &(QueueName, String), id: Messa
     HELD.put(transaction.store, &id, name)
 }
 
-/// A message will not be run any more: if it holds its key, the next one is made ready.
+/// Releases the message's key, if it holds it, and makes the next message ready.
 pub(crate) fn leave(transaction: &mut Transaction<'_>, id: MessageId) -> Result<(), StoreError> {
     let Some(name) = HELD.get(transaction.read(), &id)? else { return Ok(()) };
     for _ in 0..PASSED_OVER {
@@ -76,7 +76,7 @@ fn waiting(transaction: &Transaction<'_>, id: MessageId) -> Result<Option<Messag
     Ok(record.filter(waits))
 }
 
-/// Gives up the keys of a closed batch's messages but for those that workers have, in steps.
+/// Incrementally releases the keys of a closed batch's messages, except leased ones.
 pub(crate) fn leave_all(
     transaction: &mut Transaction<'_>,
     batch: BatchId,

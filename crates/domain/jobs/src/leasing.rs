@@ -1,4 +1,4 @@
-//! Messages in the hands of workers.
+//! Leases messages to workers and processes their reports.
 
 use bytes::Bytes;
 use tollgate_kv::StoreError;
@@ -18,7 +18,7 @@ use crate::{closing, keys, ready, workers};
 /// Messages that one entry looks at: some may have ended or have to wait for others of their key.
 const EXAMINED_AT_ONCE: usize = 1_000;
 
-/// Messages in a row that were postponed after which their batch is held.
+/// Number of consecutive postponements after which a batch is held.
 const POSTPONED_IN_A_ROW: u32 = 16;
 
 /// Longest time for which a batch is held because its messages were postponed.
@@ -36,11 +36,11 @@ pub(crate) fn lease(transaction: &mut Transaction<'_>, request: &LeaseRequest) -
     };
     let (last, token) = known.last_request;
     if *number <= last {
-        // Of one before the last the worker has taken the answer, or has ended.
+        // For an older request, the worker has already received the response or has stopped.
         let again = if *number == last { leased_by_entry(transaction, worker, token)? } else { Vec::new() };
         return Ok(Applied::Leased(again));
     }
-    // Also if there is nothing for it: a copy of the request that comes late gets nothing either.
+    // Record the request even if nothing is leased, so that a late duplicate gets nothing either.
     let lease = WorkerLease { last_request: (*number, transaction.index), ..known };
     WORKERS.put(transaction.store, &worker, &lease)?;
     let mut leased = Vec::new();
@@ -114,7 +114,7 @@ pub(crate) fn settings(transaction: &Transaction<'_>, record: &MessageRecord) ->
     Ok(queue.map(|queue| queue.settings).unwrap_or_default())
 }
 
-/// The message of a lease, if that is not over.
+/// Loads a message if `token` is its current lease.
 fn leased(transaction: &Transaction<'_>, id: MessageId, token: u64) -> Result<Option<MessageRecord>, StoreError> {
     let record = MessageRecord::load(transaction.read(), id)?;
     let is_current = |lease: Lease| lease.token == token || Planted::StaleReportsCount.is_made();
@@ -187,7 +187,8 @@ fn conclude(
     }
 }
 
-/// Holds a batch of which many messages in a row were postponed: else each of those that wait would be leased only to be put back.
+/// Holds a batch after many consecutive postponements. Otherwise each waiting message would be leased only to be
+/// requeued.
 fn hold(transaction: &mut Transaction<'_>, record: &mut BatchRecord, wait_ms: i64) -> Result<(), StoreError> {
     let progress = &mut record.progress;
     progress.postponed_in_a_row = progress.postponed_in_a_row.saturating_add(u32::from(wait_ms > 0));
@@ -196,7 +197,7 @@ fn hold(transaction: &mut Transaction<'_>, record: &mut BatchRecord, wait_ms: i6
         return Ok(());
     }
 
-    // Those that were not tried may meet other limits, so that is done soon.
+    // Keep the hold short, because untried messages may match other limits.
     let hold_ms = wait_ms.min(LONGEST_HOLD_MS);
     progress.held_until_ms = Some(transaction.time.now_ms + hold_ms);
     if !Planted::HoldsNeverEnd.is_made() {
@@ -212,7 +213,7 @@ fn keep_answer(transaction: &mut Transaction<'_>, record: &MessageRecord, answer
     ANSWERS.put(transaction.store, &(record.id, record.message.attempts, u32::MAX), answer)
 }
 
-/// A leased message waits again. In a batch that was closed meanwhile it has ended.
+/// Requeues a leased message, or ends it if its batch was closed.
 pub(crate) fn put_back(
     transaction: &mut Transaction<'_>,
     mut record: MessageRecord,

@@ -1,15 +1,15 @@
-//! Queues, batches and messages of the batch service.
+//! The replicated state machine of batch jobs: queues, batches and messages.
 //!
 //! ```text
 //! Submit ─► waiting ─► Lease ─► leased ─► Report ─► ended ─┐
-//!              ▲                   │                       ├─► all ended ─► finalizing ─► ended, and news of it
+//!              ▲                   │                       ├─► all ended ─► finalizing ─► ended, webhook sent
 //!              └── lost, limited, ─┘                       │
-//!                  worth another try      Cancel, expiry ──┘
+//!                  retryable failure      Cancel, expiry ──┘
 //! ```
 //!
-//! A job group replicates this state: [`apply`](fn@apply) makes each [`Command`] of its log alike on every replica. The state is kept in a
-//! [`Store`](tollgate_kv::Store), of which an entry touches little, so that a group may have more than fits into memory. Time and ids are
-//! passed in. [`views`] has what can be read, and [`query`] the questions that another node may ask.
+//! A job group replicates this state: [`apply`](fn@apply) executes each [`Command`] deterministically on every replica.
+//! The state lives in a [`Store`](tollgate_kv::Store). Each entry touches few records, so the state can exceed memory.
+//! Callers pass in time and IDs. [`views`] provides local reads, and [`query`] serves reads from other nodes.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! Messages, as they are submitted, leased and ended.
+//! Messages, their leases and their results.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::batch::{Closed, Usage};
 use crate::ids::{MessageId, WorkerId};
 
-/// The most bytes of a message.
+/// Maximum size of a message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 /// A message that is submitted.
@@ -22,7 +22,7 @@ pub struct NewMessage {
     pub delay_ms: i64,
     /// Estimated tokens, by which tenants are served; at least 1.
     pub tokens: u32,
-    /// What to ask, as whoever runs it understands it. A large one goes on in parts.
+    /// The request, opaque to this crate. A large payload continues in further parts.
     pub payload: Bytes,
 }
 
@@ -39,15 +39,15 @@ pub struct Message {
     pub tokens: u32,
     /// Number of attempts that were begun.
     pub attempts: u32,
-    /// Those among them whose worker stopped before it reported: a provider may have answered nobody.
+    /// Attempts whose worker stopped before reporting. The provider may have processed them.
     pub lost_attempts: u32,
     /// Number of times that it was put back because of a limit or a pause.
     pub postponements: u32,
-    /// Where it stands. In a batch that was closed, all that wait have ended.
+    /// The lifecycle phase. In a closed batch, a waiting message counts as ended.
     pub phase: MessagePhase,
 }
 
-/// Where a message stands.
+/// The lifecycle phase of a message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum MessagePhase {
     /// It waits for a worker, or for another message of its key.
@@ -60,7 +60,7 @@ pub enum MessagePhase {
     Ended(Box<End>),
 }
 
-/// The right to run a message, and to report what became of it.
+/// A worker's exclusive right to run a message and report its result.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Lease {
     /// Position in the log of the entry that gave it: a fencing token, since a later lease of the message has a higher one.
@@ -128,29 +128,29 @@ pub struct Report {
     pub message: MessageId,
     /// Token of the lease.
     pub lease: u64,
-    /// What became of it.
+    /// The result of the attempt.
     pub result: CallResult,
 }
 
-/// What became of a leased message.
+/// The result of one attempt at a leased message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum CallResult {
-    /// The provider answered. A large answer was sent in parts before, and this is the last.
+    /// The call succeeded. Holds the response, or the last part of a large one.
     Succeeded(CallSummary, Bytes),
-    /// The call failed. Worth another attempt after so many milliseconds, or not.
+    /// The call failed.
     Failed {
         /// The call.
         call: CallSummary,
         /// Answer of the provider, if it gave one.
         answer: Bytes,
-        /// Milliseconds before another attempt; `None` if it would fail likewise.
+        /// The retry delay in milliseconds, or `None` if the failure is permanent.
         retry_in_ms: Option<i64>,
     },
-    /// No provider has answered the call: a limit had no room, or the provider wants to be left alone.
+    /// The call must wait, for example for a limit or a throttling provider. This consumes no attempt.
     Postponed {
         /// Milliseconds before the message may be leased again.
         wait_ms: i64,
-        /// A limit had no room for it, which ends the message where the queue says so.
+        /// Whether a Tollgate limit denied the call. If so, the queue's `on_limit` applies.
         is_limited: bool,
     },
 }

@@ -1,7 +1,7 @@
-//! Mistakes in the state of the batch service.
+//! Bugs that simulations plant in the job state machine to verify that their checks detect them.
 
 tollgate_planted_bugs::planted! {
-    /// A report counts whichever lease it is of.
+    /// Reports with a stale lease are accepted.
     StaleReportsCount = "stale-reports-count",
     /// A lease that is lost uses up no attempt.
     LostLeasesAreFree = "lost-leases-are-free",
@@ -13,7 +13,7 @@ tollgate_planted_bugs::planted! {
     UploadsRunEarly = "uploads-run-early",
     /// A batch whose last message fails never ends.
     FailuresHoldBatchesUp = "failures-hold-batches-up",
-    /// An attempt to deliver news is not written down before it is made.
+    /// A webhook attempt is not committed before it is made.
     NewsWithoutClaim = "news-without-claim",
     /// The end of a cancelled batch sends no webhook.
     CancelledWithoutNews = "cancelled-without-news",
@@ -21,6 +21,6 @@ tollgate_planted_bugs::planted! {
     KeysRunTogether = "keys-run-together",
     /// A batch that is held because limits deny its messages is never released.
     HoldsNeverEnd = "holds-never-end",
-    /// A quota is compared with what an entry brings, without what there is.
+    /// The quota check ignores messages that are already open.
     QuotaPerEntry = "quota-per-entry",
 }

@@ -1,4 +1,4 @@
-//! Questions about a job group, as other nodes ask its leader.
+//! Read-only queries that nodes send to a job group's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,20 +17,20 @@ use crate::timers::{DueDelivery, due_deliveries};
 use crate::views;
 use crate::webhook::Delivery;
 
-/// Bytes of payloads and answers after which a page ends, though more messages were asked for.
+/// A page ends early once its payloads and responses reach this size.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The most records of a page.
+/// Maximum number of records in a page.
 pub const MAX_PAGE: usize = 1_000;
 
-/// A question about a job group.
+/// A read-only query on a job group.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Query {
-    /// Queues in the order of their names, from behind this one on.
+    /// Queues in name order, starting after the given one.
     Queues(Option<QueueName>),
     /// A queue.
     Queue(QueueName),
-    /// Up to so many batches, the latest first, from behind this one on.
+    /// A page of batches, newest first: the cursor and the page size.
     Batches(Option<BatchId>, usize),
     /// A batch.
     Batch(BatchId),
@@ -38,43 +38,43 @@ pub enum Query {
     Messages {
         /// The batch.
         batch: BatchId,
-        /// The index behind which to begin.
+        /// The index to start after.
         after: Option<u32>,
-        /// The most messages.
+        /// Maximum number of messages.
         most: usize,
-        /// With what they ask, and the answers.
+        /// Whether to include payloads and responses.
         with_contents: bool,
     },
-    /// These messages, as far as they are there, with what they ask and the answers. Behind about a megabyte the page ends, though there are more.
+    /// The given messages, with payloads and responses. Skips missing ones, and stops after about 1 MiB.
     TheseMessages(Vec<MessageId>),
-    /// Up to so many failed messages of a queue, from behind this place on.
+    /// A page of a queue's failed messages: the queue, the cursor and the page size.
     DeadLetters(QueueName, Option<DeadPlace>, usize),
     /// The submission to a queue with this idempotency key.
     Submission(QueueName, String),
     /// Queues with messages that a worker could have now.
     ReadyQueues,
-    /// Workers that were heard lately.
+    /// Workers with a recent heartbeat.
     Workers,
     /// Log of a worker.
     WorkerLog(WorkerId),
     /// A file.
     File(FileId),
-    /// Up to `most` files, the latest first, from behind this one on.
+    /// A page of files, newest first: the cursor and the page size.
     Files(Option<FileId>, usize),
     /// A part of a file.
     FilePart(FileId, u32),
-    /// News of an ending of a batch, counted from 1.
+    /// The webhook delivery for a batch's nth ending, starting at 1.
     Delivery(BatchId, u32),
-    /// News that is due.
+    /// Webhook deliveries that are due.
     DueDeliveries {
-        /// The most pieces.
+        /// Maximum number of deliveries.
         most: usize,
-        /// Origins of receivers that are left out.
+        /// Receiver URLs and origins to exclude.
         without: BTreeSet<String>,
     },
 }
 
-/// Answer to a [`Query`].
+/// The result of a [`Query`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Found {
     /// Queues with the numbers of their messages.
@@ -93,13 +93,13 @@ pub enum Found {
     Submission(Option<(BatchId, [u8; 32])>),
     /// Lines of a worker's log, the latest last.
     WorkerLog(Vec<LogLine>),
-    /// Files, one that is still being uploaded among them if a page was asked for.
+    /// Files. A page may include incomplete uploads.
     Files(Vec<File>),
     /// A part of a file, if there is one.
     FilePart(Option<Bytes>),
-    /// News, if there was any.
+    /// The webhook delivery, if there is one.
     Delivery(Option<Delivery>),
-    /// News that is due.
+    /// Webhook deliveries that are due.
     Due(Vec<DueDelivery>),
 }
 
@@ -108,19 +108,19 @@ pub enum Found {
 pub struct FoundMessage {
     /// Its id.
     pub id: MessageId,
-    /// Whose it is.
+    /// Its tenant.
     pub tenant: String,
     /// Labels of its batch.
     pub labels: BTreeMap<String, String>,
     /// The message.
     pub message: Message,
-    /// What it asks; empty if that was not asked for, or is gone.
+    /// The payload. Empty if it was not requested or has been deleted.
     pub payload: Bytes,
-    /// Answer to its last attempt; empty likewise, and if there is none.
+    /// The response to the last attempt. Empty if it was not requested or does not exist.
     pub answer: Bytes,
 }
 
-/// Answers a question, at this time of the group's clock.
+/// Runs a query. `now_ms` is on the group's clock.
 ///
 /// # Errors
 /// See [`StoreError`].

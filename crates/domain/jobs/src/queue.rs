@@ -1,4 +1,4 @@
-//! Queues, as they are configured and as they are.
+//! Queue settings, state and counters.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,13 @@ pub struct QueueSettings {
     pub model: String,
     /// Priority of batches that name none, from [`HIGHEST_PRIORITY`] to [`LOWEST_PRIORITY`].
     pub priority: u8,
-    /// Most attempts of a message, at least 1.
+    /// Maximum attempts per message, at least 1.
     pub attempts: u32,
-    /// Treatment of messages that meet a limit.
+    /// The action to take when a limit denies a message.
     pub on_limit: OnLimit,
     /// Shares of tenants; 1 for one that is not named.
     pub weights: BTreeMap<String, u32>,
-    /// Most open messages of a tenant, and their tokens.
+    /// Maximum unfinished messages and tokens per tenant.
     pub quota: Quota,
     /// Milliseconds for which payloads and results are kept after the end of their batch.
     pub keep_results_ms: i64,
@@ -34,7 +34,7 @@ pub struct QueueSettings {
     pub keep_counts_ms: i64,
     /// Number of workers.
     pub workers: Workers,
-    /// Free text of whoever made the queue.
+    /// Free-form client metadata.
     pub metadata: String,
 }
 
@@ -59,16 +59,16 @@ impl Default for QueueSettings {
     }
 }
 
-/// Treatment of messages that meet a limit.
+/// The action to take when a limit denies a message.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum OnLimit {
-    /// They wait until it has room, which uses up no attempt.
+    /// The message waits for capacity without consuming an attempt.
     Wait,
-    /// They fail.
+    /// The message fails.
     Fail,
 }
 
-/// Most that a tenant may have open in a queue; `None` for any number.
+/// A tenant's maximum unfinished work in a queue. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Quota {
     /// Messages that have not ended.

@@ -1,4 +1,4 @@
-//! Changes of queues.
+//! Creates, updates, clears and deletes queues.
 
 use tollgate_kv::StoreError;
 
@@ -50,8 +50,8 @@ pub(crate) fn delete(transaction: &mut Transaction<'_>, name: &QueueName) -> Res
     Ok(Applied::Done)
 }
 
-/// True if messages of a batch may still be run, or if there are more open batches than one entry looks at: those that have ended are no more among
-/// them soon.
+/// Returns whether any batch can still run messages. Also returns `true` if there are too many open batches to check,
+/// which is temporary if they have ended.
 fn has_running_batch(transaction: &Transaction<'_>, name: &QueueName) -> Result<bool, StoreError> {
     let open = OPEN_BATCHES.page(transaction.read(), name, None, EXAMINED_AT_ONCE)?;
     if open.len() == EXAMINED_AT_ONCE {
@@ -66,7 +66,7 @@ fn has_running_batch(transaction: &Transaction<'_>, name: &QueueName) -> Result<
     Ok(false)
 }
 
-/// Has a queue run, pause or drain.
+/// Resumes, pauses or drains a queue.
 pub(crate) fn set_phase(
     transaction: &mut Transaction<'_>,
     name: &QueueName,

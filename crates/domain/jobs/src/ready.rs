@@ -1,11 +1,11 @@
-//! Ready messages, and whose turn it is.
+//! Schedules ready messages.
 //!
-//! Messages are run by priority, which rises while they wait; within a priority tenants take turns by start-time fair queueing (P. Goyal, H. M.
-//! Vin, H. Cheng, "Start-time fair queueing", SIGCOMM 1996), in tokens and by weight. So a tenant with one message waits for at most one message
-//! of each other.
+//! Messages run in priority order, and their priority rises while they wait. Within a priority, tenants share tokens by
+//! weight through start-time fair queueing (P. Goyal, H. M. Vin, H. Cheng, "Start-time fair queueing", SIGCOMM 1996). A
+//! tenant with one message therefore waits for at most one message of each other tenant.
 //!
-//! A tenant has a line for each priority, in which batches stand in the order in which they were submitted. So a batch of any size is
-//! made ready, and taken out again, in a few steps.
+//! Each tenant has one *line* per priority: a list of batches in submission order. Scheduling or removing a batch takes
+//! a few steps, regardless of its size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -34,8 +34,8 @@ fn line_of(batch: &Batch, priority: u8) -> (QueueName, String, u8, u64) {
     (batch.submitted.queue.clone(), batch.submitted.tenant.clone(), priority, batch.order)
 }
 
-/// Makes a message ready, as soon as its batch stands in the line. It comes behind those of its batch that were postponed less often: limits may
-/// have room for them.
+/// Marks a message as ready. Within its batch, it follows messages with fewer postponements, which limits may still
+/// allow.
 pub(crate) fn stage(transaction: &mut Transaction<'_>, id: MessageId, message: &Message) -> Result<(), StoreError> {
     READY.put(transaction.store, &(id.batch, message.priority, message.postponements, id.index), &message.tokens)
 }
@@ -76,7 +76,7 @@ pub(crate) fn close_lines(transaction: &mut Transaction<'_>, batch: &Batch) -> R
     Ok(since_ms)
 }
 
-/// Notes since when the first batch of a line stands there.
+/// Records when the first batch of a line started waiting.
 fn note_head(transaction: &mut Transaction<'_>, batch: &Batch, priority: u8) -> Result<(), StoreError> {
     let (queue, tenant, ..) = line_of(batch, priority);
     let head = LINES.first(transaction.read(), &(queue.clone(), tenant.clone(), priority))?;
@@ -123,7 +123,7 @@ impl<'a> Turns<'a> {
         let Some((tenant, priority)) = self.first(transaction.time.now_ms) else { return Ok(None) };
         let prefix = (self.queue.clone(), tenant.clone(), priority);
         let Some((line, Line { batch, .. })) = LINES.first(transaction.read(), &prefix)? else {
-            debug_assert!(false, "{tenant} has a head and no line");
+            debug_assert!(false, "{tenant} has a recorded backlog but no scheduled batch");
             return Ok(None);
         };
 
@@ -139,7 +139,7 @@ impl<'a> Turns<'a> {
         }
 
         let Some((key, tokens)) = first else {
-            debug_assert!(false, "{batch} stands in a line without a message");
+            debug_assert!(false, "{batch} is scheduled but has no ready message");
             return Ok(None);
         };
         READY.remove(transaction.store, &key)?;
@@ -158,13 +158,13 @@ impl<'a> Turns<'a> {
 
     /// Keeps the turns as they are now.
     pub(crate) fn save(mut self, transaction: &mut Transaction<'_>) -> Result<(), StoreError> {
-        // While nobody waits all tenants are even.
+        // When the queue is idle, reset all tenants to the same virtual time.
         if self.flows.values().all(Flow::is_idle) {
             self.served_until = self.flows.values().map(|flow| flow.served_until).fold(self.served_until, u64::max);
             self.changed.extend(self.flows.keys().cloned());
         }
 
-        // Tenants that are even with the others need not be remembered.
+        // An idle tenant that is not ahead needs no state.
         let is_even = |flow: &Flow| flow.is_idle() && flow.served_until <= self.served_until;
         self.changed.extend(self.flows.iter().filter(|(_, flow)| is_even(flow)).map(|(tenant, _)| tenant.clone()));
         for tenant in self.changed {

@@ -1,4 +1,4 @@
-//! Failed messages that are run again.
+//! Requeues failed messages (dead letters).
 
 use tollgate_kv::StoreError;
 
@@ -13,10 +13,10 @@ use crate::{ready, retention};
 /// Failed messages that one entry looks at.
 const EXAMINED_AT_ONCE: usize = 500;
 
-/// Runs failed messages again: the next of those that are selected.
+/// Requeues the next page of selected failed messages.
 pub(crate) fn redrive(transaction: &mut Transaction<'_>, redrive: &Redrive) -> Result<Applied, StoreError> {
     let Redrive { queue, selection, after } = redrive;
-    // Nobody would run them.
+    // A deleted queue has no workers.
     if QUEUES.get(transaction.read(), queue)?.is_none() {
         return Ok(Applied::Refused(Refusal::UnknownQueue));
     }
@@ -64,7 +64,7 @@ fn page(
     Ok(Applied::Redriven(count, next))
 }
 
-/// Has a failed message run again, unless its payload is gone or its batch was closed.
+/// Requeues a failed message, unless its payload was deleted or its batch was closed.
 fn revive(transaction: &mut Transaction<'_>, queue: &QueueName, id: MessageId) -> Result<bool, StoreError> {
     let Some(mut record) = MessageRecord::load(transaction.read(), id)? else { return Ok(false) };
     let provider = match &record.message.phase {
@@ -77,7 +77,7 @@ fn revive(transaction: &mut Transaction<'_>, queue: &QueueName, id: MessageId) -
         return Ok(false);
     }
 
-    // Attempts are counted anew, and so are their answers.
+    // Attempt numbers restart, so delete the responses stored under them.
     for (key, _) in ANSWERS.page(transaction.read(), &id, None, usize::MAX)? {
         ANSWERS.remove(transaction.store, &key)?;
     }
@@ -93,7 +93,7 @@ fn revive(transaction: &mut Transaction<'_>, queue: &QueueName, id: MessageId) -
     progress.waiting += 1;
     progress.waiting_tokens += tokens;
 
-    // A batch that was over goes on, and will end once more.
+    // An ended batch resumes and will end again.
     let was_over = progress.phase == BatchPhase::Ended;
     progress.phase = BatchPhase::Running;
     progress.ended_unix_ms = None;

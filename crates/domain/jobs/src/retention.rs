@@ -1,4 +1,4 @@
-//! Removal of what is not needed any more, in steps.
+//! Incrementally deletes old results, ended batches and abandoned uploads.
 
 use tollgate_kv::{Key, StoreError, Table};
 
@@ -29,7 +29,7 @@ pub(crate) fn empty(transaction: &mut Transaction<'_>, batch: BatchId, endings: 
 /// Removes a batch, unless it has ended again since.
 pub(crate) fn remove(transaction: &mut Transaction<'_>, batch: BatchId, endings: u32) -> Result<(), StoreError> {
     let Some(mut record) = over(transaction, batch, endings)? else { return Ok(()) };
-    // From now on it does not exist for whoever asks, though it takes more than one entry to remove all.
+    // Hide the batch from clients now, because removal may take several log entries.
     if record.progress.phase != BatchPhase::Discarded {
         record.progress.phase = BatchPhase::Discarded;
         record.save(transaction)?;
@@ -93,7 +93,7 @@ fn sweep_deliveries(transaction: &mut Transaction<'_>, batch: BatchId) -> Result
     Ok(page.len() < REMOVED_AT_ONCE)
 }
 
-/// Removes a batch that is over, because somebody asks for it.
+/// Deletes an ended batch at a client's request.
 pub(crate) fn delete(transaction: &mut Transaction<'_>, batch: BatchId) -> Result<Applied, StoreError> {
     let progress = PROGRESS.get(transaction.read(), &batch)?;
     let Some(progress) = progress.filter(|progress| progress.phase != BatchPhase::Discarded) else {
@@ -126,7 +126,7 @@ pub(crate) fn discard(transaction: &mut Transaction<'_>, batch: BatchId) -> Resu
     remove(transaction, batch, record.progress.endings)
 }
 
-/// A message of a batch, whose payload may be gone.
+/// Returns whether a message's payload is still stored.
 pub(crate) fn has_payload(transaction: &Transaction<'_>, id: MessageId) -> Result<bool, StoreError> {
     Ok(PAYLOADS.get(transaction.read(), &(id, 0))?.is_some())
 }

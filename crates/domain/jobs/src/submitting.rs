@@ -1,4 +1,4 @@
-//! Batches and their messages as they come in.
+//! Accepts batch uploads, and enforces size limits, quotas and idempotency keys.
 
 use bytes::Bytes;
 use tollgate_kv::StoreError;
@@ -16,10 +16,10 @@ use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
 use crate::{closing, ready, retention, views};
 
-/// An upload that has not gone on for so long was cut off.
+/// Idle time after which an upload counts as abandoned.
 const UPLOAD_PAUSE_MS: i64 = 60 * 60 * 1_000;
 
-/// An idempotency key is known for so long.
+/// Retention of an idempotency key.
 const KEY_LIFE_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// Takes a new batch with its first messages.
@@ -29,7 +29,7 @@ pub(crate) fn submit(
     messages: &[NewMessage],
     completion: Option<&Completion>,
 ) -> Result<Applied, StoreError> {
-    // The same proposal once more: its answer was lost.
+    // This is a retry of a proposal whose response was lost.
     if BATCHES.get(transaction.read(), &new.id)?.is_some() {
         return Ok(known(transaction, new, completion)?.unwrap_or(Applied::Submitted(new.id)));
     }
@@ -83,7 +83,7 @@ fn known(
     }))
 }
 
-/// Goes on with an upload.
+/// Appends messages to an upload.
 pub(crate) fn append(
     transaction: &mut Transaction<'_>,
     batch: BatchId,
@@ -95,7 +95,7 @@ pub(crate) fn append(
         return Ok(Applied::Refused(Refusal::UnknownBatch));
     };
 
-    // The same proposal once more: its answer was lost.
+    // Detect a retry of a proposal whose response was lost.
     let (present, until) = (record.progress.messages(), from.saturating_add(messages.len() as u32));
     let is_uploading = record.progress.phase == BatchPhase::Uploading;
     if until <= present && (!messages.is_empty() || !is_uploading) {
@@ -111,7 +111,7 @@ pub(crate) fn append(
     }
     record.progress.touched_ms = transaction.time.now_ms;
     if let Some(completion) = completion {
-        // Whoever submits the same once more has uploaded it for nothing.
+        // Discard the upload if its idempotency key was already used.
         if let Some(known) = known(transaction, &record.batch.submitted, Some(completion))? {
             record.save(transaction)?;
             retention::discard(transaction, batch)?;
@@ -123,7 +123,7 @@ pub(crate) fn append(
     Ok(Applied::Submitted(batch))
 }
 
-/// Goes on with a large payload.
+/// Appends a part to a large payload.
 pub(crate) fn append_payload(
     transaction: &mut Transaction<'_>,
     id: MessageId,
@@ -229,7 +229,7 @@ fn reserve(
     Ok(Ok(()))
 }
 
-/// All messages are there: from here on the batch exists.
+/// Completes the upload and makes the batch visible.
 fn complete(
     transaction: &mut Transaction<'_>,
     record: &mut BatchRecord,
@@ -269,11 +269,11 @@ pub(crate) fn release(transaction: &mut Transaction<'_>, batch: BatchId) -> Resu
         ready::open_lines(transaction, &record, priorities)?;
     }
 
-    // Also one that has ended: it can go on, if its failed messages are run again.
+    // Save an ended batch too, because a redrive can resume it.
     record.save(transaction)
 }
 
-/// Removes an upload that has not gone on.
+/// Removes an upload that has been idle for too long.
 pub(crate) fn abandon(transaction: &mut Transaction<'_>, batch: BatchId) -> Result<(), StoreError> {
     let Some(progress) = PROGRESS.get(transaction.read(), &batch)? else { return Ok(()) };
     if progress.phase != BatchPhase::Uploading {

@@ -1,4 +1,4 @@
-//! The tables of a job group. Byte 0 is left to the position in the log.
+//! The key-value tables of a job group. Table 0 is reserved for the applied log position.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -18,13 +18,13 @@ pub(crate) const QUEUES: Table<QueueName, Queue> = Table::new(1);
 pub(crate) const LOADS: Table<QueueName, QueueLoad> = Table::new(2);
 /// Batches, the latest first.
 pub(crate) const BATCHES: Table<BatchId, Batch> = Table::new(3);
-/// How far batches are.
+/// Batch progress.
 pub(crate) const PROGRESS: Table<BatchId, Progress> = Table::new(4);
 /// Batches of a queue that have not ended.
 pub(crate) const OPEN_BATCHES: Table<(QueueName, BatchId), ()> = Table::new(5);
-/// Messages, without what they ask.
+/// Messages, without their payloads.
 pub(crate) const MESSAGES: Table<MessageId, Message> = Table::new(6);
-/// What messages ask, in parts.
+/// Message payloads, in parts.
 pub(crate) const PAYLOADS: Table<(MessageId, u32), Bytes> = Table::new(7);
 /// Answers by message, attempt and part.
 pub(crate) const ANSWERS: Table<(MessageId, u32, u32), Bytes> = Table::new(8);
@@ -48,11 +48,11 @@ pub(crate) const WORKERS: Table<WorkerId, WorkerLease> = Table::new(16);
 pub(crate) const LEASED: Table<(WorkerId, MessageId), ()> = Table::new(17);
 /// Messages that failed, by queue, order of the batch, and index.
 pub(crate) const DEAD: Table<(QueueName, u64, u32), DeadLetter> = Table::new(18);
-/// What is to be done later, by time and a number of its own.
+/// Timers, by due time and sequence number.
 pub(crate) const TIMERS: Table<TimerKey, Timer> = Table::new(19);
 /// Submissions by their idempotency keys.
 pub(crate) const SUBMISSIONS: Table<(QueueName, String), Submission> = Table::new(20);
-/// News for whoever submitted batches, by batch and number of its ending.
+/// Webhook deliveries, by batch and ending number.
 pub(crate) const DELIVERIES: Table<(BatchId, u32), Delivery> = Table::new(21);
 /// Deliveries that are due at a time.
 pub(crate) const DUE_DELIVERIES: Table<(i64, BatchId, u32), ()> = Table::new(22);
@@ -60,7 +60,7 @@ pub(crate) const DUE_DELIVERIES: Table<(i64, BatchId, u32), ()> = Table::new(22)
 /// Logs of workers, the latest line last.
 pub(crate) const WORKER_LOGS: Table<WorkerId, Vec<LogLine>> = Table::new(24);
 
-/// Workers that have said that they ended: what they asked for before may still come.
+/// Stopped workers, retained to reject their late requests.
 pub(crate) const ENDED_WORKERS: Table<WorkerId, ()> = Table::new(28);
 
 /// Open messages and tokens of a tenant in a queue.
@@ -75,11 +75,11 @@ pub(crate) struct Open {
 pub struct WorkerLease {
     /// Queue of the worker.
     pub queue: QueueName,
-    /// By the group's clock, when its messages are taken back unless it is heard before, in milliseconds.
+    /// When the lease expires without a heartbeat, in milliseconds on the group's clock.
     pub until_ms: i64,
-    /// When it was heard last, in Unix milliseconds.
+    /// Time of the last heartbeat, in Unix milliseconds.
     pub heard_unix_ms: i64,
-    /// It is to end when its calls have.
+    /// Whether the worker must stop after its calls finish.
     pub is_dismissed: bool,
     /// Number of its last request, and the token of the leases that it got.
     pub(crate) last_request: (u64, u64),

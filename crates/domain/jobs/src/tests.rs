@@ -1,4 +1,4 @@
-//! Behaviour of a job group as a whole.
+//! Tests the job state machine through its commands and views.
 
 use std::collections::{BTreeMap, BTreeSet};
 

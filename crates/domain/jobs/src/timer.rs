@@ -1,4 +1,4 @@
-//! What is done later.
+//! The deferred actions that the state machine can schedule.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,20 +7,20 @@ use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
 /// A timer's time, the entry that set it, and its number among those of the entry.
 pub(crate) type TimerKey = (i64, u64, u32);
 
-/// Something to be done later. What it is of may have changed since, or be gone.
+/// A deferred action. Its target may have changed or been deleted by the time it fires.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum Timer {
     /// A delayed message becomes ready.
     Wake(MessageId),
     /// A batch is held no longer.
     Release(BatchId),
-    /// A worker was not heard in time.
+    /// Checks whether a worker's lease has expired.
     WorkerLate(WorkerId),
     /// An upload of a file may have been cut off, or the file be too old.
     AgeFile(FileId),
     /// The rest of a file's parts is removed.
     RemoveFile(FileId),
-    /// A worker that has ended is forgotten, with what it told.
+    /// Removes a stopped worker and its log.
     ForgetWorker(WorkerId),
     /// A batch expires.
     Expire(BatchId),
@@ -30,12 +30,12 @@ pub(crate) enum Timer {
     Abandon(BatchId),
     /// An idempotency key is forgotten.
     ForgetKey(QueueName, String),
-    /// A message goes on with giving up its key.
+    /// Continues releasing a message's ordering key.
     LeaveKey(MessageId),
-    /// The messages of a closed batch, from behind this one on, give up their keys.
+    /// Releases the ordering keys of a closed batch, starting after the given message.
     LeaveKeys(BatchId, Option<u32>),
-    /// Payloads and answers of a batch are removed, if it has ended no more often since.
+    /// Removes a batch's payloads and responses, unless it was redriven since this ending.
     Empty(BatchId, u32),
-    /// A batch is removed, if it has ended no more often since.
+    /// Removes a batch, unless it was redriven since this ending.
     Remove(BatchId, u32),
 }

@@ -1,4 +1,4 @@
-//! What was to be done later, when its time has come.
+//! Fires due timers and lists due webhook deliveries.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -13,13 +13,13 @@ use crate::timer::{Timer, TimerKey};
 use crate::transaction::Transaction;
 use crate::{closing, files, keys, leasing, retention, submitting, workers};
 
-/// Timers that one entry serves, and records that it goes through for them, so that none takes long to apply.
+/// Maximum timers and records that one log entry processes, which bounds its apply time.
 const WORK_AT_ONCE: usize = 1_000;
 
-/// Does what is due.
+/// Fires the timers that are due.
 pub(crate) fn tick(transaction: &mut Transaction<'_>) -> Result<(), StoreError> {
     while transaction.work < WORK_AT_ONCE {
-        // What this entry has left for later is for the next.
+        // Timers set by this entry wait for the next one.
         let (now_ms, index) = (transaction.time.now_ms, transaction.index);
         let due = first(transaction.read())?.filter(|((at, set_by, _), _)| *at <= now_ms && *set_by < index);
         let Some((key, timer)) = due else { break };
@@ -71,7 +71,7 @@ pub fn next_timer(store: &dyn Read) -> Result<Option<i64>, StoreError> {
 pub struct DueDelivery {
     /// The batch.
     pub batch: BatchId,
-    /// Number of the ending that it tells of.
+    /// Which ending of the batch the webhook reports.
     pub ending: u32,
     /// Address of the receiver, without its query.
     pub receiver: String,
@@ -79,10 +79,10 @@ pub struct DueDelivery {
     pub origin: String,
 }
 
-/// Deliveries that one question looks at.
+/// Maximum number of deliveries that one query scans.
 const EXAMINED_AT_ONCE: usize = 10_000;
 
-/// Up to `most` deliveries that are due now, but for those to some receivers, each named by its address or its origin.
+/// Lists up to `most` due deliveries, excluding the receiver URLs and origins in `without`.
 ///
 /// # Errors
 /// See [`StoreError`].

@@ -1,4 +1,4 @@
-//! An entry of the log while it is applied.
+//! The context for applying one log entry, and helpers that load and save records.
 
 use tollgate_kv::{Read, Store, StoreError};
 
@@ -16,7 +16,7 @@ pub(crate) struct Transaction<'a> {
     /// Position of the entry in the log.
     pub(crate) index: u64,
     pub(crate) time: Time,
-    /// Number of records that were gone through, so that an entry knows when to leave the rest to the next.
+    /// Number of records processed, used to defer excess work to the next entry.
     pub(crate) work: usize,
     timers: u32,
 }
@@ -30,14 +30,14 @@ impl<'a> Transaction<'a> {
         self.store.as_read()
     }
 
-    /// Has something done after so many milliseconds.
+    /// Schedules a timer to fire after `wait_ms`.
     pub(crate) fn after(&mut self, wait_ms: i64, timer: &Timer) -> Result<(), StoreError> {
         let at = self.time.now_ms.saturating_add(wait_ms.max(0));
         self.timers += 1;
         TIMERS.put(self.store, &(at, self.index, self.timers), timer)
     }
 
-    /// Changes the numbers of a queue.
+    /// Updates a queue's counters.
     pub(crate) fn change_load(
         &mut self,
         queue: &QueueName,
@@ -48,7 +48,7 @@ impl<'a> Transaction<'a> {
         LOADS.put(self.store, queue, &load)
     }
 
-    /// Messages of a tenant have ended.
+    /// Releases the tenant's quota for ended messages.
     pub(crate) fn give_back(&mut self, batch: &Batch, messages: u64, tokens: u64) -> Result<(), StoreError> {
         let key = (batch.submitted.queue.clone(), batch.submitted.tenant.clone());
         let open = OPEN.get(self.read(), &key)?.unwrap_or_default();

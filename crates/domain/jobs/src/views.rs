@@ -1,4 +1,4 @@
-//! What can be read of a job group.
+//! Read-only access to a job group's state.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ pub fn queue(store: &dyn Read, name: &QueueName) -> Result<Option<(Queue, QueueL
     Ok(Some((queue, LOADS.get(store, name)?.unwrap_or_default())))
 }
 
-/// Up to `most` queues in the order of their names, from behind this one on.
+/// Lists up to `most` queues after `after`, in name order.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -44,7 +44,7 @@ pub fn queues(
         .collect()
 }
 
-/// A batch and how far it is. One that is still being uploaded does not exist yet.
+/// Returns a batch and its progress. Incomplete uploads are hidden.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -57,7 +57,7 @@ fn exists(progress: &Progress) -> bool {
     !matches!(progress.phase, BatchPhase::Uploading | BatchPhase::Discarded)
 }
 
-/// Up to `most` batches, the latest first, from behind this one on.
+/// Lists up to `most` batches after `after`, newest first.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -75,7 +75,7 @@ pub fn batches(store: &dyn Read, after: Option<BatchId>, most: usize) -> Result<
     Ok(found)
 }
 
-/// A message as it is, also if it ended with its batch.
+/// Returns a message. A waiting message of a closed batch is shown as ended.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -84,7 +84,7 @@ pub fn message(store: &dyn Read, id: MessageId) -> Result<Option<Message>, Store
     Ok(MESSAGES.get(store, &id)?.map(|message| as_it_is(message, &progress)))
 }
 
-/// Up to `most` messages of a batch in their order, from behind this one on.
+/// Lists up to `most` messages of a batch after `after`, in order.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -109,7 +109,7 @@ fn as_it_is(message: Message, progress: &Progress) -> Message {
     Message { phase: MessagePhase::Ended(Box::new(end)), ..message }
 }
 
-/// What a message asks; empty if it is gone.
+/// Returns a message's payload, which is empty after deletion.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -133,7 +133,7 @@ fn joined(mut parts: Vec<Bytes>) -> Bytes {
     }
 }
 
-/// Up to `most` failed messages of a queue, from behind this place on.
+/// Lists up to `most` failed messages of a queue after `after`.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -157,7 +157,7 @@ pub fn submission(store: &dyn Read, queue: &QueueName, key: &str) -> Result<Opti
     Ok(batch(store, submission.batch)?.map(|_| (submission.batch, submission.digest)))
 }
 
-/// Workers that were heard lately.
+/// Lists the workers with a recent heartbeat.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -173,7 +173,7 @@ pub fn worker_log(store: &dyn Read, worker: WorkerId) -> Result<Vec<LogLine>, St
     Ok(WORKER_LOGS.get(store, &worker)?.unwrap_or_default())
 }
 
-/// True if a worker is to end.
+/// Returns whether a worker was dismissed.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -189,7 +189,7 @@ pub fn leased_by(store: &dyn Read, worker: WorkerId) -> Result<Vec<MessageId>, S
     Ok(LEASED.page(store, &worker, None, usize::MAX)?.into_iter().map(|((_, id), ())| id).collect())
 }
 
-/// News of an ending of a batch, counted from 1.
+/// Returns the webhook delivery for a batch's nth ending, starting at 1.
 ///
 /// # Errors
 /// See [`StoreError`].

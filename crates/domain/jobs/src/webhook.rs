@@ -1,4 +1,4 @@
-//! News for whoever submitted a batch.
+//! Completion webhooks: subscriptions, retry schedule and delivery state.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::batch::{Closed, Progress};
 
-/// Receiver of the news that a batch has ended.
+/// A webhook that is called when a batch ends.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Webhook {
-    /// Where the news is posted.
+    /// The URL to post to.
     pub url: String,
     /// Sealed secrets that sign it; empty for the cluster's own.
     pub secrets: Vec<u8>,
-    /// Ends that it wants to hear of; empty for all.
+    /// The subscribed events. Empty means all.
     pub events: BTreeSet<BatchEvent>,
 }
 
@@ -24,7 +24,7 @@ impl Webhook {
         &self.url[..end]
     }
 
-    /// Address of the receiver without its query: others at the same host may be somebody else's.
+    /// The URL without its query. The path is included because unrelated receivers can share a host.
     pub fn receiver(&self) -> &str {
         self.url.split(['?', '#']).next().unwrap_or(&self.url)
     }
@@ -71,7 +71,7 @@ impl Progress {
 }
 
 impl Webhook {
-    /// True if the receiver wants to hear of a batch that has ended so.
+    /// Returns whether the webhook subscribes to this ending.
     pub(crate) fn wants(&self, ended: &Progress) -> bool {
         let cause = match ended.closed {
             None => BatchEvent::Completed,
@@ -87,7 +87,7 @@ impl Webhook {
     }
 }
 
-/// Waits before the attempts of a delivery: at once, then 5 s, 5 min, 30 min, 2 h, 5 h, 10 h, 14 h, 20 h and 24 h.
+/// Delay before each delivery attempt: none, then 5 s, 5 min, 30 min, 2 h, 5 h, 10 h, 14 h, 20 h and 24 h.
 pub const SCHEDULE_MS: [i64; 10] = {
     const SECOND: i64 = 1_000;
     const MINUTE: i64 = 60 * SECOND;
@@ -95,27 +95,27 @@ pub const SCHEDULE_MS: [i64; 10] = {
     [0, 5 * SECOND, 5 * MINUTE, 30 * MINUTE, 2 * HOUR, 5 * HOUR, 10 * HOUR, 14 * HOUR, 20 * HOUR, 24 * HOUR]
 };
 
-/// A piece of news, and how far its delivery is.
+/// A webhook event and its delivery state.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Delivery {
     /// The batch as it ended.
     pub ended: Progress,
     /// Number of attempts that were begun.
     pub attempts: u32,
-    /// Where the delivery stands.
+    /// The delivery state.
     pub phase: DeliveryPhase,
-    /// What the last attempt met, for people.
+    /// A description of the last attempt's failure.
     pub note: String,
 }
 
-/// Where a delivery stands.
+/// The state of a webhook delivery.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum DeliveryPhase {
     /// The next attempt is due at this time of the group's clock, in milliseconds.
     Due(i64),
     /// The receiver took it.
     Delivered,
-    /// No attempt succeeded, or the receiver wants no more.
+    /// All attempts failed, or the receiver returned 410.
     GivenUp,
 }
 
@@ -124,8 +124,8 @@ pub enum DeliveryPhase {
 pub enum AttemptOutcome {
     /// The receiver took it: a status from 200 to 299.
     Delivered,
-    /// It may succeed later. With what happened, for people.
+    /// A retryable failure, with its description.
     Failed(String),
-    /// The receiver is gone for good: status 410.
+    /// The receiver returned 410, so there are no more attempts.
     Gone,
 }

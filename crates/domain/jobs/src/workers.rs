@@ -1,4 +1,4 @@
-//! Workers of queues, as far as the group knows them.
+//! Tracks worker heartbeats and reclaims the messages of lost workers.
 
 use tollgate_kv::StoreError;
 
@@ -13,10 +13,10 @@ use crate::tables::{ENDED_WORKERS, LEASED, QUEUES, WORKER_LOGS, WORKERS, WorkerL
 use crate::timer::Timer;
 use crate::transaction::{MessageRecord, Transaction};
 
-/// A worker that was not heard for so long has died, or cannot reach the group.
+/// Time without a heartbeat after which a worker counts as lost.
 pub const WORKER_LEASE_MS: i64 = 60_000;
 
-/// The most workers of a queue.
+/// Maximum number of workers per queue.
 const MAX_WORKERS: u32 = 1_024;
 
 /// Messages of a worker that one entry takes back.
@@ -25,10 +25,10 @@ const TAKEN_BACK_AT_ONCE: usize = 500;
 /// Lines of a worker's log that are kept: the latest.
 const LOG_LINES: usize = 100;
 
-/// A worker is known for so long after its end.
+/// Retention of a stopped worker and its log.
 const MEMORY_MS: i64 = 60 * 60 * 1_000;
 
-/// A worker is alive. Returns what is known of it; `None` if it may have no messages, since it was dismissed or has said that it ended.
+/// Renews a worker's lease and returns it. Returns `None` if the worker was dismissed or has stopped.
 pub(crate) fn hear(
     transaction: &mut Transaction<'_>,
     queue: &QueueName,
@@ -52,7 +52,7 @@ pub(crate) fn hear(
     Ok(Some(lease).filter(|lease| !lease.is_dismissed))
 }
 
-/// Workers are alive, and tell what they did. One that was given up is known again, without the messages that it had.
+/// Renews worker leases and stores their log lines. An expired worker is registered again, without its messages.
 pub(crate) fn heartbeat(transaction: &mut Transaction<'_>, beats: &[WorkerBeat]) -> Result<Applied, StoreError> {
     for WorkerBeat { worker, queue, log } in beats {
         hear(transaction, queue, *worker)?;
@@ -66,7 +66,7 @@ pub(crate) fn heartbeat(transaction: &mut Transaction<'_>, beats: &[WorkerBeat])
     Ok(Applied::Done)
 }
 
-/// Takes back what a worker has, if it was not heard in time.
+/// Reclaims a worker's messages if its lease has expired.
 pub(crate) fn check_worker(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), StoreError> {
     let Some(WorkerLease { until_ms, .. }) = WORKERS.get(transaction.read(), &worker)? else { return Ok(()) };
     let left_ms = until_ms - transaction.time.now_ms;
@@ -76,7 +76,7 @@ pub(crate) fn check_worker(transaction: &mut Transaction<'_>, worker: WorkerId) 
     take_back(transaction, worker)
 }
 
-/// A worker ends. What it asked for before may still be on its way, and is refused.
+/// Marks a worker as stopped, so that its late requests are rejected, and reclaims its messages.
 pub(crate) fn end(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), StoreError> {
     if ENDED_WORKERS.get(transaction.read(), &worker)?.is_none() {
         ENDED_WORKERS.put(transaction.store, &worker, &())?;
@@ -85,7 +85,7 @@ pub(crate) fn end(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result
     take_back(transaction, worker)
 }
 
-/// Takes back what a worker has, in steps.
+/// Incrementally reclaims a worker's messages.
 fn take_back(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), StoreError> {
     let held = LEASED.page(transaction.read(), &worker, None, TAKEN_BACK_AT_ONCE)?;
     let is_all = held.len() < TAKEN_BACK_AT_ONCE;
@@ -117,13 +117,13 @@ fn take_back(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), 
         }
         return WORKERS.remove(transaction.store, &worker);
     }
-    // Late already, so that the rest follows at once.
+    // Expire the lease, so that the next tick reclaims the rest.
     lease.until_ms = lease.until_ms.min(transaction.time.now_ms);
     WORKERS.put(transaction.store, &worker, &lease)?;
     transaction.after(0, &Timer::WorkerLate(worker))
 }
 
-/// Forgets a worker and what it told, unless it is there again.
+/// Removes a worker and its log, unless it has registered again.
 pub(crate) fn forget(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), StoreError> {
     if WORKERS.get(transaction.read(), &worker)?.is_some() {
         return Ok(());
@@ -132,7 +132,7 @@ pub(crate) fn forget(transaction: &mut Transaction<'_>, worker: WorkerId) -> Res
     WORKER_LOGS.remove(transaction.store, &worker)
 }
 
-/// Gives a queue more workers in the cluster. The first that somebody adds take the place of those that it has on each node by itself.
+/// Adds workers to a queue's cluster total. This replaces any per-node worker count.
 pub(crate) fn add(transaction: &mut Transaction<'_>, name: &QueueName, count: u32) -> Result<Applied, StoreError> {
     let Some(mut queue) = QUEUES.get(transaction.read(), name)? else {
         return Ok(Applied::Refused(Refusal::UnknownQueue));
@@ -146,7 +146,7 @@ pub(crate) fn add(transaction: &mut Transaction<'_>, name: &QueueName, count: u3
     Ok(Applied::Done)
 }
 
-/// Has a worker end when its calls have, and its queue have one less, in a cluster of so many nodes.
+/// Stops a worker after its calls finish, and reduces its queue's worker count by one.
 pub(crate) fn dismiss(transaction: &mut Transaction<'_>, worker: WorkerId, nodes: u32) -> Result<Applied, StoreError> {
     let Some(mut lease) = WORKERS.get(transaction.read(), &worker)? else {
         return Ok(Applied::Refused(Refusal::UnknownWorker));
