@@ -1,4 +1,4 @@
-//! Messages as calls to providers.
+//! Runs a batch message through the LLM proxy and classifies the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,28 +17,28 @@ use tollgate_telemetry::JobOutcome;
 
 use crate::conversation::{error_of, request};
 
-/// The pause before a call is tried again that was not made because providers fail in general.
+/// Retry delay when the cluster's mode rejects a call, or the queue has no providers left.
 const MODE_PAUSE: Duration = Duration::from_secs(30);
 
-/// The pause before a call is tried again that limits had no time to decide.
+/// Retry delay when the limits could not be checked.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Longest time for which a call waits for a limit with its message in hand. To put that back, and to take it again, costs entries of the log.
+/// Maximum wait for a limit while holding the lease. Requeuing the message instead costs log entries.
 const LIMIT_WAIT: Duration = Duration::from_secs(1);
 
-/// The same for one message at a time that was postponed often: it may need more units than small messages ever leave.
+/// A longer wait for one often-postponed message at a time. Small messages could otherwise starve a large one.
 const LONG_LIMIT_WAIT: Duration = Duration::from_secs(20);
 
-/// Number of postponements from which on a message may wait for so long.
+/// Number of postponements that qualifies a message for the longer wait.
 const OFTEN_POSTPONED: u32 = 3;
 
-/// Time after which a message asks again that no limit has room for: somebody may have changed the limit.
+/// Maximum postponement, so that a message notices a changed limit.
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
 /// Part of a provider's description of an error that is kept beside its answer.
 const MAX_ERROR_CHARACTERS: usize = 1_000;
 
-/// Label of calls by which limits know the queue.
+/// The label that holds a call's queue name.
 const QUEUE_LABEL: &str = "queue";
 
 /// Makes the calls of messages.
@@ -58,7 +58,7 @@ impl MessageCalls {
         let catalog = self.proxy.gateway().node().catalog();
         let is_there = |id: &String| catalog.providers().contains_key(id);
         if !settings.providers.is_empty() && !settings.providers.iter().any(is_there) {
-            // Somebody has deleted them all, and may add others.
+            // All of the queue's providers were deleted. Wait for an operator to add others.
             return CallResult::Postponed { wait_ms: MODE_PAUSE.as_millis() as i64, is_limited: false };
         }
         let invalid = |error: String| {
@@ -178,7 +178,7 @@ impl MessageCalls {
 
             CallError::Timeout(_) => ("timeout", Some(self.pause_ms(false, attempt))),
             CallError::Unreachable(_) | CallError::Failing(_) => ("provider", Some(self.pause_ms(false, attempt))),
-            // It has done its work, and would do the same again.
+            // The provider processed the request, and a retry would return the same.
             CallError::Garbled(_) => ("provider", None),
             CallError::KeyRefused(_) | CallError::NeedsReconfiguration(_) | CallError::Redirected(_) => {
                 ("configuration", None)
@@ -192,7 +192,7 @@ impl MessageCalls {
         CallResult::Failed { call, answer: Bytes::new(), retry_in_ms }
     }
 
-    /// A random pause before the next attempt, up to a bound that doubles.
+    /// Exponential backoff with full jitter.
     fn pause_ms(&self, is_limited: bool, attempt: u32) -> i64 {
         let RetryRules { passing, limited, .. } = RetryRules::default();
         let (first, longest) = if is_limited { limited } else { passing };
@@ -201,7 +201,8 @@ impl MessageCalls {
     }
 }
 
-/// The message waits, and has not used up an attempt. `is_limited` if a limit of Tollgate denies it, which ends it where its queue says so.
+/// Postpones a message without consuming an attempt. `is_limited` marks a denial by a Tollgate limit, to which the
+/// queue's `on_limit` applies.
 fn postponed(wait: Duration, is_limited: bool) -> CallResult {
     CallResult::Postponed { wait_ms: wait.min(LONGEST_WAIT).as_millis() as i64 + 1, is_limited }
 }

@@ -1,11 +1,11 @@
-//! Messages as requests to providers, and their answers as text.
+//! Builds provider requests from messages, and extracts the text from responses.
 
 use serde_json::{Map, Value, json};
 use tollgate_api::{FieldError, JobMessage};
 use tollgate_jobs::QueueSettings;
 use tollgate_llm::Operation;
 
-/// What a message asks of a provider.
+/// The provider request for a message.
 #[derive(Debug, PartialEq)]
 pub(crate) struct ProviderRequest {
     pub(crate) operation: Operation,
@@ -60,7 +60,7 @@ pub(crate) fn request(message: &JobMessage, settings: &QueueSettings) -> Result<
     };
 
     body.insert("model".to_owned(), model_of(message, settings)?.into());
-    // Nobody reads a stream, and the whole answer is kept.
+    // Disable streaming, because the response is stored whole.
     body.remove("stream");
     Ok(ProviderRequest { operation, body: Value::Object(body) })
 }
@@ -73,7 +73,7 @@ pub(crate) fn text_of(answer: &Value) -> Option<String> {
         return Some(text.to_owned());
     }
 
-    // Anthropic's answers, and those of OpenAI's newer form, are parts of text.
+    // Anthropic and OpenAI's `responses` API return the text in parts.
     let parts = answer["content"].as_array().into_iter().flatten();
     let output = answer["output"].as_array().into_iter().flatten();
     let output = output.flat_map(|item| item["content"].as_array().into_iter().flatten());

@@ -1,4 +1,4 @@
-//! Queues, batches and messages, as the HTTP API asks for them.
+//! The queue and worker operations behind the HTTP API.
 
 mod batches;
 pub(crate) mod files;
@@ -26,23 +26,23 @@ use crate::documents;
 use crate::error::JobRequestError;
 use crate::news::cluster_secret;
 
-/// The most batches or messages in a list.
+/// Maximum number of items in a list.
 const MAX_LISTED: usize = 1_000;
 
-/// Takes what is asked of the batch service to the groups of jobs.
+/// The batch service's entry point. Validates requests and routes them to the job groups.
 #[derive(Clone)]
 pub struct JobDesk {
     gateway: Arc<Gateway>,
     notifier: BatchNotifier,
     /// For uploads that are too large for memory.
     folder: Arc<Path>,
-    /// Permission of whoever asks: others' batches do not exist for them.
+    /// The caller's permissions. Other tenants' batches are invisible.
     grant: Grant,
 }
 
 impl JobDesk {
-    /// The desk of a node, whose batches may name the receivers that `notifier` may call. Uploads that are too large for memory are in `folder`
-    /// meanwhile.
+    /// Creates the entry point for a node. `notifier` validates webhook URLs, and `folder` buffers uploads that are too
+    /// large for memory.
     pub fn new(gateway: Arc<Gateway>, notifier: BatchNotifier, folder: &Path) -> Self {
         Self { gateway, notifier, folder: folder.into(), grant: Grant::default() }
     }
@@ -52,7 +52,7 @@ impl JobDesk {
         &self.folder
     }
 
-    /// The same for someone with this permission.
+    /// Returns a handle that acts with the given permissions.
     #[must_use]
     pub fn open_for(&self, grant: Grant) -> Self {
         Self { grant, ..self.clone() }
@@ -62,7 +62,7 @@ impl JobDesk {
         self.gateway.node()
     }
 
-    /// The cluster's own secret, which signs news whose webhook has none.
+    /// The cluster's default webhook signing secret.
     pub fn webhook_secret(&self) -> String {
         cluster_secret(self.node()).expose()
     }
@@ -85,15 +85,15 @@ impl JobDesk {
     /// Checks that a queue exists.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if it does not.
     pub async fn check_queue(&self, name: &str) -> Result<(), JobRequestError> {
         self.find_queue(&queue_name(name)?).await.map(drop)
     }
 
-    /// Makes a queue.
+    /// Creates a queue.
     ///
     /// # Errors
-    /// Settings that are not allowed, or a name that is taken.
+    /// Fails if the settings are invalid or the name is taken.
     pub async fn create_queue(&self, change: &QueueChange) -> Result<QueueAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         let name = change.name.as_deref().ok_or_else(|| FieldError::new("name", "is missing"))?;
@@ -102,10 +102,10 @@ impl JobDesk {
         self.put_queue(&name, settings, false).await
     }
 
-    /// Changes settings of a queue.
+    /// Updates a queue's settings.
     ///
     /// # Errors
-    /// Settings that are not allowed, or a queue that there is not.
+    /// Fails if the settings are invalid or the queue does not exist.
     pub async fn change_queue(&self, name: &str, change: &QueueChange) -> Result<QueueAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         if change.name.as_deref().is_some_and(|other| other != name) {
@@ -118,11 +118,11 @@ impl JobDesk {
 
     fn changed(&self, settings: QueueSettings, change: &QueueChange) -> Result<QueueSettings, FieldError> {
         let catalog = self.node().catalog();
-        // One that the queue has already may have been deleted since.
+        // Accept a deleted provider that the queue already lists.
         let unknown = |id: &String| !catalog.providers().contains_key(id) && !settings.providers.contains(id);
         match change.providers.iter().flatten().position(unknown) {
             Some(place) => {
-                Err(FieldError::new(format!("providers[{place}]"), "is no provider: `tollgate providers` lists them"))
+                Err(FieldError::new(format!("providers[{place}]"), "is not a known provider; see `tollgate providers`"))
             }
             None => documents::changed(settings, change),
         }
@@ -141,10 +141,10 @@ impl JobDesk {
         Ok(documents::queue(name, &queue, &load))
     }
 
-    /// A queue.
+    /// Returns a queue.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if the queue does not exist.
     pub async fn queue(&self, name: &str) -> Result<QueueAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         let name = queue_name(name)?;
@@ -152,10 +152,10 @@ impl JobDesk {
         Ok(documents::queue(&name, &queue, &load))
     }
 
-    /// All queues, in the order of their names.
+    /// Lists all queues in name order.
     ///
     /// # Errors
-    /// A group that does not answer.
+    /// Fails if a job group is unavailable.
     pub async fn queues(&self) -> Result<Vec<QueueAnswer>, JobRequestError> {
         self.grant.check_unbound()?;
         let mut queues = Vec::new();
@@ -171,10 +171,10 @@ impl JobDesk {
         Ok(queues.iter().map(|(name, queue, load)| documents::queue(name, queue, load)).collect())
     }
 
-    /// Has a queue run, pause or drain.
+    /// Resumes, pauses or drains a queue.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if the queue does not exist.
     pub async fn set_phase(&self, name: &str, phase: QueuePhase) -> Result<QueueAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
@@ -182,10 +182,10 @@ impl JobDesk {
         self.queue(name).await
     }
 
-    /// Cancels all batches of a queue; returns how many.
+    /// Cancels all batches of a queue and returns their number.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if the queue does not exist.
     pub async fn clear_queue(&self, name: &str) -> Result<u32, JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
@@ -201,20 +201,20 @@ impl JobDesk {
         Ok(cleared)
     }
 
-    /// Removes a queue without open messages.
+    /// Deletes a queue.
     ///
     /// # Errors
-    /// A queue that there is not, or that has open messages.
+    /// Fails if the queue does not exist or has unfinished messages.
     pub async fn delete_queue(&self, name: &str) -> Result<(), JobRequestError> {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
         self.change(self.node().job_group_of(&queue)?, Change::DeleteQueue(queue)).await.map(drop)
     }
 
-    /// Up to `most` failed messages of a queue, with their contents, in the order of their batches, from behind this one on.
+    /// Lists up to `most` failed messages after `after`, in batch order and with their contents.
     ///
     /// # Errors
-    /// A queue or a message that there is not.
+    /// Fails if the queue or the cursor's message does not exist.
     pub async fn dead_letters(
         &self,
         queue: &str,
@@ -240,10 +240,10 @@ impl JobDesk {
         Ok(found.iter().map(documents::message).collect())
     }
 
-    /// Runs failed messages of a queue again; returns how many.
+    /// Requeues failed messages and returns their number.
     ///
     /// # Errors
-    /// A queue, a batch or a message that there is not.
+    /// Fails if the queue, batch or message does not exist.
     pub async fn redrive(&self, queue: &str, request: &RedriveRequest) -> Result<u32, JobRequestError> {
         self.grant.check_unbound()?;
         request.validate()?;
@@ -276,10 +276,10 @@ impl JobDesk {
         }
     }
 
-    /// The workers of a queue.
+    /// Lists a queue's workers.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if the queue does not exist.
     pub async fn workers(&self, queue: &str) -> Result<WorkerList, JobRequestError> {
         let wanted = self.queue(queue).await?.settings.workers.unwrap_or_default();
         let group = self.node().job_group_of(&queue_name(queue)?)?;
@@ -288,10 +288,10 @@ impl JobDesk {
         Ok(WorkerList { wanted, workers })
     }
 
-    /// A worker.
+    /// Returns a worker.
     ///
     /// # Errors
-    /// A worker that there is not, or has ended.
+    /// Fails if the worker does not exist or has stopped.
     pub async fn worker(&self, id: &str) -> Result<WorkerAnswer, JobRequestError> {
         self.grant.check_unbound()?;
         for group in 0..self.node().job_groups() as u8 {
@@ -303,10 +303,10 @@ impl JobDesk {
         Err(JobRequestError::UnknownWorker)
     }
 
-    /// Log of a worker.
+    /// Returns a worker's log.
     ///
     /// # Errors
-    /// A worker that there is not, or whose end is more than an hour ago.
+    /// Fails if the worker does not exist or stopped more than an hour ago.
     pub async fn worker_log(&self, id: &str) -> Result<WorkerLog, JobRequestError> {
         self.grant.check_unbound()?;
         let worker: WorkerId = id.parse().map_err(|_| JobRequestError::UnknownWorker)?;
@@ -319,14 +319,14 @@ impl JobDesk {
                 return Ok(WorkerLog { lines: lines.into_iter().map(line).collect() });
             }
         }
-        // One that has just started has told nothing yet.
+        // A worker that just started has no log yet.
         self.worker(id).await.map(|_| WorkerLog { lines: Vec::new() })
     }
 
-    /// Has a worker end when its calls have, and its queue have one less.
+    /// Stops a worker after its calls finish, and reduces its queue's worker count by one.
     ///
     /// # Errors
-    /// A worker that there is not, or has ended.
+    /// Fails if the worker does not exist or has stopped.
     pub async fn dismiss_worker(&self, id: &str) -> Result<(), JobRequestError> {
         let queue = queue_name(&self.worker(id).await?.queue)?;
         let worker: WorkerId = id.parse().map_err(|_| JobRequestError::UnknownWorker)?;
@@ -334,10 +334,10 @@ impl JobDesk {
         self.change(self.node().job_group_of(&queue)?, Change::DismissWorker { worker, nodes }).await.map(drop)
     }
 
-    /// Gives a queue more workers. The first that somebody adds take the place of those that it has on each node by itself.
+    /// Adds workers to a queue's cluster total. This replaces any per-node worker count.
     ///
     /// # Errors
-    /// A queue that there is not.
+    /// Fails if the queue does not exist.
     pub async fn add_workers(&self, queue: &str, count: u32) -> Result<(), JobRequestError> {
         self.grant.check_unbound()?;
         let name = queue_name(queue)?;

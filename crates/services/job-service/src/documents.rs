@@ -1,4 +1,4 @@
-//! The state of jobs in the words of the HTTP API, and settings from them.
+//! Converts between stored job state and the types of the HTTP API.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value};
@@ -16,12 +16,12 @@ use crate::conversation::text_of;
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 
-/// A time in Unix milliseconds as RFC 3339 has it, in UTC.
+/// Formats Unix milliseconds as an RFC 3339 timestamp in UTC.
 pub fn time(unix_ms: i64) -> String {
     Timestamp::from_millisecond(unix_ms).unwrap_or(Timestamp::UNIX_EPOCH).to_string()
 }
 
-/// `not_before`, a time as RFC 3339 has it, in Unix milliseconds; 0 if there is none.
+/// Parses an RFC 3339 `not_before` into Unix milliseconds. Returns 0 if it is absent.
 pub(crate) fn unix_ms(not_before: Option<&str>) -> Result<i64, FieldError> {
     let Some(text) = not_before else { return Ok(0) };
     let time: Result<Timestamp, _> = text.parse();
@@ -29,7 +29,7 @@ pub(crate) fn unix_ms(not_before: Option<&str>) -> Result<i64, FieldError> {
     time.map(Timestamp::as_millisecond).map_err(|_| FieldError::new("not_before", expected))
 }
 
-/// An end that the receiver of a webhook wants to hear of.
+/// Converts a webhook event to its stored type.
 pub(crate) fn event(event: BatchEvent) -> jobs::BatchEvent {
     match event {
         BatchEvent::Completed => jobs::BatchEvent::Completed,
@@ -55,7 +55,7 @@ fn object(text: &str) -> Map<String, Value> {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// Settings with a change.
+/// Applies a change to a queue's settings.
 pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<QueueSettings, FieldError> {
     change.validate()?;
     let mut settings = settings;
@@ -65,7 +65,7 @@ pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<Q
     if let Some(providers) = &change.providers {
         settings.providers.clone_from(providers);
     }
-    // Whoever sets one of the two wants the other no more.
+    // `route` and `providers` are mutually exclusive, so setting one clears the other.
     if change.providers.as_ref().is_some_and(|providers| !providers.is_empty()) {
         settings.route.clear();
     } else if change.route.as_ref().is_some_and(|route| !route.is_empty()) {

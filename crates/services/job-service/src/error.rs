@@ -1,4 +1,4 @@
-//! Why a request to the batch service is refused.
+//! The errors of the batch service.
 
 use tollgate_api::{FieldError, InvalidLine};
 use tollgate_gateway::{AccessError, SecretError};
@@ -6,36 +6,36 @@ use tollgate_jobs::Refusal;
 use tollgate_node::{JobError, Node};
 use tollgate_storage::StorageHealth;
 
-/// Why a request to the batch service is refused.
+/// Why a request to the batch service failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum JobRequestError {
     /// A field is not allowed.
     #[error(transparent)]
     Invalid(#[from] FieldError),
-    /// Lines of an upload are no messages. The first of them, and how many there are.
-    #[error("{count} of the lines are no messages; the first is line {}: {}", lines[0].line, lines[0].error)]
+    /// An upload contains invalid lines.
+    #[error("found {count} invalid line(s); the first is line {}: {}", lines[0].line, lines[0].error)]
     InvalidLines {
-        /// The first of them.
+        /// The first invalid lines.
         lines: Vec<InvalidLine>,
-        /// Number of all.
+        /// The total number of invalid lines.
         count: u64,
     },
     /// A secret cannot be stored.
     #[error("webhook.secret: {0}")]
     NoMasterKey(SecretError),
-    /// The token of whoever asks is for a part of what this concerns.
+    /// The caller's token does not permit the request.
     #[error(transparent)]
     Access(#[from] AccessError),
     /// No worker has this id.
-    #[error("there is no such worker")]
+    #[error("no such worker")]
     UnknownWorker,
-    /// There is no such thing, or its state does not allow it.
+    /// The resource does not exist, or its state does not allow the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The disk of this node is full.
-    #[error("the disk is full, and nothing new is taken until it has room: {0}")]
+    #[error("the disk is full; writes are rejected until space is freed: {0}")]
     DiskFull(String),
-    /// The cluster has no batch service, or nobody answers for the queue.
+    /// The batch service is disabled, or the queue's job group is unavailable.
     #[error(transparent)]
     Unavailable(#[from] JobError),
 }

@@ -1,4 +1,4 @@
-//! Results of a batch in the forms in which they leave a node.
+//! Streams batch results as JSON, JSON Lines or CSV.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl ResultFormat {
     }
 
     fn encode(self, answer: &MessageAnswer, is_first: bool) -> Vec<u8> {
-        let json = || serde_json::to_vec(answer).expect("a result is JSON");
+        let json = || serde_json::to_vec(answer).expect("a result serializes to JSON");
         match self {
             Self::Json(_) if is_first => json(),
             Self::Json(_) => [b",", &json()[..]].concat(),
@@ -97,15 +97,15 @@ fn cells(answer: &MessageAnswer) -> [String; 12] {
     ]
 }
 
-/// A text that no spreadsheet takes for a formula.
+/// Escapes text that a spreadsheet would interpret as a formula.
 fn guarded(text: &str) -> String {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
 
 fn row(cells: &[String]) -> Vec<u8> {
     let mut writer = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
-    writer.write_record(cells).expect("memory takes every row");
-    writer.into_inner().expect("memory takes every row")
+    writer.write_record(cells).expect("writing to a Vec cannot fail");
+    writer.into_inner().expect("writing to a Vec cannot fail")
 }
 
 /// Encodes a message with its result, or leaves it out.

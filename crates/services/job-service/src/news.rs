@@ -1,4 +1,4 @@
-//! News of batches that have ended, as the receivers of webhooks are told.
+//! Builds and sends the completion webhooks of batches.
 
 use serde_json::json;
 use tollgate_gateway::{Gateway, SecretStore};
@@ -13,12 +13,12 @@ use crate::documents;
 /// Purpose of the cluster's own secret for webhooks.
 const CLUSTER_SECRET: &str = "tollgate secret of webhooks 1";
 
-/// The cluster's own secret, which signs news whose webhook has none.
+/// The cluster's default webhook signing secret.
 pub(crate) fn cluster_secret(node: &Node) -> WebhookSecret {
     WebhookSecret::new(node.derive_secret(CLUSTER_SECRET))
 }
 
-/// Makes one attempt to deliver news.
+/// Makes one attempt to deliver a completion webhook.
 pub(crate) async fn tell(gateway: &Gateway, notifier: &BatchNotifier, news: &News, now_ms: i64) -> AttemptOutcome {
     let News { batch, ended, ending, webhook } = news;
     let data = documents::batch(batch, ended);

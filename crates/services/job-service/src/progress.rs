@@ -11,7 +11,7 @@ use tollgate_jobs::Refusal;
 use crate::desk::JobDesk;
 use crate::error::JobRequestError;
 
-/// Interval at which the batch is looked at.
+/// The poll interval.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Weight of the latest interval in the rate.
@@ -28,7 +28,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// Takes the number of messages that have ended so long after the one before.
+    /// Updates the rate from the total of ended messages and the time since the previous sample.
     fn observe(&mut self, ended: u32, passed: Duration) -> f64 {
         let latest = f64::from(ended.saturating_sub(self.ended)) / passed.as_secs_f64().max(0.001);
         self.ended = ended;

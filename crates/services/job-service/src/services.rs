@@ -1,4 +1,4 @@
-//! The world outside the cluster as workers need it: providers by way of the LLM proxy, and receivers of webhooks.
+//! Connects the workers to the LLM proxy, webhook delivery and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use tollgate_telemetry::JobLoad;
 use crate::calls::MessageCalls;
 use crate::news;
 
-/// Starts the workers of a node, with up to `max_in_flight` calls at once, which `proxy` makes. `notifier` tells of batches that have ended.
+/// Starts a node's workers. They make up to `max_in_flight` concurrent calls through `proxy`, and send completion
+/// webhooks through `notifier`.
 pub fn start_workers(
     proxy: &Arc<LlmProxy>,
     clock: &Arc<dyn Clock>,

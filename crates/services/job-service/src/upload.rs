@@ -1,4 +1,4 @@
-//! Messages of a batch on their way into its group, in entries that are small enough for a log.
+//! Validates a batch's messages and uploads them to its job group in bounded log entries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::conversation::{model_of, operation_of};
 use crate::documents;
 use crate::error::JobRequestError;
 
-/// Bytes of messages in one entry. A larger message goes on in parts.
+/// Message bytes per log entry. A larger message is split into parts.
 const BYTES_AT_ONCE: usize = 384 << 10;
 
 /// Messages in one entry: each takes its time to apply, however small it is.
 const MESSAGES_AT_ONCE: usize = 2_000;
 
-/// Lines that are no messages, as far as they are told one by one.
+/// Maximum number of invalid lines that are reported individually.
 const INVALID_LINES_TOLD: usize = 100;
 
-/// The longest description of a mistake in a line.
+/// Maximum length of the error message for one line.
 const MAX_ERROR_CHARACTERS: usize = 300;
 
 /// About the bytes of a token.
@@ -51,7 +51,7 @@ pub struct SkippedLines {
 
 /// Key by which a repeated submission is known.
 pub(crate) struct UploadKey {
-    /// The key, with whose it is: others may have the same.
+    /// The key, scoped to its tenant.
     pub(crate) key: String,
     /// The batch that was submitted with it, and the hash of its submission. Nothing is uploaded then.
     pub(crate) known: Option<(BatchId, [u8; 32])>,
@@ -61,9 +61,9 @@ pub(crate) struct UploadKey {
 pub(crate) struct UploadRules {
     /// Of the queue.
     pub(crate) settings: QueueSettings,
-    /// Lines that are no messages are left out.
+    /// Whether invalid lines are skipped.
     pub(crate) skips_invalid: bool,
-    /// Path of a provider's API that all must name, each with an id of its own.
+    /// If set, every message must use this API path and have a unique `custom_id`.
     pub(crate) endpoint: Option<String>,
     /// Priority that the batch asks for.
     pub(crate) priority: Option<u8>,
@@ -71,7 +71,7 @@ pub(crate) struct UploadRules {
     pub(crate) not_before_ms: i64,
 }
 
-/// An upload of a batch, which exists once it is finished.
+/// A batch upload in progress. The batch becomes visible when the upload finishes.
 pub struct Upload {
     node: Arc<Node>,
     batch: NewBatch,
@@ -104,15 +104,15 @@ impl Upload {
         }
     }
 
-    /// True if the key is known: it is only to be seen whether the submission is the same.
+    /// Returns whether the idempotency key was already used. If so, only the body's hash needs checking.
     fn is_repeated(&self) -> bool {
         self.key.as_ref().is_some_and(|key| key.known.is_some())
     }
 
-    /// Takes a line of JSON. One that is no message is noted, so that all of them can be told at the end.
+    /// Adds a line of JSON. Invalid lines are collected and reported at the end.
     ///
     /// # Errors
-    /// A group that does not take it.
+    /// Fails if the job group does not accept the write.
     pub fn push_line<'a>(&'a mut self, line: UploadLine<'a>) -> BoxFuture<'a, Result<(), JobRequestError>> {
         Box::pin(async move {
             if line.text.trim_ascii().is_empty() || self.is_repeated() {
@@ -132,7 +132,7 @@ impl Upload {
             if let Err(error) = taken {
                 self.invalid_count += 1;
                 if self.invalid.len() < INVALID_LINES_TOLD {
-                    // It may quote all that it found.
+                    // Truncate the error, which may quote the entire input.
                     let error = error.chars().take(MAX_ERROR_CHARACTERS).collect();
                     self.invalid.push(InvalidLine { line: line.number, error });
                 }
@@ -141,10 +141,10 @@ impl Upload {
         })
     }
 
-    /// Takes a message.
+    /// Adds a message.
     ///
     /// # Errors
-    /// A message that is not allowed, or a group that does not take it.
+    /// Fails if the message is invalid or the job group does not accept the write.
     pub fn push(&mut self, message: JobMessage) -> BoxFuture<'_, Result<(), JobRequestError>> {
         Box::pin(async move {
             if self.is_repeated() {
@@ -161,20 +161,20 @@ impl Upload {
         model_of(&message, &self.rules.settings)?;
         if let Some(endpoint) = &self.rules.endpoint {
             if message.url.as_ref() != Some(endpoint) {
-                return Err(FieldError::new("url", format!("must be {endpoint}, as that of the batch")));
+                return Err(FieldError::new("url", format!("must be {endpoint}, the batch's endpoint")));
             }
             if message.custom_id.is_empty() {
                 return Err(FieldError::new("custom_id", "is missing"));
             }
         }
-        // Beyond the most messages the upload is refused anyway.
+        // Stop tracking IDs at the maximum, because the upload will be rejected anyway.
         let is_told = !message.custom_id.is_empty() && self.custom_ids.len() < MAX_MESSAGES as usize;
         if is_told && !self.custom_ids.insert(message.custom_id.clone()) {
-            return Err(FieldError::new("custom_id", format!("{:?} is that of another message", message.custom_id)));
+            return Err(FieldError::new("custom_id", format!("{:?} is used by another message", message.custom_id)));
         }
         let not_before_ms = documents::unix_ms(message.not_before.as_deref())?;
         message.priority = message.priority.or(self.rules.priority);
-        let payload = serde_json::to_vec(&message).expect("a message is JSON");
+        let payload = serde_json::to_vec(&message).expect("a message serializes to JSON");
         if payload.len() > MAX_MESSAGE_BYTES {
             return Err(FieldError::new("prompt", "makes the message larger than 1 MiB"));
         }
@@ -193,7 +193,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Sends what waits, if that fills an entry. With mistakes that are not skipped nothing more is sent.
+    /// Sends the buffered messages if they fill an entry. After an invalid line that is not skipped, sends nothing.
     async fn send_full(&mut self) -> Result<(), JobRequestError> {
         let is_refused = self.invalid_count > 0 && !self.rules.skips_invalid;
         if is_refused {
@@ -209,7 +209,7 @@ impl Upload {
             return Err(Refusal::TooLarge.into());
         }
 
-        // The last one may be large: it goes on in parts, before which the batch cannot be complete.
+        // A large last message is split, and the batch must not complete before all its parts are sent.
         let last = self.sent + self.waiting.len() as u32;
         let rest = self.waiting.last_mut().map(|(last, _)| {
             let first = last.payload.split_to(BYTES_AT_ONCE.min(last.payload.len()));
@@ -268,11 +268,11 @@ impl Upload {
         }
     }
 
-    /// Ends the upload, whose body has this hash; the batch exists from then on, or did already if the same was submitted with the same key.
-    /// Returns its id, and the lines that were left out.
+    /// Completes the upload, and returns the batch ID and the skipped lines. If the idempotency key was already used
+    /// with the same body `digest`, returns the existing batch.
     ///
     /// # Errors
-    /// Lines that are no messages, unless they are skipped; a group that does not take it.
+    /// Fails on invalid lines that are not skipped, or if the job group does not accept the write.
     pub async fn finish(mut self, digest: [u8; 32]) -> Result<(BatchId, SkippedLines), JobRequestError> {
         if let Some((batch, known)) = self.key.as_ref().and_then(|key| key.known) {
             return if known == digest { Ok((batch, SkippedLines::default())) } else { Err(Refusal::KeyReused.into()) };
@@ -295,10 +295,10 @@ impl Upload {
         Ok((self.batch.id, SkippedLines { lines: std::mem::take(&mut self.invalid), count: self.invalid_count }))
     }
 
-    /// Submits the batch without messages: it is over at once.
+    /// Submits an empty batch, which ends immediately.
     ///
     /// # Errors
-    /// A group that does not take it.
+    /// Fails if the job group does not accept the write.
     pub(crate) async fn finish_empty(mut self) -> Result<BatchId, JobRequestError> {
         self.send(Some(Completion::default())).await?;
         self.has_begun = false;
@@ -313,12 +313,12 @@ impl Upload {
     }
 }
 
-/// An upload whose client has gone leaves nothing behind, and its quota free.
+/// Discards an unfinished upload and releases its quota.
 impl Drop for Upload {
     fn drop(&mut self) {
         if self.has_begun {
             let (node, id) = (Arc::clone(&self.node), self.batch.id);
-            // Should no leader take it, the upload is removed after an hour.
+            // If this fails, the upload expires after an hour.
             tokio::spawn(async move { drop(node.change_jobs(id.group(), Change::Discard(id)).await) });
         }
     }

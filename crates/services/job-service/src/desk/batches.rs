@@ -1,4 +1,4 @@
-//! Batches and their messages.
+//! The batch and message operations behind the HTTP API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::export::{self, MessageEncoder, ResultFormat, ResultStream};
 use crate::progress;
 use crate::upload::{SkippedLines, Upload, UploadKey, UploadRules};
 
-/// The pause after the first look whether a message has ended.
+/// Initial poll interval while waiting for a message to end.
 const FIRST_LOOK: Duration = Duration::from_millis(20);
 
-/// The longest pause between two looks.
+/// Maximum poll interval.
 const LONGEST_LOOK: Duration = Duration::from_millis(500);
 
 /// A batch that was submitted.
@@ -36,9 +36,9 @@ pub struct Submitted {
     pub request: BatchRequest,
     /// Key by which a repeated submission is recognised, as the client chose it.
     pub key: Option<String>,
-    /// Lines that are no messages are left out.
+    /// Whether invalid lines are skipped.
     pub skips_invalid: bool,
-    /// Path of a provider's API that all messages must name, each with an id of its own, where another protocol wants it so.
+    /// If set, every message must use this API path and have a unique `custom_id`.
     pub endpoint: Option<String>,
     /// State of a foreign protocol, such as OpenAI's, stored with the batch as JSON; empty for the native API.
     pub protocol: String,
@@ -50,7 +50,7 @@ impl JobDesk {
         self.notifier.check(&webhook.url).map_err(|problem| FieldError::new("webhook.url", problem))?;
         let sealed = webhook.secret.as_ref().map(|secret| {
             if WebhookSecret::parse_all(secret.expose()).is_none() {
-                let expected = "must be whsec_ and base64 of 24 to 64 bytes, or two of them with a space between";
+                let expected = "must be whsec_ followed by 24 to 64 bytes in base64, or two space-separated secrets";
                 return Err(FieldError::new("webhook.secret", expected).into());
             }
             let stored = self.gateway.secrets().store_of("webhook", secret.expose());
@@ -60,10 +60,10 @@ impl JobDesk {
         Ok(Webhook { url: webhook.url.clone(), secrets: sealed.transpose()?.unwrap_or_default(), events })
     }
 
-    /// Begins the upload of a batch.
+    /// Starts a batch upload.
     ///
     /// # Errors
-    /// A queue that there is not, or fields that are not allowed.
+    /// Fails if the queue does not exist or a field is invalid.
     pub async fn submit(&self, submitted: Submitted) -> Result<Upload, JobRequestError> {
         let Submitted { queue, request, key, skips_invalid, endpoint, protocol } = submitted;
         request.validate()?;
@@ -76,7 +76,7 @@ impl JobDesk {
             .expires_in
             .is_some_and(|expires_in| self.node().wall_ms() + milliseconds(expires_in) <= not_before_ms)
         {
-            return Err(FieldError::new("expires_in", "ends before `not_before`: nothing would be run").into());
+            return Err(FieldError::new("expires_in", "must end after `not_before`, or no message would run").into());
         }
         let batch = NewBatch {
             id: self.node().new_batch_id(&name)?,
@@ -108,7 +108,7 @@ impl JobDesk {
         ))
     }
 
-    /// Submits a batch without messages, which is over at once: one that another protocol shows as failed.
+    /// Submits an empty batch, which ends immediately. Compatibility APIs use it to represent a failed batch.
     ///
     /// # Errors
     /// See [`JobDesk::submit`].
@@ -125,30 +125,30 @@ impl JobDesk {
         Ok(UploadKey { key, known })
     }
 
-    /// A batch.
+    /// Returns a batch.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn batch(&self, id: &str) -> Result<BatchAnswer, JobRequestError> {
         let (batch, progress) = self.stored_batch(id).await?;
         Ok(documents::batch(&batch, &progress))
     }
 
-    /// A batch as it is stored.
+    /// Returns a batch in its stored form.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn stored_batch(&self, id: &str) -> Result<(Batch, Progress), JobRequestError> {
         self.find_batch(batch_id(id)?).await
     }
 
-    /// The group of a batch. An id that somebody made up may name one that there is not.
+    /// Returns a batch's job group. A client-supplied ID may name a nonexistent group.
     fn group_of(&self, id: BatchId) -> Result<u8, JobRequestError> {
         let (group, groups) = (id.group(), self.node().job_groups());
         if groups > 0 && u32::from(group) >= groups { Err(Refusal::UnknownBatch.into()) } else { Ok(group) }
     }
 
-    /// A batch that whoever asks may see.
+    /// Returns a batch if the caller may see it.
     pub(super) async fn find_batch(&self, id: BatchId) -> Result<(Batch, Progress), JobRequestError> {
         let Found::Batches(found) = self.node().query_jobs(self.group_of(id)?, Query::Batch(id)).await? else {
             return Err(Refusal::UnknownBatch.into());
@@ -168,16 +168,16 @@ impl JobDesk {
         Ok(BatchAnswer { skipped, skipped_count, ..self.batch(&id.to_string()).await? })
     }
 
-    /// Up to `most` batches of all queues, the latest first, from behind this one on.
+    /// Lists up to `most` batches of all queues after `after`, newest first.
     ///
     /// # Errors
-    /// A group that does not answer.
+    /// Fails if a job group is unavailable.
     pub async fn batches(&self, after: Option<&str>, most: usize) -> Result<Vec<BatchAnswer>, JobRequestError> {
         let batches = self.stored_batches(after, most, |_| true).await?;
         Ok(batches.iter().map(|(batch, progress)| documents::batch(batch, progress)).collect())
     }
 
-    /// The same of those that are wanted, as they are stored.
+    /// Lists the batches that match `is_wanted`, in their stored form.
     ///
     /// # Errors
     /// See [`JobDesk::batches`].
@@ -197,7 +197,7 @@ impl JobDesk {
         Ok(batches)
     }
 
-    /// The same of one group.
+    /// Lists the matching batches of one job group.
     async fn batches_of(
         &self,
         group: u8,
@@ -218,10 +218,10 @@ impl JobDesk {
         Ok(batches)
     }
 
-    /// Cancels a batch: what waits is not run.
+    /// Cancels a batch. Its waiting messages do not run.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn cancel(&self, id: &str) -> Result<BatchAnswer, JobRequestError> {
         let batch = batch_id(id)?;
         self.find_batch(batch).await?;
@@ -229,10 +229,10 @@ impl JobDesk {
         self.batch(id).await
     }
 
-    /// Runs the failed messages of a batch again.
+    /// Requeues the failed messages of a batch.
     ///
     /// # Errors
-    /// A batch that there is not, or that was cancelled.
+    /// Fails if the batch does not exist, was cancelled or has expired.
     pub async fn retry_failed(&self, id: &str) -> Result<BatchAnswer, JobRequestError> {
         let batch = batch_id(id)?;
         let (found, _) = self.find_batch(batch).await?;
@@ -240,48 +240,48 @@ impl JobDesk {
         self.batch(id).await
     }
 
-    /// Removes a batch that is over, with its results.
+    /// Deletes a batch and its results.
     ///
     /// # Errors
-    /// A batch that there is not, or that is not over.
+    /// Fails if the batch does not exist or has not ended.
     pub async fn delete_batch(&self, id: &str) -> Result<(), JobRequestError> {
         let batch = batch_id(id)?;
         self.find_batch(batch).await?;
         self.change(batch.group(), Change::Delete(batch)).await.map(drop)
     }
 
-    /// Progress of a batch, each second until it is over.
+    /// Streams a batch's progress every second until it ends.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn watch(&self, id: &str) -> Result<BoxStream<'static, BatchProgress>, JobRequestError> {
         Ok(progress::watch(self.clone(), self.batch(id).await?))
     }
 
-    /// The results of a batch, as far as there are any.
+    /// Streams a batch's results so far.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn results(&self, id: &str, format: ResultFormat) -> Result<ResultStream, JobRequestError> {
         let batch = batch_id(id)?;
         self.find_batch(batch).await?;
         Ok(export::results(Arc::clone(self.node()), batch, format))
     }
 
-    /// The messages of a batch in its order, each encoded by whoever asks, who may leave some out.
+    /// Streams a batch's messages in order through `encode`, which may skip some.
     ///
     /// # Errors
-    /// A batch that there is not.
+    /// Fails if the batch does not exist.
     pub async fn encoded_messages(&self, id: &str, encode: MessageEncoder) -> Result<ResultStream, JobRequestError> {
         let batch = batch_id(id)?;
         self.find_batch(batch).await?;
         Ok(export::encoded(Arc::clone(self.node()), batch, encode))
     }
 
-    /// Up to `most` messages of a batch in its order, with their results, from behind this one on; those of one status, if one is given.
+    /// Lists up to `most` messages after `after`, in order and with their results, optionally filtered by status.
     ///
     /// # Errors
-    /// A batch or a message that there is not.
+    /// Fails if the batch does not exist or the cursor is invalid.
     pub async fn messages(
         &self,
         id: &str,
@@ -305,10 +305,10 @@ impl JobDesk {
         Ok(messages)
     }
 
-    /// A message, and its result as soon as there is one.
+    /// Returns a message, with its result if it has one.
     ///
     /// # Errors
-    /// A message that there is not.
+    /// Fails if the message does not exist.
     pub async fn message(&self, id: &str) -> Result<MessageAnswer, JobRequestError> {
         let found = self.find_message(message_id(id)?).await?;
         Ok(documents::message(&found))
@@ -337,16 +337,16 @@ impl JobDesk {
             if matches!(found.message.phase, MessagePhase::Ended(_)) || left.is_zero() {
                 return Ok(documents::message(&found));
             }
-            // Short calls are seen at once, and long ones do not keep the group's leader busy.
+            // Back off, so that short calls return quickly and long ones do not load the group's leader.
             sleep(pause.min(left)).await;
             pause = pause.mul_f64(1.5).min(LONGEST_LOOK);
         }
     }
 
-    /// Cancels a message, also one that a worker has.
+    /// Cancels a message, even a leased one.
     ///
     /// # Errors
-    /// A message that there is not.
+    /// Fails if the message does not exist.
     pub async fn cancel_message(&self, id: &str) -> Result<MessageAnswer, JobRequestError> {
         let message = message_id(id)?;
         self.find_message(message).await?;
@@ -355,7 +355,7 @@ impl JobDesk {
     }
 }
 
-/// What is no id is that of nothing.
+/// Parses a batch ID. A malformed ID is reported as an unknown batch.
 pub(super) fn batch_id(id: &str) -> Result<BatchId, JobRequestError> {
     id.parse().map_err(|_| Refusal::UnknownBatch.into())
 }

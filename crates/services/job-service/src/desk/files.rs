@@ -1,4 +1,4 @@
-//! Files that clients upload, to submit batches from.
+//! Uploads, lists, reads and deletes batch input files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const BYTES_AT_ONCE: usize = 384 << 10;
 /// The longest name of a file, in characters.
 const MAX_NAME_CHARACTERS: usize = 256;
 
-/// A file on its way into the cluster. It exists once it is finished.
+/// A file upload in progress. The file becomes visible when the upload finishes.
 pub struct FileUpload {
     node: Arc<Node>,
     file: NewFile,
@@ -30,22 +30,22 @@ pub struct FileUpload {
     is_finished: bool,
 }
 
-/// An upload that is given up, or whose client has gone, leaves nothing behind.
+/// Deletes an unfinished upload, for example after the client disconnects.
 impl Drop for FileUpload {
     fn drop(&mut self) {
         if self.part > 0 && !self.is_finished {
             let (node, id) = (Arc::clone(&self.node), self.file.id);
-            // Should no leader take it, the file is removed after an hour.
+            // If this fails, the file expires after an hour.
             tokio::spawn(async move { drop(node.change_jobs(id.group(), Change::DeleteFile(id)).await) });
         }
     }
 }
 
 impl FileUpload {
-    /// Takes the next bytes.
+    /// Appends bytes to the file.
     ///
     /// # Errors
-    /// A file that is too large, or a group that does not take it.
+    /// Fails if the file is too large or the job group does not accept the write.
     pub async fn push(&mut self, bytes: &[u8]) -> Result<(), JobRequestError> {
         self.rest.extend_from_slice(bytes);
         while self.rest.len() > BYTES_AT_ONCE {
@@ -94,10 +94,10 @@ impl JobDesk {
         Ok(FileUpload { node: Arc::clone(self.node()), file, part: 0, rest: BytesMut::new(), is_finished: false })
     }
 
-    /// A file that whoever asks may see.
+    /// Returns a file.
     ///
     /// # Errors
-    /// A file that there is not.
+    /// Fails if the file does not exist or the caller may not see it.
     pub async fn file(&self, id: &str) -> Result<File, JobRequestError> {
         let id = file_id(id)?;
         if u32::from(id.group()) >= self.node().job_groups() {
@@ -113,10 +113,10 @@ impl JobDesk {
         file.is_complete && self.grant.sees(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
     }
 
-    /// Up to `most` files, the latest first, from behind this one on.
+    /// Lists up to `most` files after `after`, newest first.
     ///
     /// # Errors
-    /// A group that does not answer.
+    /// Fails if a job group is unavailable.
     pub async fn files(&self, after: Option<&str>, most: usize) -> Result<Vec<File>, JobRequestError> {
         let (first, most) = (after.map(file_id).transpose()?, most.min(MAX_LISTED));
         let mut files = Vec::new();
@@ -151,19 +151,19 @@ impl JobDesk {
         stream::iter(0..parts).then(part).boxed()
     }
 
-    /// Removes a file.
+    /// Deletes a file.
     ///
     /// # Errors
-    /// A file that there is not.
+    /// Fails if the file does not exist.
     pub async fn delete_file(&self, id: &str) -> Result<(), JobRequestError> {
         let id = self.file(id).await?.uploaded.id;
         self.change(id.group(), Change::DeleteFile(id)).await.map(drop)
     }
 
-    /// Makes a queue with the usual settings, unless it is there. Protocols that know of no queues have one.
+    /// Creates a queue with default settings if it is missing, for compatibility APIs that have no queues.
     ///
     /// # Errors
-    /// A name that none can have.
+    /// Fails if the name is invalid.
     pub async fn ensure_queue(&self, name: &str) -> Result<(), JobRequestError> {
         let queue = QueueName::new(name).map_err(|error| FieldError::new("queue", error.to_string()))?;
         if self.find_queue(&queue).await.is_ok() {
