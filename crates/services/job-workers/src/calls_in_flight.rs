@@ -1,4 +1,4 @@
-//! Calls in flight of one queue on this node: as many as its providers do best with.
+//! Adapts a queue's concurrency on this node to its providers' latency, and shares the node's call slots among queues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use tollgate_jobs::CallResult;
 /// Latency above which a call counts as late: far above any useful answer, since no client waits for one.
 const LATENCY: Duration = Duration::from_secs(600);
 
-/// Calls that a queue may have in flight for each place of the node that is free (A. K. Choudhury, E. L. Hahne, "Dynamic queue length thresholds for
-/// shared-memory packet switches", 1998). So one whose calls hang leaves places to others.
+/// Calls that a queue may have in flight per free slot, so that a queue with hanging calls leaves slots for others (A.
+/// K. Choudhury, E. L. Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998).
 const CALLS_FOR_FREE_PLACE: usize = 2;
 
-/// The same for a queue whose calls are quick: its places are free again soon.
+/// The same ratio for a queue with quick calls, which release their slots soon.
 const QUICK_CALLS_FOR_FREE_PLACE: usize = 8;
 
 /// Latency of a quick call.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// Interval at which a queue that had its share looks whether others have left it more.
+/// Interval at which a queue that has reached its share checks for more capacity.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Calls of one queue, by all of its workers on this node.
 pub(crate) struct CallsInFlight {
     calls: Mutex<Calls>,
     has_room: Notify,
-    /// Places for calls of the node, in all queues.
+    /// The node's call slots, shared by all queues.
     places: Arc<Semaphore>,
     since: Instant,
 }
@@ -41,7 +41,7 @@ struct Calls {
     concurrency: Concurrency,
 }
 
-/// A call in flight, from before its message is leased until its result is committed. Others have its place once it is dropped.
+/// A call slot, held from before the message is leased until its result is committed. Released on drop.
 pub(crate) struct CallInFlight {
     calls: Arc<CallsInFlight>,
     began: Option<Instant>,
@@ -52,7 +52,7 @@ pub(crate) struct CallInFlight {
 }
 
 impl CallsInFlight {
-    /// With as many calls as the node has places, until it is known how many are best.
+    /// Starts at a concurrency of `most` and adapts from there.
     pub(crate) fn new(places: Arc<Semaphore>, most: u32) -> Self {
         let calls = Calls { count: 0, are_quick: false, concurrency: Concurrency::new(most, LATENCY) };
         Self { calls: Mutex::new(calls), has_room: Notify::new(), places, since: Instant::now() }
@@ -76,7 +76,7 @@ impl CallsInFlight {
         })
     }
 
-    /// Waits for a place. `None` if the node has none any more.
+    /// Waits for a slot. Returns `None` if the semaphore is closed.
     pub(crate) async fn enter(self: &Arc<Self>) -> Option<CallInFlight> {
         loop {
             // First come, first served among the queues.
@@ -100,9 +100,9 @@ impl CallInFlight {
         self.is_done = match result {
             CallResult::Succeeded(..) => Some(true),
             CallResult::Failed { retry_in_ms: Some(_), .. } => Some(false),
-            // The provider wants fewer.
+            // The provider is throttling or unavailable.
             CallResult::Postponed { is_limited: false, .. } => Some(false),
-            // The message was at fault, or nobody was called.
+            // The message was invalid, or no provider was called.
             CallResult::Failed { retry_in_ms: None, .. } | CallResult::Postponed { .. } => None,
         };
     }
@@ -117,10 +117,10 @@ impl Drop for CallInFlight {
             calls.are_quick = self.began.is_some_and(|began| began.elapsed() <= QUICK);
         }
         if let Some((began, is_done)) = self.began.zip(self.is_done) {
-            // With the time to commit the result: together they take less of it.
+            // Include the commit time, which higher concurrency amortizes.
             calls.concurrency.observe(began.elapsed(), is_done, since.elapsed());
         }
-        // Whoever hears of it must find the place.
+        // Release the slot before waking a waiter.
         self.place = None;
         has_room.notify_one();
     }

@@ -1,13 +1,13 @@
-//! Messages with what they ask and their answers.
+//! Reads messages with their payloads and responses from a job group.
 
 use tollgate_jobs::MessageId;
 use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_node::{JobError, Node};
 
-/// Reads messages of a group, as far as they are there, in pages that fit between nodes.
+/// Reads messages in pages that fit in a peer message. Skips missing ones.
 ///
 /// # Errors
-/// A group that does not answer.
+/// Fails if the job group is unavailable.
 pub async fn read_messages(node: &Node, group: u8, ids: &[MessageId]) -> Result<Vec<FoundMessage>, JobError> {
     let (mut messages, mut rest) = (Vec::new(), ids);
     while !rest.is_empty() {

@@ -1,4 +1,4 @@
-//! News of batches that have ended, delivered by the node that leads their group.
+//! Delivers completion webhooks for the job groups that this node leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use tollgate_node::{JobError, Node};
 
 use crate::outside::{News, Outside};
 
-/// Receivers that are told at once. One that hangs holds up no others.
+/// Maximum number of receivers called concurrently, so that a hanging one does not block the others.
 const RECEIVERS_AT_ONCE: usize = 64;
 
-/// The same at one host: others have theirs elsewhere.
+/// Maximum concurrent receivers per host.
 const RECEIVERS_OF_HOST: usize = 16;
 
-/// Deliveries that are made at once to one receiver.
+/// Maximum concurrent deliveries per receiver.
 const AT_ONCE_TO_ONE: usize = 4;
 
-/// Deliveries that one look at a group gives.
+/// Maximum deliveries fetched from a group per poll.
 const LISTED_AT_ONCE: usize = 1_000;
 
-/// Delivers news of batches.
+/// Delivers completion webhooks.
 pub(crate) struct Courier {
     node: Arc<Node>,
     outside: Arc<dyn Outside>,
-    /// Addresses of the receivers that are being told, each with its origin.
+    /// The URLs of receivers with deliveries in flight, and their origins.
     busy: Mutex<BTreeMap<String, String>>,
 }
 
@@ -62,14 +62,14 @@ impl Courier {
         }
     }
 
-    /// Receivers that are being told, and origins of which as many are as may be.
+    /// The receivers with deliveries in flight, and the origins at their concurrency limit.
     fn without(&self) -> BTreeSet<String> {
         let busy = self.busy.lock();
         let full = busy.values().filter(|origin| is_host_full(&busy, origin));
         busy.keys().chain(full).cloned().collect()
     }
 
-    /// Makes the deliveries to one receiver, until one fails: the rest is due at the next look.
+    /// Delivers to one receiver until an attempt fails. The rest waits for the next poll.
     async fn deliver_all(self: Arc<Self>, receiver: String, due: Vec<DueDelivery>) {
         let has_failed = AtomicBool::new(false);
         let deliver = async |DueDelivery { batch, ending, .. }| {
@@ -77,7 +77,7 @@ impl Courier {
                 return;
             }
             let is_delivered = self.deliver(batch, ending).await.unwrap_or_else(|error| {
-                tracing::debug!(%batch, %error, "news of a batch was not delivered");
+                tracing::debug!(%batch, %error, "failed to deliver completion webhook");
                 false
             });
             has_failed.fetch_or(!is_delivered, Ordering::Relaxed);
@@ -86,7 +86,7 @@ impl Courier {
         self.busy.lock().remove(&receiver);
     }
 
-    /// Makes one attempt, which is written down before and after. False if it failed.
+    /// Commits a claim, makes one attempt and commits its outcome. Returns `false` if the attempt failed.
     async fn deliver(&self, id: BatchId, ending: u32) -> Result<bool, JobError> {
         let (node, group) = (&self.node, id.group());
         let Found::Delivery(Some(delivery)) = node.query_jobs(group, Query::Delivery(id, ending)).await? else {
@@ -107,7 +107,7 @@ impl Courier {
     }
 }
 
-/// True if as many receivers at a host are being told as may be.
+/// Returns whether a host has reached its maximum of concurrent receivers.
 fn is_host_full(busy: &BTreeMap<String, String>, origin: &str) -> bool {
     busy.values().filter(|other| *other == origin).count() >= RECEIVERS_OF_HOST
 }

@@ -1,7 +1,7 @@
-//! The workers of queues.
+//! The workers that run batch jobs.
 //!
-//! [`WorkerPool`] keeps the workers of a node. Each leases messages of its queue from the leader of the queue's group, has them called by
-//! [`Outside`], and reports what became of them. The node that leads a group also tells the receivers of webhooks of batches that have ended.
+//! [`WorkerPool`] manages a node's workers. Each worker leases messages from the leader of its queue's job group, runs
+//! them through [`Outside`] and reports the results. The leader of a group also delivers its completion webhooks.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! The world outside the cluster, as far as batches need it.
+//! The interface through which workers reach providers, webhook receivers and metrics.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use futures::future::BoxFuture;
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{AttemptOutcome, Batch, CallResult, Progress, Queue, QueueLoad, QueueName, QueueSettings, Webhook};
 
-/// A message whose turn it is.
+/// A leased message to run.
 #[derive(Clone, Debug)]
 pub struct Task {
     /// Its queue.
     pub queue: QueueName,
     /// Settings of the queue.
     pub settings: QueueSettings,
-    /// The message, with what it asks.
+    /// The message and its payload.
     pub message: FoundMessage,
     /// Number of this attempt, from 1 on.
     pub attempt: u32,
 }
 
-/// The news that a batch has ended.
+/// A completion webhook event.
 #[derive(Clone, Debug)]
 pub struct News {
     /// The batch.
@@ -39,20 +39,20 @@ pub struct ObservedQueue {
     pub queue: Queue,
     /// Numbers of its messages.
     pub load: QueueLoad,
-    /// A worker could have some of them now.
+    /// Whether any message can be leased now.
     pub is_ready: bool,
     /// Number of workers that were alive some seconds ago.
     pub workers: u32,
 }
 
-/// Providers that answer messages, and receivers of news. A simulation has others.
+/// The external systems that workers call. Simulations provide their own implementation.
 pub trait Outside: Send + Sync + 'static {
-    /// Makes the call of a message, once.
+    /// Makes one attempt at a message's provider call.
     fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, CallResult>;
 
-    /// Makes one attempt to deliver news.
+    /// Makes one attempt to deliver a completion webhook.
     fn tell<'a>(&'a self, news: &'a News) -> BoxFuture<'a, AttemptOutcome>;
 
-    /// Hears, each second, of the queues whose groups this node leads.
+    /// Called every second with the queues whose groups this node leads.
     fn observe(&self, queues: &BTreeMap<QueueName, ObservedQueue>);
 }

@@ -1,4 +1,4 @@
-//! The workers of a node: as many for each queue as it should have.
+//! Starts and stops a node's workers to match each queue's settings, and sends their heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use crate::reporter;
 use crate::worker::{Worker, WorkerContext};
 use crate::worker_log::WorkerLog;
 
-/// Interval at which the node looks which workers it should have.
+/// Interval at which the workers are reconciled with the queue settings.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Interval at which the node looks whether a group knows workers of it that there are no more.
+/// Interval at which the node checks for stale registrations of its workers.
 const CHECK: Duration = Duration::from_secs(5);
 
-/// Interval at which the workers say that they are alive: several times in a lease.
+/// The heartbeat interval. Several heartbeats fit in one lease.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// The same while they have something to tell.
+/// The heartbeat interval while log lines are pending.
 const HEARTBEAT_WITH_NEWS: Duration = Duration::from_secs(3);
 
-/// Signs of life in one entry, each with up to twenty lines.
+/// Maximum heartbeats per log entry, each with up to twenty log lines.
 const BEATS_AT_ONCE: usize = 25;
 
-/// Deadline of the workers to end.
+/// Timeout for stopping all workers.
 const STOP_DEADLINE: Duration = Duration::from_secs(7);
 
 /// The workers of a node.
@@ -57,7 +57,7 @@ pub struct WorkerPool {
 struct Crew {
     /// Those that take messages, by their queue and number.
     working: BTreeMap<(QueueName, u32), Running>,
-    /// Those that take no more, and whose calls have not ended. Others have their numbers.
+    /// Draining workers. Their numbers are free for replacements.
     leaving: Vec<(QueueName, Running)>,
     /// Calls of queues that have workers.
     calls: BTreeMap<QueueName, Arc<CallsInFlight>>,
@@ -80,19 +80,19 @@ impl Crew {
         working.chain(self.leaving.iter().map(|(queue, running)| (queue, running)))
     }
 
-    /// Makes room for others in the place of those that take no more messages.
+    /// Frees the numbers of draining and finished workers.
     fn tidy(&mut self) {
         let leaving = self.working.extract_if(.., |_, running| running.is_leaving.load(Ordering::Relaxed));
         self.leaving.extend(leaving.map(|((queue, _), running)| (queue, running)));
         self.leaving.retain(|(_, running)| !running.task.is_finished());
-        // One that was cut short by a fault has said nothing.
+        // A worker that panicked never set `is_leaving`.
         self.working.retain(|_, running| !running.task.is_finished());
         self.calls.retain(|_, calls| Arc::strong_count(calls) > 1);
     }
 }
 
 impl WorkerPool {
-    /// Starts the workers of the queues that there are, and of those to come, with up to `max_in_flight` calls at once.
+    /// Starts workers for all current and future queues, with up to `max_in_flight` concurrent calls.
     pub fn start(
         node: Arc<Node>,
         outside: Arc<dyn Outside>,
@@ -122,14 +122,14 @@ impl WorkerPool {
         pool
     }
 
-    /// Gives the messages of a group to others that former workers of this node have: it may have ended in disorder, and what they asked for may
-    /// come late. Returns whether the group answers.
+    /// Releases messages held by this node's former workers, after a crash or a late lease request. Returns whether the
+    /// group responded.
     async fn end_former_workers(&self, group: u8) -> bool {
         let node = &self.context.node;
         let Ok(Found::Workers(workers)) = node.query_jobs(group, Query::Workers).await else { return false };
         self.count_alive(group, workers.iter().map(|(_, lease, _)| &lease.queue));
         let present: BTreeSet<WorkerId> = self.crew.lock().all().map(|(_, running)| running.id).collect();
-        // When the node stops they are no more among these, and their calls may still end.
+        // During shutdown, workers are missing from `present` but may still finish their calls.
         if *self.context.stopping.borrow() {
             return true;
         }
@@ -202,7 +202,7 @@ impl WorkerPool {
     fn adjust(&self, group: u8, queues: &BTreeMap<QueueName, (Queue, QueueLoad)>) {
         let (me, alive) = (self.context.node.number(), self.context.node.alive_nodes());
         let mut crew = self.crew.lock();
-        // Those that were there are told to stop already.
+        // Shutdown has already signalled the existing workers.
         if *self.context.stopping.borrow() {
             return;
         }
@@ -258,12 +258,12 @@ impl WorkerPool {
         Running { id, group, is_leaving, settings, stop, log, task: tokio::spawn(worker.run()) }
     }
 
-    /// True if a worker has something to tell.
+    /// Returns whether any worker has pending log lines.
     fn has_news(&self) -> bool {
         self.crew.lock().all().any(|(_, running)| running.log.has_news())
     }
 
-    /// The workers that run, with what they have to tell, by the group of their queue.
+    /// Builds the heartbeats of the running workers, by job group.
     fn alive_workers(&self) -> BTreeMap<u8, Vec<WorkerBeat>> {
         let unix_ms = self.context.clock.wall_ms();
         let mut by_group: BTreeMap<u8, Vec<WorkerBeat>> = BTreeMap::new();
@@ -274,7 +274,7 @@ impl WorkerPool {
         by_group
     }
 
-    /// Says that the workers are alive, until the node stops. A group that does not answer holds up no other.
+    /// Sends heartbeats to all groups concurrently until the node stops.
     async fn keep_alive(self: Arc<Self>) {
         let mut heard = Instant::now();
         while !*self.context.stopping.borrow() {
@@ -289,12 +289,12 @@ impl WorkerPool {
     async fn beat(&self, group: u8, beats: Vec<WorkerBeat>) {
         for beats in beats.chunks(BEATS_AT_ONCE) {
             if let Err(error) = self.context.node.change_jobs(group, Change::Heartbeat(beats.to_vec())).await {
-                tracing::debug!(group, %error, "the leader of a group does not hear its workers");
+                tracing::debug!(group, %error, "failed to send worker heartbeats");
             }
         }
     }
 
-    /// Ends the workers: no message is begun any more, and calls in flight may end. What is left goes to other nodes.
+    /// Stops leasing messages and lets calls in flight finish. Unfinished messages go to other nodes.
     pub async fn stop(&self) {
         self.context.stopping.send_replace(true);
         let Crew { working, leaving, .. } = std::mem::take(&mut *self.crew.lock());
@@ -307,12 +307,12 @@ impl WorkerPool {
             }
         };
         if timeout(STOP_DEADLINE, ended).await.is_err() {
-            tracing::warn!("some workers did not end in time: their messages are run elsewhere");
+            tracing::warn!("timed out stopping workers; their messages will be reassigned");
         }
     }
 }
 
-/// Number of a queue's workers that a node should have, of these that are alive.
+/// This node's share of a queue's workers, given the live nodes.
 fn share(workers: Workers, me: NodeId, alive: &BTreeSet<NodeId>) -> u32 {
     match workers {
         Workers::PerNode(count) => count,

@@ -1,4 +1,4 @@
-//! Reports of workers on their way to the leader of a group, many in one entry.
+//! Batches worker reports into log entries and sends them to a job group's leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,21 +14,21 @@ use crate::calls_in_flight::CallInFlight;
 /// Reports in one entry.
 const REPORTS_AT_ONCE: usize = 200;
 
-/// Bytes of answers in one entry. A larger answer goes before it in parts.
+/// Maximum response bytes per log entry. A larger response is sent ahead in parts.
 const BYTES_AT_ONCE: usize = 384 << 10;
 
-/// The pause before reports are sent again that no leader has taken.
+/// Retry delay after a failed commit.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What workers have to say to the leader of their group.
+/// A message from a worker to its group's leader.
 pub(crate) enum FromWorker {
-    /// A report, and the place that its call has among those in flight until it is committed.
+    /// A report, and the call slot that it holds until it is committed.
     Report(Box<Report>, CallInFlight),
-    /// It has ended: messages that it still has go to others. Answered once that is committed.
+    /// The worker has stopped, and its remaining messages must be released. Acknowledged after the commit.
     Ended(WorkerId, oneshot::Sender<()>),
 }
 
-/// Takes what workers say to one group, in its order. As many reports wait as calls may be in flight.
+/// Starts the task that commits one group's reports in order. The call slots bound its backlog.
 pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWorker> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -48,7 +48,7 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
                         pending.places.push(place);
                     }
                     FromWorker::Ended(worker, answer) => {
-                        // Behind its reports, which would not count any more.
+                        // Commit the worker's reports first, because ending it revokes its leases.
                         std::mem::take(&mut pending).commit(&node, group).await;
                         send(&node, group, Change::EndWorker(worker)).await;
                         let _ = answer.send(());
@@ -70,7 +70,7 @@ struct Pending {
 }
 
 impl Pending {
-    /// Has the reports committed, and then gives their places to others.
+    /// Commits the reports, then releases their call slots.
     async fn commit(self, node: &Node, group: u8) {
         if !self.reports.is_empty() {
             send(node, group, Change::Report(self.reports)).await;
@@ -99,10 +99,10 @@ async fn send_ahead(node: &Node, group: u8, report: &mut Report) {
     }
 }
 
-/// Sends a change until a leader has taken it. Nobody else knows of it, and the messages would be their worker's for as long as that lives.
+/// Retries a change until it is committed. Dropping it would leave the messages leased for the worker's lifetime.
 async fn send(node: &Node, group: u8, change: Change) {
     while let Err(error) = node.change_jobs(group, change.clone()).await {
-        tracing::debug!(group, %error, "reports of workers wait for a leader");
+        tracing::debug!(group, %error, "failed to commit worker reports; retrying");
         sleep(PAUSE).await;
     }
 }

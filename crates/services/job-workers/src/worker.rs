@@ -1,4 +1,4 @@
-//! A worker of a queue: leases messages, has them called, and reports.
+//! The worker loop: leases messages from a queue, runs them and reports the results.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -24,19 +24,19 @@ use crate::outside::{Outside, Task};
 use crate::reporter::FromWorker;
 use crate::worker_log::WorkerLog;
 
-/// Most messages that a worker asks for at once.
+/// Maximum messages per lease request.
 const LEASED_AT_ONCE: usize = 32;
 
-/// Time for which a worker waits for messages before it looks whether it should still be there.
+/// Long-poll timeout while waiting for messages.
 const WAIT: Duration = Duration::from_secs(5);
 
 /// The pause after a request for messages that failed.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Time that calls are given to end when their node stops, which has ten seconds for all.
+/// Drain timeout for calls, within the node's ten-second shutdown.
 const DRAIN: Duration = Duration::from_secs(6);
 
-/// Milliseconds before a message is tried again whose call was cut short by a fault of this program.
+/// Retry delay after a call panics, in milliseconds.
 const BROKEN_PAUSE_MS: i64 = 1_000;
 
 /// Dependencies of the workers of a node.
@@ -74,13 +74,13 @@ struct Taken {
     place: CallInFlight,
 }
 
-/// The worker ends: somebody dismissed it, or it does not know any more which messages it has.
+/// The worker must stop: it was dismissed, or it has lost track of its leases.
 struct Over;
 
 impl Worker {
     /// Runs messages until it is told to stop. Ends when its calls have.
     pub(crate) async fn run(mut self) {
-        // From now on it can be seen, also if there is nothing to do. If nobody hears it now, the next heartbeat tells.
+        // Register now, so that an idle worker is visible. If this fails, the next heartbeat registers it.
         self.log.note(self.context.clock.wall_ms(), "started");
         let me = WorkerBeat { worker: self.id, queue: self.queue.clone(), log: Vec::new() };
         drop(self.context.node.change_jobs(self.group, Change::Heartbeat(vec![me])).await);
@@ -92,7 +92,7 @@ impl Worker {
                 let task = Task { queue, settings, message: found, attempt: leased.attempt };
                 calls.spawn(async move {
                     place.begin();
-                    // A fault in here is that of this message alone, which would else never end.
+                    // Catch a panic, or the message would stay leased forever.
                     let call = AssertUnwindSafe(context.outside.call(&task));
                     let result = call.catch_unwind().await.unwrap_or_else(|_| broken());
                     place.end(&result);
@@ -106,22 +106,22 @@ impl Worker {
         self.is_leaving.store(true, Ordering::Relaxed);
         let mut stopping = self.context.stopping.subscribe();
         let late = async {
-            // Only when the node stops is there no time for all.
+            // The drain timeout applies only during node shutdown.
             drop(stopping.wait_for(|stopping| *stopping).await);
             sleep(DRAIN).await;
         };
         tokio::select! {
             () = async { while calls.join_next().await.is_some() {} } => {}
-            () = late => tracing::warn!(queue = %self.queue, "calls of a worker that stops were given up"),
+            () = late => tracing::warn!(queue = %self.queue, "timed out draining worker; cancelling its calls"),
         }
         calls.shutdown().await;
-        // What it still has is given to others, behind the reports of its calls.
+        // Release the remaining messages after the pending reports.
         let (sender, committed) = oneshot::channel();
         drop(self.context.reporters[usize::from(self.group)].send(FromWorker::Ended(self.id, sender)));
         drop(committed.await);
     }
 
-    /// The next messages; `None` if the worker is to end.
+    /// Returns the next messages, or `None` if the worker must stop.
     async fn next(&mut self) -> Option<Vec<Taken>> {
         loop {
             let mut stopping = self.stopping.clone();
@@ -142,7 +142,7 @@ impl Worker {
         LeaseRequest { queue: self.queue.clone(), worker: self.id, most, number: self.requests }
     }
 
-    /// Waits for messages without a place, and then for a place.
+    /// Waits for ready messages without holding a slot, then acquires one.
     async fn place(&self) -> Result<Option<CallInFlight>, Over> {
         match self.context.node.lease_jobs(&self.request(0), WAIT).await {
             Ok(Applied::Refused(Refusal::Dismissed)) => Err(Over),
@@ -165,8 +165,8 @@ impl Worker {
             Ok(Applied::Refused(Refusal::Dismissed)) => return Err(Over),
             Ok(_) => return Ok(Vec::new()),
             Err(error) => {
-                // They go to others when this worker ends.
-                tracing::debug!(queue = %self.queue, %error, "a worker is replaced: it may have messages that it does not know of");
+                // The request may have leased messages. Stopping the worker releases them.
+                tracing::debug!(queue = %self.queue, %error, "lease request has unknown outcome; replacing worker");
                 return Err(Over);
             }
         };
@@ -175,7 +175,7 @@ impl Worker {
         let found = contents::read_messages(node, self.group, &ids).await;
         let mut found = found.map(|found| found.into_iter().map(|found| (found.id, found)).collect::<BTreeMap<_, _>>());
         let messages = leased.into_iter().zip(taken).filter_map(|(leased, place)| match &mut found {
-            // Nobody needs to run one that is gone.
+            // Skip messages that were deleted.
             Ok(found) => found.remove(&leased.id).map(|found| Taken { leased, found, place }),
             Err(_) => {
                 let result = CallResult::Postponed { wait_ms: 0, is_limited: false };
@@ -195,7 +195,7 @@ impl WorkerContext {
     }
 }
 
-/// Result of a call that has failed by a fault of this program.
+/// The result of a call that panicked.
 fn broken() -> CallResult {
     let (class, error) = ("internal".to_owned(), "the call was cut short by a fault of the node".to_owned());
     let call = CallSummary { class, error, ..CallSummary::default() };

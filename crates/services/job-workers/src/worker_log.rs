@@ -1,11 +1,11 @@
-//! Log of a worker: a line for each failure and each wait, and the number of messages answered.
+//! Buffers a worker's log between heartbeats: one line per failure or postponement, and a count of successes.
 
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 use tollgate_jobs::{CallResult, LogLine, MAX_LOG_LINE_CHARACTERS, MessageId};
 
-/// Lines that wait for the next heartbeat. Earlier ones make room for later ones.
+/// Maximum buffered lines. The oldest are dropped first.
 const MAX_LINES: usize = 20;
 
 /// Lines of one worker since its last heartbeat.
@@ -19,7 +19,7 @@ struct Pending {
 }
 
 impl WorkerLog {
-    /// Notes something.
+    /// Appends a line.
     pub(crate) fn note(&self, unix_ms: i64, text: &str) {
         let mut pending = self.0.lock();
         if pending.lines.len() == MAX_LINES {
@@ -29,7 +29,7 @@ impl WorkerLog {
         pending.lines.push_back(LogLine { unix_ms, text });
     }
 
-    /// Notes what became of a message.
+    /// Logs the result of an attempt.
     pub(crate) fn note_result(&self, unix_ms: i64, message: MessageId, attempt: u32, result: &CallResult) {
         match result {
             CallResult::Succeeded(..) => self.0.lock().answered += 1,
@@ -47,13 +47,13 @@ impl WorkerLog {
         }
     }
 
-    /// True if there is something to tell.
+    /// Returns whether any output is pending.
     pub(crate) fn has_news(&self) -> bool {
         let pending = self.0.lock();
         pending.answered > 0 || !pending.lines.is_empty()
     }
 
-    /// Takes what there is to tell.
+    /// Drains the buffer.
     pub(crate) fn take(&self, unix_ms: i64) -> Vec<LogLine> {
         let Pending { lines, answered } = std::mem::take(&mut *self.0.lock());
         let answered = (answered > 0).then(|| LogLine { unix_ms, text: format!("{answered} messages were answered") });
