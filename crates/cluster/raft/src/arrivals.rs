@@ -1,4 +1,4 @@
-//! When entries of the log arrived in this process, kept until they are applied.
+//! Tracks when each log entry arrived in this process, until the entry is applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,20 +8,20 @@ use parking_lot::Mutex;
 /// Reads the node's clock.
 pub type ReadClock<R> = Arc<dyn Fn() -> R + Send + Sync>;
 
-/// The arrival of a command in this process.
+/// When and how a command arrived in this process.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival<R> {
-    /// Reading of the clock.
+    /// The clock reading on arrival.
     pub at: R,
-    /// The command, or one before it, came from the leader that proposed it: then the process ran at that time. What a later leader
-    /// sends may be of any age.
+    /// Whether this command or an earlier one came from the leader that proposed it. If so, this process was running at
+    /// the time of the proposal. Entries from a later leader may be arbitrarily old.
     pub is_from_proposer: bool,
     /// Reading of the clock when the process opened the group.
     pub opened: R,
 }
 
 impl<R: Copy> Arrival<R> {
-    /// This arrival, after an earlier one in the same process, which has run all the time since.
+    /// Inherits `is_from_proposer` from an earlier arrival, because the process has run continuously since then.
     pub(crate) fn after(self, before: Option<Self>) -> Self {
         let is_from_proposer = self.is_from_proposer || before.is_some_and(|before| before.is_from_proposer);
         Self { is_from_proposer, ..self }

@@ -1,4 +1,4 @@
-//! Calls between the replicas of groups, in a form that can be sent.
+//! Serializable requests and errors exchanged between replicas.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
 /// Deadline of one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Carries calls to the other nodes.
+/// Sends Raft requests to other nodes.
 pub trait Calls: Send + Sync + 'static {
-    /// Sends a call to a node and returns what [`HostedGroups::answer`] returned there.
+    /// Sends a request to a node and returns the response from that node's [`HostedGroups::answer`].
     ///
     /// [`HostedGroups::answer`]: crate::HostedGroups::answer
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>>;
@@ -26,30 +26,30 @@ pub trait Calls: Send + Sync + 'static {
     }
 }
 
-/// Why a call has no answer.
+/// An error from a Raft request to another node.
 #[derive(Debug, thiserror::Error)]
 pub enum CallFailure {
-    /// It does not fit into one message.
-    #[error("the call is too large to be sent")]
+    /// The request does not fit in one message.
+    #[error("Raft request exceeds the maximum message size")]
     TooLarge,
-    /// No answer came in time, or none that can be read.
+    /// No valid response arrived before the deadline.
     #[error("{0}")]
     NoAnswer(String),
-    /// The other node answered that it cannot do it.
+    /// The peer rejected the request.
     #[error(transparent)]
     Refused(#[from] RaftRefusal),
-    /// This node sends nothing now: it leads, and no quorum answers.
-    #[error("this node leads without a quorum, and sends nothing")]
+    /// This leader has suspended replication because no quorum has acknowledged it.
+    #[error("leader has no quorum and has suspended replication")]
     CheckQuorum,
 }
 
-/// A call from a replica to another, or several to one node.
+/// A request to one replica, or a batch of heartbeats for one node.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct RaftCall(pub(crate) Call);
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum Call {
-    /// To the replica of one group: `Result<…, RaftRefusal>`, whose `Ok` is openraft's answer.
+    /// A request to one group's replica. The response is a `Result` of openraft's response and `RaftRefusal`.
     Group(u32, RaftRequest),
     /// The heartbeats of the groups that the node leads: a `HeartbeatAnswer` for each, in their order.
     Heartbeats(Vec<(u32, AppendEntries)>),
@@ -70,7 +70,7 @@ pub(crate) enum RaftRequest {
     Snapshot(SnapshotPart),
 }
 
-/// A part of a snapshot, sent to a replica that the log cannot bring up to date. Parts come one after the other.
+/// A part of a snapshot for a replica that cannot catch up from the log. Parts are sent sequentially.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SnapshotPart {
     /// The leader that sends it.
@@ -83,22 +83,23 @@ pub(crate) struct SnapshotPart {
     pub(crate) is_last: bool,
 }
 
-/// Why a replica did not process a call.
+/// The reason a replica rejected a request.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize, thiserror::Error)]
 pub enum RaftRefusal {
     /// The node has no replica of the group.
     #[error("the node does not host this group")]
     NotHosted,
-    /// The group has stopped there. That node logs why.
-    #[error("the group has stopped there")]
+    /// The group has stopped on the peer, which logs the cause.
+    #[error("Raft group has stopped on the peer")]
     Stopped,
-    /// The disk takes nothing now.
-    #[error("the disk is full there, and the queue of writes to it")]
+    /// The peer's disk and write queue are full.
+    #[error("peer's disk and write queue are full")]
     DiskFull,
-    /// No replica sends this: a term or a log position that cannot be, or in the name of another node.
-    #[error("the call holds what no replica sends")]
+    /// The request has an impossible term or log position, or names another node as its sender.
+    #[error("Raft message has an invalid term, log position or sender")]
     Implausible,
-    /// Parts of a snapshot got lost, or the log no longer has its last entry: it is to be sent again from its beginning.
-    #[error("a part of the snapshot is missing")]
+    /// A snapshot part was lost, or the snapshot's last entry is missing from the log. The leader must restart the
+    /// transfer.
+    #[error("snapshot part is missing")]
     PartMissing,
 }

@@ -1,5 +1,6 @@
-//! A leader that no quorum answers falls silent, so that its followers elect another; and speaks again for a while, in case that none
-//! of them can be, because its own log is the longest.
+//! Suspends the heartbeats of a leader that has lost its quorum, so that its followers can elect a new leader.
+//!
+//! The leader periodically resumes heartbeats, because it may have the longest log and be the only electable node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,17 +10,17 @@ use tokio::time::Instant;
 
 use crate::LeaderId;
 
-/// Time that a leader goes on without a quorum: longer than followers take to believe that it is gone, so that one which only pauses
-/// loses nothing by this.
+/// How long a leader continues without a quorum. This exceeds the election timeout, so it does not penalize a leader
+/// that only pauses briefly.
 const PATIENCE: Duration = Duration::from_millis(900);
 
-/// Duration of its silence: longer than an election takes.
+/// How long heartbeats stay suspended. This is longer than an election takes.
 const QUIET: Duration = Duration::from_millis(1_500);
 
-/// Time that it speaks then: a few heartbeats, which a quorum answers at once if it can.
+/// How long heartbeats resume between suspensions. A reachable quorum needs only a few heartbeats to respond.
 const PROBE: Duration = Duration::from_millis(400);
 
-/// True if the leader of a group is silent.
+/// Tracks whether a group's leader has suspended its heartbeats.
 #[derive(Default)]
 pub(crate) struct CheckQuorum {
     /// The leadership that is held, and when it was first seen.
@@ -30,7 +31,7 @@ pub(crate) struct CheckQuorum {
 }
 
 impl CheckQuorum {
-    /// True if the holder of `leadership`, which a quorum last answered at `acked`, is to be silent from here on.
+    /// Updates and returns whether heartbeats are suspended. `acked` is the time of the last quorum acknowledgement.
     pub(crate) fn is_due(&self, leadership: Option<LeaderId>, acked: Option<Instant>, now: Instant) -> bool {
         let mut since = self.since.lock();
         let is_silent = leadership.is_some_and(|leadership| {

@@ -5,39 +5,40 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_storage::Progress;
 
-/// The version that is written. A later one that cannot be read as this one gets another number.
+/// The current encoding version. Every incompatible change requires a new number.
 pub const VERSION: u8 = 11;
 
-/// Counts the sets of variants that were added to this version since 0.2.0. A node writes them only while all nodes read them.
+/// The number of sets of enum variants added to this encoding since 0.2.0. A node writes these variants only while
+/// every node can read them.
 pub const EXTENSIONS: u32 = 2;
 
-/// The most bytes that a decoder allocates for, whatever a frame or an entry claims.
+/// The maximum decoder allocation, regardless of the length that a frame or entry declares.
 const MAX_DECODED_BYTES: usize = 1 << 30;
 
-/// Size beyond which a state is decoded without that bound: what was written must be read.
+/// States above this size are decoded without the allocation limit, so that every saved state can be loaded.
 const LARGE_STATE_BYTES: usize = MAX_DECODED_BYTES / 2;
 
-/// Why bytes could not be decoded.
+/// An error from decoding a stored or received value.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// There is nothing to decode.
-    #[error("there are no bytes")]
+    /// The input is empty.
+    #[error("cannot decode empty input")]
     Empty,
-    /// Another version of Tollgate encoded it.
+    /// The input uses an unsupported encoding version.
     #[error(
         "encoded in format {found}, and this version of Tollgate reads format {VERSION}: run the version that wrote it, or export the limits there (`GET /v1/limits`) and create them in a new cluster; see docs/operations/upgrading.md"
     )]
     Version {
-        /// The version that encoded it.
+        /// The encoding version of the input.
         found: u8,
     },
-    /// It is no such value.
+    /// The input is not a valid value of the expected type.
     #[error(transparent)]
     Malformed(#[from] bincode::error::DecodeError),
-    /// Something follows the value.
-    #[error("{extra} bytes too many")]
+    /// Extra bytes follow the value.
+    #[error("{extra} trailing bytes after the encoded value")]
     Trailing {
-        /// Number of bytes.
+        /// The number of extra bytes.
         extra: usize,
     },
 }
@@ -57,11 +58,11 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
     encode_into(value, Vec::new())
 }
 
-/// Encodes a value into `bytes`, which are empty and have room for it.
+/// Encodes a value into `bytes`, an empty preallocated buffer.
 pub fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.push(VERSION);
     bincode::serde::encode_into_std_write(value, &mut bytes, configuration())
-        .expect("our own types encode, and memory takes every byte");
+        .expect("encoding internal types into memory cannot fail");
     bytes
 }
 
@@ -69,7 +70,7 @@ pub fn encode_into(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
 pub(crate) fn encode_state(state: &impl Serialize, size_hint: usize, progress: Progress<'_>) -> Vec<u8> {
     let mut writer = StateWriter { bytes: Vec::with_capacity(size_hint), reported: 0, progress };
     writer.bytes.push(VERSION);
-    bincode::serde::encode_into_writer(state, &mut writer, configuration()).expect("our own types encode");
+    bincode::serde::encode_into_writer(state, &mut writer, configuration()).expect("internal types are encodable");
     writer.bytes
 }
 
@@ -95,10 +96,10 @@ impl bincode::enc::write::Writer for StateWriter<'_> {
     }
 }
 
-/// Decodes what [`encode`] made.
+/// Decodes a value produced by [`encode`].
 ///
 /// # Errors
-/// Bytes of another format version, or that are no such value.
+/// Fails if the input is malformed or uses another encoding version.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     decode_by(bytes, configuration())
 }

@@ -1,4 +1,4 @@
-//! Continues a group whose data is in encoding 3.
+//! Migrates a group's data from encoding 3 to the current encoding.
 //!
 //! Commands have changed their meaning since encoding 3, and replicas took their snapshots at different indexes. Replicas that each
 //! converted their own snapshot and log would therefore diverge. Instead, a replica applies old entries to an [`OldState`] by the old
@@ -91,7 +91,7 @@ pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), De
     }
 }
 
-/// Returns a value whose layout is the same in both encodings, such as a vote, in the current one.
+/// Converts a value to the current encoding. Its layout must be the same in both encodings, as a vote's is.
 pub fn upgrade_value(bytes: &[u8]) -> Cow<'_, [u8]> {
     if is_old(bytes) { [&[codec::VERSION], &bytes[1..]].concat().into() } else { bytes.into() }
 }

@@ -1,4 +1,4 @@
-//! The replicas hosted by this node, as other nodes call them.
+//! Dispatches incoming Raft requests to the replicas on this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::receiving::{self, Turns};
 use crate::replica::Replica;
 use crate::types::{AppendEntries, LogId, NodeId, SnapshotData, TypeConfig};
 
-/// The replicas hosted by this node, by the numbers of their groups.
+/// The replicas hosted by this node, indexed by group number.
 #[derive(Default)]
 pub struct HostedGroups {
     replicas: Mutex<BTreeMap<u32, Arc<Replica>>>,
@@ -26,7 +26,7 @@ pub struct HostedGroups {
 }
 
 impl HostedGroups {
-    /// Processes a call of the node `from` and returns the encoded answer.
+    /// Handles a request from the node `from` and returns the encoded response.
     pub fn answer(&self, from: NodeId, call: RaftCall) -> BoxFuture<'static, Vec<u8>> {
         match call.0 {
             Call::Group(group, request) => match self.replica(group) {
@@ -55,14 +55,14 @@ impl HostedGroups {
         }
     }
 
-    /// Other nodes may call the replica from here on.
+    /// Registers a replica to receive requests from other nodes.
     pub(crate) fn add(&self, replica: Arc<Replica>) {
         let id = replica.id();
         let other = self.replicas.lock().insert(id.0, replica);
         debug_assert!(other.is_none(), "group {id} is hosted twice");
     }
 
-    /// Other nodes are told that the group is not hosted here.
+    /// Unregisters a group. Later requests for it are rejected as not hosted.
     pub fn remove(&self, group: u32) {
         self.replicas.lock().remove(&group);
     }
@@ -73,9 +73,9 @@ impl HostedGroups {
     }
 }
 
-/// Takes what a leader says; if it is the leader, it was heard.
+/// Handles an append request or heartbeat, and records the contact if the sender is the current leader.
 async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
-    // Else what is asked again and again would gather in Raft, which waits for room on the disk.
+    // Retried requests would otherwise accumulate in Raft while it waits for disk space.
     if group.takes_nothing() {
         return Err(RaftRefusal::DiskFull);
     }
@@ -124,12 +124,12 @@ async fn answer(replica: &Replica, from: NodeId, request: RaftRequest, turns: &T
     }
 }
 
-/// Refuses what would harm the group, and cannot come from one of its replicas.
+/// Rejects a request that no valid replica could send and that could harm the group.
 fn check(replica: &Replica, from: NodeId, is_plausible: bool) -> Result<(), RaftRefusal> {
     if is_plausible {
         return Ok(());
     }
-    tracing::error!(from, group = %replica.id(), "refused a call that no replica sends");
+    tracing::error!(from, group = %replica.id(), "rejected invalid Raft request");
     Err(RaftRefusal::Implausible)
 }
 
@@ -138,7 +138,7 @@ fn encoded<T: Serialize, E: std::fmt::Display>(answer: Result<T, E>) -> Vec<u8> 
 }
 
 fn stopped(error: impl std::fmt::Display) -> RaftRefusal {
-    tracing::debug!(%error, "a call to a group that has stopped");
+    tracing::debug!(%error, "received request for stopped Raft group");
     RaftRefusal::Stopped
 }
 
@@ -154,8 +154,9 @@ async fn receive(
         return Ok(SnapshotResponse::new(vote));
     };
 
-    // Entries whose answers were late may lead beyond the snapshot. Then it only says what is committed (Ongaro and Ousterhout, 2014,
-    // figure 13, step 6): installing it would move openraft's I/O progress backwards and fail its assertion.
+    // The log may extend past the snapshot if append responses were delayed. The snapshot then only advances the commit
+    // index (Ongaro and Ousterhout, 2014, figure 13, step 6). Installing it would move openraft's I/O progress
+    // backwards and fail an assertion.
     let answer = if let Some(last) = meta.last_log_id
         && is_within_uncommitted_log(group, last).await?
     {
@@ -172,7 +173,8 @@ async fn receive(
         group.raft().install_full_snapshot(vote, snapshot).await.map_err(stopped)?
     };
 
-    // Openraft installs nothing where the log has it all, and does not wait until that log is durable. The leader would count on it.
+    // If the log already covers the snapshot, openraft skips the installation without syncing the log. Sync it here,
+    // because the leader assumes durability.
     group.synced().await.map_err(stopped)?;
     group.check_fence().await;
     Ok(answer)

@@ -1,52 +1,52 @@
-//! Why a group does not start, take a command or change its members.
+//! Errors from starting a group, proposing a command or changing membership.
 
 use std::io;
 
 use tollgate_storage::GroupId;
 
-/// Why a group could not start.
+/// An error from starting a group.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupStartError {
-    /// Its data cannot be read.
-    #[error("the log or the state of group {group} cannot be read: {source}")]
+    /// The group's data cannot be read.
+    #[error("failed to read the log or state of group {group}: {source}")]
     Storage {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Its log was purged up to a snapshot that is not there.
+    /// The log was purged up to a snapshot that is missing.
     #[error(
-        "the snapshot of group {group} is lost and its log begins only at {first}: what came before cannot be rebuilt"
+        "cannot recover group {group}: its snapshot is lost and its log starts at index {first}"
     )]
     SnapshotLost {
         /// The group.
         group: GroupId,
-        /// First entry of its log.
+        /// The first index in the log.
         first: u64,
     },
-    /// Openraft does not start.
-    #[error("group {group}: {reason}")]
+    /// Openraft failed to start.
+    #[error("failed to start group {group}: {reason}")]
     Raft {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The error from openraft.
         reason: String,
     },
 }
 
-/// Why a proposal was not committed, or is not known to be.
+/// An error from a proposal. The command may still have been committed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// The leadership that it was proposed under has ended.
-    #[error("this node does not lead the group, or no longer as it did")]
+    /// The leadership under which the command was proposed has ended.
+    #[error("this node is not the group's leader, or its term has changed")]
     NotLeader,
-    /// The group has stopped for good.
+    /// The group has stopped permanently.
     #[error("the group has stopped: {0}")]
     Stopped(String),
 }
 
-/// Why the members of a group were not changed.
+/// An error from changing a group's membership.
 #[derive(Debug, thiserror::Error)]
-#[error("the members of the group were not changed: {0}")]
+#[error("failed to change group membership: {0}")]
 pub struct MembershipError(pub(crate) String);

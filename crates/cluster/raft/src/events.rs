@@ -1,28 +1,28 @@
-//! Reports of the groups to their node.
+//! Events that Raft groups report to their node.
 
 use crate::NodeId;
 
-/// Receives what happens in groups: for metrics, and for simulations, which check it and crash nodes at these points.
+/// Receives group events. Metrics count them, and simulations use them to check invariants and inject crashes.
 pub trait Events: Send + Sync + 'static {
-    /// Something happened in a group. Must not block.
+    /// Handles an event from a group. Must not block.
     fn on(&self, group: u32, event: GroupEvent);
 }
 
-/// Something that happened in a group.
+/// An event in a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum GroupEvent {
-    /// A vote is about to be stored, before anybody is told of it.
+    /// A vote is about to be persisted and has not been sent yet.
     Voting,
-    /// A vote is stored, and may be told.
+    /// A vote is durable and may be sent.
     Voted {
         /// The term of the vote.
         term: u64,
-        /// The node it is for.
+        /// The node that receives the vote.
         candidate: NodeId,
     },
-    /// Entries of the log are durable here.
+    /// Log entries became durable on this node.
     Stored {
-        /// Time since they were given to the storage, in nanoseconds.
+        /// The write latency, in nanoseconds.
         took_ns: i64,
     },
     /// A snapshot is saved.
@@ -30,6 +30,6 @@ pub enum GroupEvent {
         /// Its size in bytes.
         bytes: usize,
     },
-    /// The group stopped for good, because its disk failed. Only a restart of the node helps.
+    /// The group stopped because its disk failed. Recovery requires a node restart.
     Failed,
 }

@@ -1,4 +1,4 @@
-//! A group with its state.
+//! Typed handles that combine a replica with its replicated state.
 
 use std::fmt;
 use std::ops::Deref;
@@ -32,10 +32,10 @@ impl<M: Machine> Group<M> {
         &self.state
     }
 
-    /// Proposes `command` under this leadership, and under no other, and waits until it is applied.
+    /// Proposes `command` only if `leadership` is current, and waits until the command is applied.
     ///
     /// # Errors
-    /// The leadership has ended, and the command may or may not be committed by its successor; or the group has stopped.
+    /// Fails if the group has stopped or the leadership has ended. The next leader may still commit the command.
     pub async fn propose(&self, leadership: LeaderId, command: &M::Command) -> Result<M::Applied, ProposeError> {
         propose(&self.replica, leadership, command).await
     }
@@ -66,7 +66,7 @@ impl<M: Machine> Deref for Group<M> {
     }
 }
 
-/// This node's replica of a group whose state is an `M` in records.
+/// This node's replica of a group that stores its state `M` as records on disk.
 pub struct StoredGroup<M: StoredMachine> {
     replica: Arc<Replica>,
     state: Arc<Stored<M>>,
@@ -82,7 +82,7 @@ impl<M: StoredMachine> StoredGroup<M> {
         &self.state
     }
 
-    /// Proposes `command` under this leadership, and under no other, and waits until it is applied.
+    /// Proposes `command` only if `leadership` is current, and waits until the command is applied.
     ///
     /// # Errors
     /// See [`Group::propose`].

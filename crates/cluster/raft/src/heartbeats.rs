@@ -1,4 +1,4 @@
-//! Heartbeats on their way: those of all groups to one node travel as one call.
+//! Batches the heartbeats of all groups into one request per peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::calls::{Call, CallFailure, Calls, RaftCall, RaftRefusal};
 use crate::codec::decode;
 use crate::types::{AppendEntries, NodeId, TypeConfig};
 
-/// Longest wait of the first heartbeat for others of the same beat.
+/// How long the first heartbeat of a batch waits for the others.
 const GATHER: Duration = Duration::from_millis(1);
 
 /// Answers to heartbeats.
@@ -61,11 +61,11 @@ impl Heartbeats {
             });
         }
 
-        let no_answer = |_| CallFailure::NoAnswer("a heartbeat has no answer".to_owned());
+        let no_answer = |_| CallFailure::NoAnswer("no response to heartbeat".to_owned());
         Ok(answered.await.map_err(no_answer)??)
     }
 
-    /// Sends what has gathered, and hands the answers on. Whoever has none hears that by its channel.
+    /// Sends the batch and distributes the responses. A caller without a response sees its channel close.
     async fn flush(&self, to: NodeId, deadline: Duration) {
         let waiting = self.waiting.lock().remove(&to).unwrap_or_default();
         let (requests, answers): (Vec<_>, Vec<_>) =
@@ -74,7 +74,7 @@ impl Heartbeats {
         let heard = answered.map_err(|error| error.to_string());
         let heard = heard.and_then(|bytes| decode(&bytes).map_err(|error| error.to_string()));
         let heard: Vec<HeartbeatAnswer> = heard.unwrap_or_else(|error| {
-            tracing::debug!(to, error, "heartbeats were not answered");
+            tracing::debug!(to, error, "heartbeat request failed");
             Vec::new()
         });
 

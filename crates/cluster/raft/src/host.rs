@@ -25,51 +25,51 @@ use crate::state_machine::{SnapshottedState, State, StateMachine};
 use crate::stored::Stored;
 use crate::types::NodeId;
 
-/// The most groups that are opened at once, each of which reads its snapshot into memory.
+/// The maximum number of groups opened concurrently. Each one reads its snapshot into memory.
 const OPENED_AT_ONCE: usize = 16;
 
-/// Parts that all groups of a node share.
+/// Dependencies and settings shared by all groups on a node.
 pub struct HostOptions {
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// Keeps logs and snapshots.
+    /// Stores logs and snapshots.
     pub storage: Arc<dyn Storage>,
-    /// Reaches the other nodes.
+    /// Sends requests to other nodes.
     pub calls: Arc<dyn Calls>,
-    /// Answers the other nodes' calls.
+    /// Handles requests from other nodes.
     pub hosted: Arc<HostedGroups>,
-    /// Receives what happens.
+    /// Receives group events.
     pub events: Arc<dyn Events>,
-    /// By how many bytes a log grows, at least, before a snapshot lets its beginning be purged: see [`SNAPSHOT_LOG_BYTES`].
+    /// The minimum log growth, in bytes, that triggers a snapshot and log purge. See [`SNAPSHOT_LOG_BYTES`].
     ///
     /// [`SNAPSHOT_LOG_BYTES`]: crate::SNAPSHOT_LOG_BYTES
     pub snapshot_log_bytes: u64,
 }
 
-/// Opens replicas. Clones are the same.
+/// Opens and closes this node's replicas. Clones share state.
 #[derive(Clone)]
 pub struct Host(Arc<Shared>);
 
 struct Shared {
     options: HostOptions,
     heartbeats: Arc<Heartbeats>,
-    /// One permit for all groups: a snapshot is a copy of the state, and one at a time is enough of them.
+    /// Allows one snapshot at a time across all groups, because each snapshot copies a state.
     snapshots: Arc<Semaphore>,
     opening: Semaphore,
 }
 
 impl Host {
-    /// A host without replicas.
+    /// Creates a host without replicas.
     pub fn new(options: HostOptions) -> Self {
         let heartbeats = Arc::new(Heartbeats::new(Arc::clone(&options.calls)));
         let (snapshots, opening) = (Arc::new(Semaphore::new(1)), Semaphore::new(OPENED_AT_ONCE));
         Self(Arc::new(Shared { options, heartbeats, snapshots, opening }))
     }
 
-    /// Opens this node's replica of a group where its data left it, or founds the group. Other nodes may call it from then on.
+    /// Recovers this node's replica from storage, or bootstraps the group. The replica then accepts peer requests.
     ///
     /// # Errors
-    /// Data that cannot be read.
+    /// Fails if the stored data cannot be read.
     pub async fn open<M: Machine>(
         &self,
         id: GroupId,
@@ -82,7 +82,7 @@ impl Host {
     /// Like [`Host::open`]. With `old_state`, the group's snapshots and entries may also be in [encoding 3](crate::encoding_3).
     ///
     /// # Errors
-    /// Data that cannot be read.
+    /// Fails if the stored data cannot be read.
     pub async fn open_migrating<M: Machine>(
         &self,
         id: GroupId,
@@ -110,10 +110,10 @@ impl Host {
         Ok(Arc::new(Group::new(replica, state)))
     }
 
-    /// Like [`Host::open`], for a group whose state is kept in these records.
+    /// Like [`Host::open`], for a group that stores its state in `records`.
     ///
     /// # Errors
-    /// Data that cannot be read.
+    /// Fails if the stored data cannot be read.
     pub async fn open_stored<M: StoredMachine>(
         &self,
         id: GroupId,
@@ -157,7 +157,7 @@ impl Host {
         Ok(replica)
     }
 
-    /// Ends this node's replica of a group, however long its last write waits for a full disk. Its data stays.
+    /// Stops a replica and retains its data. Waits without a timeout if a write is blocked on a full disk.
     pub async fn close(&self, replica: &Replica) {
         self.0.options.hosted.remove(replica.id().0);
         replica.stopped().await;

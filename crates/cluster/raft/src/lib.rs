@@ -1,16 +1,17 @@
-//! Raft groups: each replicates one state over several nodes. The only crate that uses openraft.
+//! Raft groups, each of which replicates one state machine across nodes. This is the only crate that uses openraft.
 //!
-//! A state is any [`Machine`]. [`Host::open`] opens this node's replica of a group as a [`Group`], which proposes commands while it leads
-//! and can be read at any time. A state that is too large for memory is a [`StoredMachine`], and its group a [`StoredGroup`]. What replicas say to each other goes through [`Calls`], and their logs and snapshots through
+//! A state machine implements [`Machine`]. [`Host::open`] opens the local replica as a [`Group`], which is always
+//! readable and accepts proposals while it is the leader. A state that is too large for memory uses [`StoredMachine`]
+//! and [`StoredGroup`] instead. Replicas communicate through [`Calls`] and persist logs and snapshots through
 //! [`tollgate_storage::Storage`].
 //!
-//! Commands and what they return are encoded before openraft sees them. So openraft is compiled once, and not for each state.
+//! Commands and their results reach openraft as bytes, so openraft is compiled once for all state machines.
 //!
-//! Two of openraft's settings, and a rule beside them, each close a hole:
-//! - `enable_leader_restore: false`: otherwise a leader that lost power comes back as leader of the same term, with empty memory, and reuses
-//!   log positions that a follower may hold already.
-//! - `enable_pre_vote: true`: otherwise a node that was cut off deposes a healthy leader when it returns.
-//! - Every proposal names the leadership it was made under, so none slips into another's.
+//! Correct operation depends on two openraft settings and one rule:
+//! - `enable_leader_restore: false`. Otherwise, a leader resumes its term after a power loss without its in-memory
+//!   state, and reuses log positions that a follower may already hold.
+//! - `enable_pre_vote: true`. Otherwise, a partitioned node deposes a healthy leader when it reconnects.
+//! - Every proposal names its leadership, so it cannot be appended under a different one.
 
 mod arrivals;
 mod calls;

@@ -1,4 +1,4 @@
-//! A group's log, on our storage, as openraft wants it.
+//! Implements openraft's log storage interface on top of the node's storage.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,7 +22,7 @@ use crate::events::{Events, GroupEvent};
 use crate::planted::Planted;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// The latest entries are kept decoded up to so many bytes, because each is read again as soon as it commits.
+/// The size of the cache of recent decoded entries. Raft reads each entry again as soon as it commits.
 const CACHE_BYTES: usize = 256 << 10;
 
 /// The log of one group. Clones share it.
@@ -81,7 +81,7 @@ impl View {
     fn truncate_from(&mut self, index: u64, last: Option<LogId>) {
         debug_assert!(
             self.purged.is_none_or(|purged| purged.index < index),
-            "the log is cut at {index}, before what was purged: {:?}",
+            "log truncated at {index}, within the purged range: {:?}",
             self.purged
         );
         let removed = self.recent.split_off(&index);
@@ -91,7 +91,7 @@ impl View {
     }
 
     fn purge_to(&mut self, log_id: LogId) {
-        debug_assert!(self.purged <= Some(log_id), "purged up to {:?}, and now only to {log_id}", self.purged);
+        debug_assert!(self.purged <= Some(log_id), "purge position regressed from {:?} to {log_id}", self.purged);
         let kept = self.recent.split_off(&(log_id.index + 1));
         self.recent = kept;
         self.recent_bytes = self.recent.values().map(|(_, bytes)| bytes).sum();
@@ -140,13 +140,13 @@ impl LogStore {
         self.shared.bytes.load(Ordering::Relaxed)
     }
 
-    /// True if the log takes nothing now: the disk is full, and so is the queue of what waits for it.
+    /// Returns whether writes are blocked because the disk and the write queue are full.
     pub(crate) fn is_waiting(&self) -> bool {
         self.shared.is_waiting.load(Ordering::Relaxed)
     }
 
-    /// Waits until the storage's queue has room. Raft does nothing else in this group meanwhile, and a write that met a full queue would end
-    /// the group for good.
+    /// Waits for capacity in the write queue, which blocks this Raft group. Writing to a full queue would stop the
+    /// group permanently.
     async fn room(&self) -> io::Result<()> {
         if Planted::FullDiskIsFatal.is_made() {
             return Ok(());
@@ -167,7 +167,7 @@ impl LogStore {
         batch
     }
 
-    /// Waits until all is durable that was written before.
+    /// Waits until all earlier writes are durable.
     pub(crate) async fn synced(&self) -> io::Result<()> {
         self.storage.sync().await.map_err(io::Error::other)
     }
@@ -261,7 +261,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
         debug_assert!(
             self.shared.view.lock().vote.is_none_or(|known| known.leader_id.term <= vote.leader_id.term),
-            "a vote of an earlier term: {vote}"
+            "vote has a stale term: {vote}"
         );
         self.room().await?;
         self.events.on(self.group.0, GroupEvent::Voting);
@@ -286,7 +286,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             batch.put_metadata(group, MetadataKey::Committed, encode(&committed));
         });
 
-        // Losing the latest value costs a longer replay and nothing else, so nobody waits for it, and a full queue is spared it.
+        // Losing this value only lengthens the replay, so the write is not awaited and is skipped if the queue is full.
         if self.storage.room().now_or_never().is_some() {
             drop(self.storage.write(batch));
         }

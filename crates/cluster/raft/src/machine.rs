@@ -1,4 +1,4 @@
-//! The state that a group replicates.
+//! Traits for the state machines that Raft groups replicate.
 
 use std::fmt::Debug;
 
@@ -8,12 +8,12 @@ use tollgate_kv::{Store, StoreError};
 
 use crate::codec::{DecodeError, decode};
 
-/// A deterministic state that commands change: the same commands give the same state on every replica, byte for byte.
+/// A deterministic state machine. The same commands must produce a byte-identical state on every replica.
 pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'static {
-    /// A change, as it stands in the log.
+    /// A state change stored in the log.
     type Command: Clone + Debug + DeserializeOwned + Send + Serialize + Sync + 'static;
 
-    /// Result of a command, for its proposer.
+    /// The result returned to a command's proposer.
     type Applied: Debug + DeserializeOwned + Send + Serialize + 'static;
 
     /// Reading of a node's clock. It is taken when a command arrives, and kept with the state: see [`Replicated::read_arrival`].
@@ -24,7 +24,7 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'stat
     /// Decodes a command. The default is compiled in the crate that opens the group.
     ///
     /// # Errors
-    /// Bytes that are not a command.
+    /// Fails if the bytes are not a valid command.
     #[inline]
     fn decode_command(bytes: &[u8]) -> Result<Self::Command, DecodeError> {
         decode(bytes)
@@ -33,18 +33,19 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + 'stat
     /// Applies the next command of the log.
     fn apply(&mut self, command: &Self::Command) -> Self::Applied;
 
-    /// About how many bytes a snapshot of the state takes.
+    /// Returns the approximate snapshot size in bytes.
     fn encoded_bytes(&self) -> usize;
 }
 
-/// A deterministic state that is too large for memory: the same commands change the same records alike on every replica.
+/// A deterministic state machine that is too large for memory. The same commands must produce the same records on every
+/// replica.
 ///
-/// The table of byte 0 is taken: it holds the position in the log.
+/// The table with key prefix 0 is reserved for the applied log position.
 pub trait StoredMachine: Send + Sync + 'static {
-    /// A change, as it stands in the log.
+    /// A state change stored in the log.
     type Command: Clone + Debug + DeserializeOwned + Send + Serialize + Sync + 'static;
 
-    /// Result of a command, for its proposer.
+    /// The result returned to a command's proposer.
     type Applied: Debug + DeserializeOwned + Send + Serialize + 'static;
 
     /// Reading of a node's clock; see [`Machine::Reading`].
@@ -53,11 +54,11 @@ pub trait StoredMachine: Send + Sync + 'static {
     /// Applies the command at position `index` of the log.
     ///
     /// # Errors
-    /// Records that cannot be read or written. The replica ends.
+    /// Fails if records cannot be read or written, which stops the replica.
     fn apply(store: &mut dyn Store, index: u64, command: &Self::Command) -> Result<Self::Applied, StoreError>;
 }
 
-/// A state that holds nothing, for tests of what lies around a state.
+/// An empty state machine for tests.
 #[cfg(test)]
 #[derive(Clone, Default, serde::Deserialize, Serialize)]
 pub(crate) struct Nothing;

@@ -1,4 +1,4 @@
-//! Network of a group's replicas: Raft's calls over the calls between nodes.
+//! Implements openraft's network interface on top of node-to-node calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,16 +29,16 @@ use crate::plausible::is_term;
 use crate::snapshot_parts::SnapshotParts;
 use crate::types::{NodeId, SnapshotData, TypeConfig, Vote};
 
-/// Waits before a node that could not be reached is tried again. Short, because a partition that heals should be noticed at once,
-/// and a try costs one frame.
+/// The backoff for an unreachable node. It is short so that a healed partition is detected quickly, and a retry costs
+/// only one frame.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_LAST: Duration = Duration::from_millis(200);
 
-/// Time that a part of a snapshot may be unanswered before its node is probed, and again before it is repeated. It doubles with each repeat.
+/// The wait for a snapshot part's response before probing the peer, and again before retrying. Doubles on each retry.
 const PART_PATIENCE: Duration = Duration::from_millis(250);
 
-/// Timeout of a vote request: the longest for which Raft still counts the vote. A voter syncs its vote before it answers, and on a busy
-/// machine an election whose votes come a little late begins anew, again and again.
+/// Returns the longest vote timeout that Raft allows. A voter syncs its vote before responding, so a shorter timeout
+/// could make elections fail repeatedly on a busy machine.
 fn vote_deadline(option: &RPCOption) -> Duration {
     option.hard_ttl()
 }
@@ -67,7 +67,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Passes an answer on, unless it tells of a vote that cannot be: Raft would believe it.
+/// Rejects a response with an implausible vote, which Raft would otherwise trust.
 fn believe<A>(answer: A, own: &Vote, told: impl FnOnce(&A) -> Option<&Vote>) -> Result<A, CallFailure> {
     let is_believed = told(&answer).is_none_or(|vote| is_term(own.leader_id.term(), vote));
     if is_believed { Ok(answer) } else { Err(CallFailure::Refused(RaftRefusal::Implausible)) }
@@ -100,8 +100,8 @@ impl Remote {
     }
 }
 
-/// Every failure makes Raft wait a moment before it tries again: a node that refuses, or is too busy, is no better off for being
-/// asked more often.
+/// Reports every failure as unreachable, so that Raft backs off. Faster retries do not help a peer that rejects
+/// requests or is overloaded.
 fn unreachable(error: &CallFailure) -> Unreachable<TypeConfig> {
     Unreachable::new(error)
 }
@@ -126,7 +126,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
             return answer.map_err(|error| unreachable(&error).into());
         }
 
-        // Entries that make no frame together are sent by halves, and the rest is asked for again.
+        // Halve the batch until it fits in a frame. Raft sends the remaining entries in a later request.
         let mut sent: Option<Option<LogIdOf<TypeConfig>>> = None;
         loop {
             let again = (request.entries.len() > 1).then(|| request.clone());
@@ -137,7 +137,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
                 }
                 Ok(answer) => return Ok(answer),
                 Err(CallFailure::TooLarge) if again.is_some() => {
-                    request = again.expect("it was just looked at");
+                    request = again.expect("checked by the match guard");
                     request.entries.truncate(request.entries.len() / 2);
                     debug_assert!(!request.entries.is_empty(), "half of several entries is at least one");
                     sent = Some(request.entries.last().map(RaftEntry::log_id));
@@ -234,8 +234,8 @@ impl Remote {
         }
     }
 
-    /// Sends a part of a snapshot, and again if it seems lost; the first answer counts. The deadline allows for a slow link or disk, and
-    /// a node that was down or cut off would lag for all of it.
+    /// Sends a snapshot part, retries if it appears lost, and returns the first response. The deadline allows for a
+    /// slow link or disk, so waiting for it would delay a node that has just reconnected.
     async fn send_part(&self, part: &SnapshotPart) -> Result<SnapshotResponse<TypeConfig>, CallFailure> {
         let (mut sent, mut patience) = (FuturesUnordered::new(), PART_PATIENCE);
         loop {

@@ -1,36 +1,36 @@
-//! Mistakes in how a group uses its disk, or openraft.
+//! Storage and openraft bugs that the simulation injects to test its own checks.
 
 tollgate_planted_bugs::planted! {
-    /// A vote is told before it is durable.
+    /// A vote is sent before it is durable.
     VoteNotSynced = "vote-not-synced",
     /// The log is never synced.
     LogNotSynced = "log-not-synced",
-    /// Entries are acknowledged while their sync is under way.
+    /// Entries are acknowledged before their sync completes.
     AcknowledgedBeforeSync = "acknowledged-before-sync",
-    /// Openraft's default: a leader that restarts is leader again.
+    /// A restarted leader resumes its term, which is openraft's default.
     LeaderRestored = "leader-restored",
-    /// The log is written to without asking whether the disk's queue has room.
+    /// Log writes do not wait for capacity in the write queue.
     FullDiskIsFatal = "full-disk-is-fatal",
-    /// The log is cut behind records that are not durable yet.
+    /// The log is purged before the corresponding records are durable.
     RecordsNotSynced = "records-not-synced",
-    /// The last entry of a log is taken for an unfinished write.
+    /// The last log entry is treated as an unfinished write.
     LastRecordDropped = "last-record-dropped",
     /// Entries are acknowledged although the disk has failed.
     FailedSyncAcknowledged = "failed-sync-acknowledged",
-    /// A group that a failed disk has stopped is not reported, so nobody restarts its node.
+    /// A group stopped by a disk failure is not reported, so its node is never restarted.
     FailedGroupUntold = "failed-group-untold",
-    /// A snapshot that cannot be read is taken for none.
+    /// An unreadable snapshot is treated as absent.
     UnreadableSnapshotIsNone = "unreadable-snapshot-is-none",
-    /// A log whose end cannot be read is taken for empty.
+    /// A log with an unreadable last entry is treated as empty.
     UnreadableLogIsEmpty = "unreadable-log-is-empty",
-    /// The position in the log is not written down with what the entries change.
+    /// The applied log position is not persisted with the record changes.
     PositionForgotten = "position-forgotten",
     /// A replacement node acts on the memberships of the previous holder of its number.
     NodeIdReused = "node-id-reused",
 }
 
 impl Planted {
-    /// The result, without its error if this mistake is made.
+    /// Discards the error in `result` if this bug is enabled.
     pub(crate) fn swallow<T: Default, E>(self, result: Result<T, E>) -> Result<T, E> {
         if self.is_made() { Ok(result.unwrap_or_default()) } else { result }
     }

@@ -1,7 +1,8 @@
-//! Values that no replica sends, refused before openraft sees them.
+//! Rejects impossible terms and log positions before they reach openraft.
 //!
-//! Openraft takes its peers at their word: a term that cannot grow any more, or a log position at the end of all numbers, stops a group on every
-//! node that hears of it, and for good, since the vote is stored. Terms grow by one an election, so one that is far ahead of ours was made up.
+//! Openraft trusts its peers. A term or log index at the integer maximum stops the group on every node that receives
+//! it. The failure is permanent because the vote is persisted. Each election increments the term by one, so a term far
+//! ahead of the local one cannot be valid.
 
 use openraft::vote::RaftLeaderId;
 
@@ -9,7 +10,7 @@ use crate::NodeId;
 use crate::calls::RaftRequest;
 use crate::types::{AppendEntries, LogId, Vote, term_of};
 
-/// By so many terms a group may have gone on without this replica: an election each 100 ms for 13 years.
+/// The maximum lead of a peer's term over the local one: an election every 100 ms for 13 years.
 const MAX_TERMS_AHEAD: u64 = 1 << 32;
 
 /// A million entries a second for two thousand years.
@@ -26,7 +27,7 @@ pub(crate) fn is_plausible(sender: NodeId, own_term: u64, request: &RaftRequest)
     }
 }
 
-/// The same of entries, or of a heartbeat.
+/// Returns whether an append request or heartbeat is plausible.
 pub(crate) fn is_append_plausible(sender: NodeId, own_term: u64, append: &AppendEntries) -> bool {
     let mut logs = [append.prev_log_id, append.leader_commit].into_iter();
     is_from(sender, own_term, &append.vote)
@@ -38,7 +39,7 @@ fn is_from(sender: NodeId, own_term: u64, vote: &Vote) -> bool {
     *vote.leader_id.node_id() == sender && is_term(own_term, vote)
 }
 
-/// True if a replica whose term is `own_term` may hear of this vote.
+/// Returns whether the vote's term is plausible for a replica in `own_term`.
 pub(crate) fn is_term(own_term: u64, vote: &Vote) -> bool {
     vote.leader_id.term() <= own_term.saturating_add(MAX_TERMS_AHEAD)
 }

@@ -1,4 +1,4 @@
-//! A snapshot that another node sends, assembled from its parts.
+//! Assembles an incoming snapshot from its parts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::codec::decode;
 use crate::state_machine::State;
 use crate::types::{SnapshotData, SnapshotMeta, Vote};
 
-/// Snapshots that a node assembles in memory at once. The others wait for their turn, so one that has begun never has to give way.
+/// The maximum number of snapshots assembled in memory concurrently. Others wait, so a transfer is never preempted.
 const AT_ONCE: usize = 4;
 
-/// Longest wait for a turn, after which the first part is refused and its leader asks again. It counts from the part's arrival, or repeats
-/// would queue up behind each other.
+/// The maximum wait for a turn. After it, the first part is rejected and the leader retries. The wait starts when the
+/// part arrives, so that retries do not queue behind each other.
 const TURN_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The turns of a node's groups to receive a snapshot into memory. Clones are the same.
@@ -63,8 +63,8 @@ pub(crate) fn drop_abandoned(receiving: &Receiving) {
 /// The lock on a group's [`Receiving`].
 type Locked<'a> = RwLockWriteGuard<'a, Option<Incoming>>;
 
-/// Takes the next part; returns the whole when it was the last, with the lock to hold until it is installed. A part that does not continue
-/// what is here is refused, and the leader begins anew.
+/// Accepts the next part. After the last part, returns the snapshot and a lock to hold until it is installed. An
+/// out-of-order part is rejected, and the leader restarts the transfer.
 pub(crate) async fn take<'a>(
     receiving: &'a Receiving,
     part: SnapshotPart,
@@ -116,7 +116,7 @@ pub(crate) async fn take<'a>(
 }
 
 fn refused(error: impl std::fmt::Display) -> RaftRefusal {
-    tracing::warn!(%error, "a part of a snapshot was not taken");
+    tracing::warn!(%error, "failed to store snapshot part");
     RaftRefusal::PartMissing
 }
 

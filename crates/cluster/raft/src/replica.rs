@@ -1,4 +1,4 @@
-//! This node's replica of a group, whatever the group's state is.
+//! The local replica of a Raft group, independent of its state machine type.
 
 mod leading;
 mod members;
@@ -33,18 +33,18 @@ use crate::replicated::GroupState;
 use crate::state_machine::{State, StateMachine};
 use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig};
 
-/// A snapshot is taken when the log has grown by this much since the last, or by the size of the state if that is more: so
-/// a restart reads little, and snapshots cost no more writing than the log itself.
+/// The log growth that triggers a snapshot. If the state is larger, its size is the threshold instead. This keeps
+/// restarts fast without writing more bytes for snapshots than for the log.
 pub const SNAPSHOT_LOG_BYTES: u64 = 4 << 20;
 
 /// A log that has not grown by this much since it was purged is not worth another snapshot, even if the storage asks for one.
 const WORTH_A_SNAPSHOT_BYTES: u64 = 64 << 10;
 
-/// Entries that stay in the log behind a snapshot, for a replica that is only a little behind. An entry may hold thousands of
-/// grants, so more of them would keep the storage asking for room.
+/// Entries retained after a snapshot for replicas that lag slightly. An entry may hold thousands of grants, so
+/// retaining more would make the storage request purges constantly.
 const KEPT_ENTRIES: u64 = 16;
 
-/// Retries of a proposal that met its own leadership just after the election, before Raft knew of it.
+/// Maximum attempts for a proposal made right after an election, before Raft recognizes the new leadership.
 const ELECTION_RETRIES: u32 = 50;
 
 /// The pause between two such retries.
@@ -53,24 +53,24 @@ const ELECTION_RETRY_PAUSE: Duration = Duration::from_millis(2);
 /// Timeout for stopping a group, which would otherwise wait for a full disk.
 const STOP_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The beginning of a group of which this node has no data.
+/// How a replica starts when this node has no data for its group.
 #[derive(Clone, Debug)]
 pub enum Founding {
-    /// It exists elsewhere, or will; its leader adds this node.
+    /// Other nodes bootstrap the group, and its leader adds this node.
     Joined,
-    /// The other founders have founded it, and this node has been a member from the start.
+    /// This node is an initial member, and the other initial members have already bootstrapped the group.
     LateFounder,
-    /// These voters found it, each for itself and all alike. The best placed does it at once, and is likely to lead; the others after
-    /// a while, in case that one is not there.
+    /// Each voter bootstraps the group with the same membership. The preferred voter starts immediately and usually
+    /// becomes the leader. The others start after a delay, in case it is down.
     Voters {
         /// The voters.
         voters: BTreeSet<NodeId>,
-        /// Time that this node gives another to found the group.
+        /// How long this node waits for another voter to bootstrap the group.
         after: Duration,
     },
 }
 
-/// Reports the beginning and the end of leaderships as long as it lives.
+/// A subscription to leadership changes. Dropping it cancels the subscription.
 pub struct LeadershipWatch(
     #[expect(dead_code, reason = "it ends the watch when it is dropped")] WatchChangeHandle<TypeConfig>,
 );
@@ -172,7 +172,7 @@ impl Replica {
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             if let Err(error) = initialize(&raft, voters).await {
-                tracing::debug!(%group, error, "the group was founded by another");
+                tracing::debug!(%group, error, "group already bootstrapped by another node");
             }
         });
 
@@ -205,7 +205,7 @@ impl Replica {
         }
     }
 
-    /// Waits until all is durable that was written to the log before.
+    /// Waits until all earlier log writes are durable.
     pub(crate) async fn synced(&self) -> io::Result<()> {
         self.log.synced().await
     }
@@ -226,7 +226,7 @@ impl Replica {
         self.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
-    /// The present term.
+    /// Returns the current term.
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow_watched().current_term
     }
@@ -236,46 +236,47 @@ impl Replica {
         self.raft.metrics().borrow_watched().current_leader
     }
 
-    /// Those who vote, of both sets while the members change.
+    /// Returns the voters. During a membership change, this includes both the old and the new set.
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.raft.voter_ids().collect()
     }
 
-    /// Those who vote and those who are on their way to.
+    /// Returns the voters and learners.
     pub fn members(&self) -> BTreeSet<NodeId> {
         self.raft.voter_ids().chain(self.raft.learner_ids()).collect()
     }
 
-    /// True if all that leaderships before this one committed is applied here: before an entry of its own is, a leader does not know
-    /// what its predecessor has committed.
+    /// Returns whether all entries committed by earlier leaders are applied locally. A leader knows this only after it
+    /// applies an entry of its own.
     fn knows_all(&self, leadership: LeaderId) -> bool {
         self.state.applied().0.is_some_and(|applied| *applied.committed_leader_id() >= leadership)
     }
 
-    /// Waits until all that leaderships before this one committed is applied here.
+    /// Waits until all entries committed by earlier leaders are applied locally.
     pub async fn caught_up(&self, leadership: LeaderId) {
         let mut changes = self.state.watch();
         while !self.knows_all(leadership) && changes.changed().await.is_ok() {}
     }
 
-    /// Ends this node's leadership in favour of `to`, which is elected without waiting for a timeout.
+    /// Transfers leadership to `to`, which starts an election without waiting for a timeout.
     pub async fn transfer(&self, to: NodeId) {
         if let Err(error) = self.raft.trigger().transfer_leader(to).await {
-            tracing::warn!(group = %self.id, to, %error, "the leadership was not transferred");
+            tracing::warn!(group = %self.id, to, %error, "failed to transfer leadership");
         }
     }
 
-    /// The group as other nodes ask it.
+    /// Returns the openraft handle that serves peer requests.
     pub(crate) fn raft(&self) -> &openraft::Raft<TypeConfig, StateMachine> {
         &self.raft
     }
 
-    /// The snapshot that is under way to this node, and the state that it is for.
+    /// Returns the incoming snapshot and the state that it will replace.
     pub(crate) fn receiving(&self) -> (&Receiving, &State) {
         (&self.receiving, &self.kept)
     }
 
-    /// Calls `lead` when this node begins to lead and `follow` when it ends, in turns, as long as the handle lives.
+    /// Calls `lead` when this node gains leadership and `follow` when it loses it, until the handle is dropped. The
+    /// calls alternate.
     pub fn watch_leadership(
         &self,
         lead: impl Fn(LeaderId) + Send + 'static,
@@ -329,18 +330,18 @@ impl Replica {
         }
     }
 
-    /// True if the group takes no entries, votes or commands now, because the disk is full and a queue of writes waits for it.
+    /// Returns whether a full disk and write queue prevent the group from accepting entries, votes and commands.
     pub fn takes_nothing(&self) -> bool {
         self.log.is_waiting()
     }
 
-    /// State of the group, for whoever has to find out why it does not go on.
+    /// Returns the group's Raft metrics as text, for diagnostics.
     pub fn describe(&self) -> String {
         self.raft.metrics().borrow_watched().to_string()
     }
 
-    /// Takes a snapshot if the log has grown enough, so that its beginning can be purged; earlier if the storage asks for room, or if the
-    /// state was converted from encoding 3.
+    /// Takes a snapshot if the log has grown enough, so that old entries can be purged. Snapshots earlier if the
+    /// storage requested a purge (`asked`) or the state was converted from encoding 3.
     pub async fn compact(&self, asked: bool) {
         drop_abandoned(&self.receiving);
         let state_bytes = self.state.encoded_bytes() as u64;
@@ -353,11 +354,11 @@ impl Replica {
 
     async fn snapshot(&self) {
         if let Err(error) = self.raft.trigger().snapshot().await {
-            tracing::warn!(group = %self.id, %error, "no snapshot was taken");
+            tracing::warn!(group = %self.id, %error, "failed to trigger snapshot");
         }
     }
 
-    /// Reports when the group stops for good.
+    /// Emits an event when the group fails permanently.
     pub(crate) fn watch_failure(&self, events: Arc<dyn Events>) {
         let (mut metrics, group) = (self.raft.metrics(), self.id.0);
         tokio::spawn(async move {
@@ -388,20 +389,20 @@ impl Replica {
         self.raft.metrics().borrow_watched().running_state.is_ok()
     }
 
-    /// Leaves the group as the process ends: one that waits for a full disk is not waited for.
+    /// Stops the replica for process shutdown. Times out if the replica is blocked on a full disk.
     pub async fn stop(&self) {
         if tokio::time::timeout(STOP_DEADLINE, self.stopped()).await.is_err() {
-            tracing::warn!(group = %self.id, "the group does not stop: it waits for the disk");
+            tracing::warn!(group = %self.id, "timed out stopping Raft group: blocked on disk");
         }
     }
 
     /// Stops the group and waits until it writes nothing any more. Before that its log must not be opened again.
     pub(crate) async fn stopped(&self) {
-        // In a task of its own: whoever else waits for the end of openraft's core panics if this wait is broken off.
+        // Use a separate task: cancelling this wait would panic other tasks that wait for openraft's core to stop.
         let raft = self.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await });
         if let Ok(Err(error)) | Err(error) = stopping.await {
-            tracing::warn!(group = %self.id, %error, "the group did not stop in order");
+            tracing::warn!(group = %self.id, %error, "failed to stop Raft group cleanly");
         }
     }
 }
@@ -411,7 +412,8 @@ async fn initialize(raft: &openraft::Raft<TypeConfig, StateMachine>, voters: BTr
     raft.initialize(members).await.map_err(|error| error.to_string())
 }
 
-/// Refuses a state that lacks what its log no longer holds: that would be a blank replica that believes it is none.
+/// Rejects a state that lacks entries already purged from the log. The replica would otherwise run with undetected data
+/// loss.
 fn check_complete(group: GroupId, storage: &dyn Storage, state: &dyn GroupState) -> Result<(), GroupStartError> {
     let Some(bounds) = storage.log_bounds(group) else { return Ok(()) };
     let first = *bounds.start();
@@ -422,8 +424,8 @@ fn check_complete(group: GroupId, storage: &dyn Storage, state: &dyn GroupState)
 fn config() -> Config {
     Config {
         cluster_name: "tollgate".to_owned(),
-        // Heartbeats are ours (see `Replica::beat`), and come more often: this is how long one may take, and a fifth of it is how often
-        // timeouts are looked at.
+        // `Replica::beat` sends the heartbeats, at a higher rate. `heartbeat_interval` sets only their timeout and, at
+        // a fifth of its value, the interval between timeout checks.
         enable_heartbeat: false,
         heartbeat_interval: 290,
         election_timeout_min: 300,

@@ -1,4 +1,4 @@
-//! The replicated state of a group: applied to by openraft, read by everybody else.
+//! A group's in-memory state. Openraft applies entries to it, and the rest of the node reads it.
 
 use std::io;
 use std::mem;
@@ -25,8 +25,8 @@ struct Position<M: Machine> {
     machine: M,
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// Arrival of the last command; `None` while all that is known comes from the disk. Beside the state it is of, so that nobody pairs it
-    /// with another.
+    /// The last command's arrival, or `None` if the whole state came from disk. It shares the state's lock so that
+    /// readers get a consistent pair.
     #[serde(skip)]
     arrival: Option<Arrival<M::Reading>>,
     #[serde(skip)]
@@ -164,7 +164,7 @@ impl<M: Machine> Replicated<M> {
         (read(&position.machine), position.arrival)
     }
 
-    /// The position in the log, and a hash of the state there, if one is wanted of a state at this position.
+    /// Returns the applied log index and a hash of the state, if `is_wanted` accepts that index.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
         let position = self.current();
         let index = position.applied.map(|applied| applied.index).filter(|index| is_wanted(*index))?;
@@ -173,7 +173,7 @@ impl<M: Machine> Replicated<M> {
         Some((index, u128::from_le_bytes(bits)))
     }
 
-    /// Reports each change from here on.
+    /// Subscribes to state changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -196,7 +196,7 @@ pub(crate) trait GroupState: Send + Sync + 'static {
     /// About how many bytes a snapshot takes.
     fn encoded_bytes(&self) -> usize;
 
-    /// Reports each change from here on.
+    /// Subscribes to state changes.
     fn watch(&self) -> watch::Receiver<u64>;
 
     /// Returns whether the state was converted from encoding 3 since the last snapshot.
@@ -205,7 +205,7 @@ pub(crate) trait GroupState: Send + Sync + 'static {
     }
 }
 
-/// A replicated state in memory of whatever machine, as openraft uses it.
+/// The type-erased interface through which openraft uses an in-memory state.
 pub(crate) trait ReplicatedState: GroupState {
     /// Applies an entry. Returns what its command returned, encoded, if that `is_wanted`.
     fn apply(
@@ -314,7 +314,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         Ok(Box::new(move || {
             let arrival = self.arrivals.now(false);
             let mut current = self.position.lock();
-            debug_assert!(current.applied <= installed.applied, "an installed snapshot takes the state back");
+            debug_assert!(current.applied <= installed.applied, "installed snapshot is older than the state");
             installed.arrival = Some(arrival.after(current.arrival));
             *current = installed;
             drop(current);

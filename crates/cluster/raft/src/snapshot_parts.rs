@@ -1,4 +1,4 @@
-//! Snapshots on their way from one node to another, in parts.
+//! Splits a snapshot into parts for transfer to another node.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use tollgate_storage::RecordView;
 use crate::codec::encode;
 use crate::types::SnapshotData;
 
-/// Most bytes of one part of a snapshot: a small share of the largest frame, so that heartbeats do not wait behind it.
+/// The maximum size of a snapshot part. It is far below the frame limit, so that parts do not delay heartbeats.
 const MAX_PART_BYTES: u64 = 1 << 20;
 
 /// Bytes of one part. A host that takes snapshots of short logs, as in a simulation, sends small ones in several parts, too.
@@ -30,7 +30,7 @@ impl SnapshotParts {
         match snapshot {
             SnapshotData::Encoded(state) => Ok(Self::Encoded(state)),
             SnapshotData::Records(view) => Ok(Self::Records(view, Some(Vec::new()))),
-            SnapshotData::Received => Err(io::Error::other("a snapshot that was received is not sent on")),
+            SnapshotData::Received => Err(io::Error::other("cannot forward a received snapshot")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! A group's state machine, as openraft wants it: applies the log, takes snapshots and installs them.
+//! Implements openraft's state machine interface: applies entries, and builds and installs snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl SnapshottedState {
         let _saving = self.saving.lock().await;
         debug_assert!(
             meta.last_log_id >= self.state.applied().0,
-            "a snapshot up to {:?} would take the state back",
+            "snapshot at {:?} is older than the state",
             meta.last_log_id
         );
         self.save(group, meta, snapshot).await?;
@@ -154,7 +154,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             (State::InMemory(_), SnapshotData::Records(_) | SnapshotData::Received)
             | (State::InRecords(_), SnapshotData::Records(_) | SnapshotData::Encoded(_)) => {
-                return Err(io::Error::other("a snapshot of another kind of state"));
+                return Err(io::Error::other("snapshot type does not match the state machine"));
             }
         };
         self.events.on(self.group.0, GroupEvent::SnapshotSaved { bytes });

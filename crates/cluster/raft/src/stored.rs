@@ -1,4 +1,4 @@
-//! A replicated state in records: applied to by openraft, read by everybody else.
+//! A group's state stored as records on disk. Openraft applies entries to it, and the rest of the node reads it.
 
 use std::io;
 use std::marker::PhantomData;
@@ -40,7 +40,7 @@ impl Position {
     }
 }
 
-/// The replicated state of a group, in records.
+/// The replicated state of a group, stored as records on disk.
 pub struct Stored<M: StoredMachine> {
     records: Arc<dyn RecordStorage>,
     /// Position, and the arrival of the last command, if that arrived while this process ran.
@@ -59,7 +59,7 @@ impl<M: StoredMachine> Stored<M> {
         Ok(Self { records, position, arrivals, changes: watch::Sender::new(0), machine: PhantomData })
     }
 
-    /// The records as they are now.
+    /// Returns a point-in-time view of the records.
     ///
     /// # Errors
     /// The disk has failed.
@@ -72,7 +72,7 @@ impl<M: StoredMachine> Stored<M> {
         self.position.lock().1
     }
 
-    /// The position in the log, and a hash of the records there, if one is wanted of a state at this position.
+    /// Returns the applied log index and a hash of the records, if `is_wanted` accepts that index.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
         let view = self.records.view().ok()?;
         let index = Position::read(&*view).ok()?.applied?.index;
@@ -91,7 +91,7 @@ impl<M: StoredMachine> Stored<M> {
         Some((index, u128::from_le_bytes(bits)))
     }
 
-    /// Reports each change from here on.
+    /// Subscribes to state changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -106,9 +106,9 @@ impl<M: StoredMachine> Stored<M> {
     }
 }
 
-/// A replicated state in records of whatever machine, as openraft uses it.
+/// The type-erased interface through which openraft uses an on-disk state.
 pub(crate) trait StoredState: GroupState {
-    /// Applies entries, all in one change. Returns what those returned that are wanted, and nothing for the others.
+    /// Applies entries in one transaction. Returns the result of each flagged entry, and empty payloads for the others.
     fn apply(self: Arc<Self>, entries: Vec<(Entry, bool)>) -> BoxFuture<'static, io::Result<Vec<Payload>>>;
 
     /// The state as it is now, which is durable from then on.
@@ -127,7 +127,7 @@ impl<M: StoredMachine> GroupState for Stored<M> {
         (position.0.applied, position.0.membership.clone())
     }
 
-    /// A snapshot is no copy, so the log decides alone when it is worth one.
+    /// Snapshots do not copy the records, so only log growth determines when to take one.
     fn encoded_bytes(&self) -> usize {
         0
     }
@@ -192,7 +192,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
     }
 }
 
-/// Applies entries, and writes the position behind them down with what they change.
+/// Applies entries and stores the new log position in the same transaction.
 fn apply_all<M: StoredMachine>(
     store: &mut dyn Store,
     mut position: Position,

@@ -1,4 +1,4 @@
-//! A storage for tests, and a listener to its groups.
+//! Test doubles for storage and group events.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -13,7 +13,7 @@ impl Events for Unheard {
     fn on(&self, _group: u32, _event: GroupEvent) {}
 }
 
-/// Memory that knows what was synced. It takes a while to save a snapshot, and saves them in the order in which it is told to.
+/// In-memory storage that tracks synced data. It saves snapshots asynchronously, in call order.
 #[derive(Default)]
 pub(crate) struct TestStorage {
     written: MemoryStorage,

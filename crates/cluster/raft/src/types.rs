@@ -1,4 +1,4 @@
-//! The types by which openraft knows our groups.
+//! The openraft type configuration and its aliases.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use tollgate_storage::RecordView;
 pub type NodeId = u64;
 
 openraft::declare_raft_types!(
-    /// The types of every group.
+    /// The openraft type configuration shared by all groups.
     pub TypeConfig:
         D = Payload,
         R = Payload,
@@ -18,7 +18,7 @@ openraft::declare_raft_types!(
         Node = openraft::BasicNode,
 );
 
-/// Identity of a leadership: no two leaders of a group have the same.
+/// Uniquely identifies a leadership within a group, by term and node.
 pub type LeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 
 /// The term of a leadership.
@@ -48,7 +48,7 @@ pub(crate) enum SnapshotData {
     Received,
 }
 
-/// An encoded command, or what it returned.
+/// An encoded command or command result.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub struct Payload(pub(crate) Bytes);
 

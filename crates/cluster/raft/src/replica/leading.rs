@@ -1,4 +1,4 @@
-//! Heartbeats of a leader, and what their answers tell it.
+//! Sends leader heartbeats and tracks quorum acknowledgements.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Replica;
 use crate::types::{LeaderId, TypeConfig};
 
-/// When nothing was heard of a leader for so long, the election timeout is looked at, which is several times as long.
+/// The time without leader contact after which the election timer is enabled. The election timeout is longer.
 const UNHEARD: Duration = Duration::from_millis(250);
 
 impl Replica {
@@ -19,7 +19,7 @@ impl Replica {
         self.quorum_acked().filter(|_| self.knows_all(leadership))
     }
 
-    /// The leader was heard.
+    /// Records contact with the leader.
     pub(crate) fn leader_heard(&self) {
         *self.heard.lock() = Some(Instant::now());
     }
@@ -29,12 +29,12 @@ impl Replica {
         heard.is_some_and(|heard| heard.elapsed() < UNHEARD)
     }
 
-    /// Tells the followers that this node leads, if it does; and if nobody is heard to, has the group look at its election timeout.
+    /// Sends heartbeats if this node is the leader. Enables the election timer if no leader has made contact recently.
     ///
-    /// Looking is a timer for each group, many times a second, for what hardly ever comes: so it is off while there is a leader.
+    /// The timer fires many times a second for each group, so it is disabled while the group has a leader.
     ///
-    /// A leader that has heard no quorum for long falls silent, but for a while now and then. If it could be heard all the time, its
-    /// followers would wait for it for ever, and nothing would be committed (Ongaro's dissertation, 6.2).
+    /// A leader that has lost its quorum suspends heartbeats, except for periodic probes. Otherwise, its followers
+    /// would never start an election and the group could not commit (Ongaro's dissertation, 6.2).
     pub fn beat(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // Raft is blocked on a full disk, so a heartbeat would only queue behind the pending writes.
@@ -52,7 +52,7 @@ impl Replica {
                 && !is_silent
                 && let Err(error) = self.raft.trigger().heartbeat().await
             {
-                tracing::debug!(group = %self.id, %error, "no heartbeat");
+                tracing::debug!(group = %self.id, %error, "failed to trigger heartbeat");
             }
         })
     }
@@ -68,8 +68,8 @@ impl Replica {
         Instant::now().checked_sub(openraft::Instant::elapsed(&acked))
     }
 
-    /// The leadership that this node holds, and when a quorum acknowledged it last, from the start of the group on; `None` when it does not
-    /// lead, or the group has stopped. A node that is the only voter acknowledges itself all the time.
+    /// Returns this node's leadership and the time of its last quorum acknowledgement, relative to the replica's start.
+    /// Returns `None` if the node is not the leader or the group has stopped. A sole voter is always acknowledged.
     pub fn acknowledged(&self) -> Option<(LeaderId, Option<Duration>)> {
         let leadership = self.leadership().filter(|_| self.is_running())?;
         let acknowledged = match self.voters().len() {

@@ -1,4 +1,4 @@
-//! The members of a group: who votes, who follows, and who could lead next.
+//! Changes a group's voters and learners, and finds candidates for leadership transfer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use super::Replica;
 use crate::errors::MembershipError;
 use crate::types::{NodeId, TypeConfig};
 
-/// Deadline of a new voter to catch up. One that takes longer goes on meanwhile, and is waited for with the next attempt.
+/// The timeout for a new voter to catch up. Replication continues after it, and the next attempt waits again.
 const CATCH_UP: Duration = Duration::from_secs(20);
 
-/// Entries that a voter may lack and still be next to lead: it gets them while it is told to.
+/// The maximum lag, in entries, of a leadership transfer target. The target catches up during the transfer.
 const SMALL_LAG: u64 = 64;
 
 impl Replica {
-    /// The other voters whose logs are as good as complete, so that each could lead next.
+    /// Returns the other voters that are sufficiently up to date to take over leadership.
     pub fn successors(&self) -> Vec<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -28,7 +28,8 @@ impl Replica {
         voters.filter(up_to_date).collect()
     }
 
-    /// True if every member knows that these are all: then one that is not among them may forget the group.
+    /// Returns whether the membership is committed and replicated to every member. A non-member may then drop its
+    /// replica.
     pub fn is_settled(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -40,8 +41,8 @@ impl Replica {
         is_committed && membership.get_joint_config().len() == 1 && membership.nodes().all(|(node, _)| knows(node))
     }
 
-    /// Makes `voters` the voters, and `learners` those who only follow; one that is new first catches up. Both sets of voters decide
-    /// until the change is committed (joint consensus).
+    /// Sets the group's voters and learners. New voters catch up first. Until the change commits, decisions need a
+    /// quorum of both the old and the new voters (joint consensus).
     pub async fn change_members(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -49,7 +50,7 @@ impl Replica {
     ) -> Result<(), MembershipError> {
         let failed = |error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>| MembershipError(error.to_string());
         debug_assert!(!voters.is_empty(), "a group without voters never commits again");
-        debug_assert!(voters.is_disjoint(learners), "a node both votes and only follows");
+        debug_assert!(voters.is_disjoint(learners), "a node cannot be both voter and learner");
         let _one_at_a_time = self.changing.lock().await;
         let wanted: BTreeSet<NodeId> = voters.union(learners).copied().collect();
         let present = self.members();
@@ -72,8 +73,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Waits until these nodes have all that is in the log now. One that has not is no voter yet: it may not even keep the group, and if
-    /// as many as make a quorum do not, nothing is ever committed again. (Openraft's own wait counts a short log as caught up.)
+    /// Waits until `nodes` have replicated the current log. A lagging node may not even host the group, and promoting
+    /// such nodes could block commits permanently. Openraft's own wait treats any short log as caught up.
     async fn followed_by(&self, nodes: Vec<NodeId>) -> Result<(), MembershipError> {
         let reached = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let follows = |metrics: &RaftMetrics<TypeConfig>, node: NodeId| {
@@ -85,11 +86,11 @@ impl Replica {
         let waited = self.raft.wait(Some(CATCH_UP)).metrics(is_over, "new voters catch up").await;
         let metrics = waited.map_err(|error| MembershipError(error.to_string()))?;
         let lead_on = metrics.replication.is_some();
-        if lead_on { Ok(()) } else { Err(MembershipError("this node leads the group no longer".to_owned())) }
+        if lead_on { Ok(()) } else { Err(MembershipError("this node lost leadership".to_owned())) }
     }
 }
 
-/// Up to which index a follower is known to have the log of the leader whose metrics these are.
+/// Returns the highest index known to be replicated to `follower`, from the leader's metrics.
 fn matched(metrics: &RaftMetrics<TypeConfig>, follower: NodeId) -> Option<u64> {
     let matched = metrics.replication.as_ref()?.get(&follower)?.as_ref()?;
     Some(matched.index)

@@ -1,4 +1,4 @@
-//! Nodes that host one group, in one process.
+//! An in-process test cluster that hosts one Raft group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -1,4 +1,4 @@
-//! Groups of two small states, over a network in memory: nothing here knows what Tollgate replicates.
+//! Tests Raft groups over an in-memory network, using small state machines that are independent of Tollgate's.
 
 mod cluster;
 
