@@ -1,8 +1,8 @@
-//! Operations that are written to the logs in one step.
+//! Atomic batches of log operations.
 
 use crate::{GroupId, MetadataKey};
 
-/// Operations on the logs of one or more groups that take effect together or not at all, in the order they were added.
+/// Operations on the logs of one or more groups, applied atomically and in insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogBatch {
     operations: Vec<(GroupId, Operation)>,
@@ -50,15 +50,15 @@ const ENTRY_OVERHEAD_BYTES: usize = 24;
 const OPERATION_OVERHEAD_BYTES: usize = 32;
 
 impl LogBatch {
-    /// A batch without operations.
+    /// Creates an empty batch.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds entries with the indexes `first_index`, `first_index + 1`, …
+    /// Appends entries with consecutive indexes, starting at `first_index`. Does nothing if `entries` is empty.
     ///
-    /// They must continue the log of the group; only an empty log takes them at any index that was not purged. To
-    /// overwrite entries, truncate first. No entries is no operation.
+    /// The entries must directly follow the group's last entry. An empty log accepts any index after its purged range.
+    /// To overwrite entries, truncate first.
     pub fn append(&mut self, group: GroupId, first_index: u64, entries: Vec<Vec<u8>>) -> &mut Self {
         if entries.is_empty() {
             return self;
@@ -77,17 +77,17 @@ impl LogBatch {
         self.push(group, Operation::PurgeTo { index })
     }
 
-    /// Replaces the value that is kept for `key` beside the log.
+    /// Sets the group's metadata value for `key`.
     pub fn put_metadata(&mut self, group: GroupId, key: MetadataKey, value: Vec<u8>) -> &mut Self {
         self.push(group, Operation::PutMetadata { key, value })
     }
 
-    /// True if nothing would be done.
+    /// Returns whether the batch has no operations.
     pub fn is_empty(&self) -> bool {
         self.operations.is_empty()
     }
 
-    /// About how many bytes the batch takes in memory and on disk; never less than its payload.
+    /// Returns the approximate size in memory and on disk, in bytes. This is at least the payload size.
     pub fn approximate_bytes(&self) -> usize {
         let payload: usize = self.operations.iter().map(|(_, operation)| operation.payload_bytes()).sum();
         payload + self.operations.len() * OPERATION_OVERHEAD_BYTES

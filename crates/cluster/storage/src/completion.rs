@@ -1,7 +1,7 @@
-//! The answer to a disk operation that is already under way.
+//! Futures for the results of in-flight disk operations.
 //!
-//! Operations start when they are called, not when they are first polled: the order of writes is the order of calls,
-//! whatever the callers do with their completions. Dropping a completion abandons the answer, not the operation.
+//! An operation starts when it is called, not when its completion is first polled. Writes therefore always run in call
+//! order. Dropping a completion discards the result but does not cancel the operation.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,9 +11,9 @@ use futures::channel::oneshot;
 
 use crate::StorageError;
 
-/// Resolves when the operation that returned it is done.
+/// A future that resolves when its storage operation finishes.
 ///
-/// It never hangs: when the thread that would have answered is gone, it resolves to [`StorageError::Stopped`].
+/// If the worker thread exits first, the future resolves to [`StorageError::Stopped`].
 #[derive(Debug)]
 #[must_use = "an operation may fail, and its effect is only promised once the completion resolves"]
 pub struct Completion<T = ()>(State<T>);
@@ -28,12 +28,12 @@ enum State<T> {
 impl<T> Unpin for Completion<T> {}
 
 impl<T> Completion<T> {
-    /// A completion that has its answer already.
+    /// Creates a completion that is already resolved.
     pub fn ready(result: Result<T, StorageError>) -> Self {
         Self(State::Ready(Some(result)))
     }
 
-    /// A completion and the promise that will resolve it.
+    /// Creates a pending completion and the promise that resolves it.
     pub fn pending() -> (Promise<T>, Self) {
         let (sender, receiver) = oneshot::channel();
         (Promise(sender), Self(State::Waiting(receiver)))
@@ -53,12 +53,12 @@ impl<T> Future for Completion<T> {
     }
 }
 
-/// The other end of a [`Completion`]. Dropping it unanswered resolves the completion to [`StorageError::Stopped`].
+/// The sending half of a [`Completion`]. Dropping it resolves the completion to [`StorageError::Stopped`].
 #[derive(Debug)]
 pub struct Promise<T = ()>(oneshot::Sender<Result<T, StorageError>>);
 
 impl<T> Promise<T> {
-    /// Resolves the completion. A caller that no longer waits is not an error.
+    /// Resolves the completion. Does nothing if the completion was dropped.
     pub fn resolve(self, result: Result<T, StorageError>) {
         drop(self.0.send(result));
     }

@@ -1,6 +1,6 @@
-//! Contract of every [`Storage`], as checks that run against any of them.
+//! Conformance checks for [`Storage`] implementations.
 //!
-//! Each check panics when the promise is broken, and uses a group of its own, so that all can run on one storage.
+//! Each check panics on a contract violation. Each uses its own group, so all checks can share one storage.
 
 use std::future::Future;
 use std::ops::ControlFlow;
@@ -15,7 +15,7 @@ use crate::{
 /// Runs every check that needs one storage, which must be empty.
 ///
 /// # Panics
-/// When a promise is broken.
+/// Panics if the storage violates the contract.
 pub async fn holds<S: Storage>(storage: &S) {
     what_was_appended_is_read_back(storage, GroupId(1)).await;
     a_range_returns_only_what_exists(storage, GroupId(2)).await;
@@ -32,29 +32,29 @@ pub async fn holds<S: Storage>(storage: &S) {
     assert!(storage.health().is_healthy(), "a storage that works is healthy");
 }
 
-/// Runs every check of records, of which `storages` must have none.
+/// Runs all record storage checks. `storages` must be empty.
 ///
 /// # Panics
-/// When a promise is broken.
+/// Panics if the storage violates the contract.
 pub async fn holds_for_records(storages: &impl RecordStorages) {
-    let records = storages.open_records(GroupId(1)).await.expect("they open");
+    let records = storages.open_records(GroupId(1)).await.expect("failed to open records");
     a_change_of_records_is_made_as_a_whole(&*records).await;
     records_are_replaced_as_a_whole(&*records).await;
-    let others = storages.open_records(GroupId(2)).await.expect("they open");
+    let others = storages.open_records(GroupId(2)).await.expect("failed to open records");
     assert_eq!(listed(&*others), [""; 0], "groups do not see each other");
 }
 
 async fn a_change_of_records_is_made_as_a_whole(records: &dyn RecordStorage) {
     done(records.change(Box::new(|store| put_all(store, &["a", "b", "c"])))).await;
-    let before = records.view().expect("it can be read");
+    let before = records.view().expect("failed to read records");
     done(records.change(Box::new(|store| {
         store.remove(b"b")?;
-        assert_eq!(store.get(b"b"), Ok(None), "a change sees what it did");
+        assert_eq!(store.get(b"b"), Ok(None), "a change reads its own writes");
         put_all(store, &["d"])
     })))
     .await;
     assert_eq!(listed(records), ["a", "c", "d"]);
-    assert_eq!(before.get(b"b"), Ok(Some(b"b!".to_vec())), "a view stays as it was");
+    assert_eq!(before.get(b"b"), Ok(Some(b"b!".to_vec())), "a view is immutable");
 }
 
 async fn records_are_replaced_as_a_whole(records: &dyn RecordStorage) {
@@ -66,15 +66,15 @@ async fn records_are_replaced_as_a_whole(records: &dyn RecordStorage) {
     done(part(true, &["e", "f"])).await;
     done(part(false, &["g"])).await;
     assert_eq!(listed(records), ["a", "c", "d"]);
-    let before = records.view().expect("it can be read");
+    let before = records.view().expect("failed to read records");
     done(records.install()).await;
     assert_eq!(listed(records), ["e", "f", "g"]);
-    assert_eq!(before.get(b"a"), Ok(Some(b"a!".to_vec())), "a view stays as it was");
+    assert_eq!(before.get(b"a"), Ok(Some(b"a!".to_vec())), "a view is immutable");
     done(records.change(Box::new(|store| put_all(store, &["h"])))).await;
     done(records.sync()).await;
 }
 
-/// Changes records of which a crash takes back the last change, or none.
+/// Makes one synced change, then one unsynced change that a crash may roll back.
 ///
 /// # Panics
 /// When an operation fails.
@@ -88,10 +88,10 @@ pub async fn fill_records(records: &dyn RecordStorage) {
     .await;
 }
 
-/// Checks what [`fill_records`] has left after a crash.
+/// Verifies the records written by [`fill_records`] after a crash.
 ///
 /// # Panics
-/// When a promise is broken.
+/// Panics if the storage violates the contract.
 pub fn check_records(records: &dyn RecordStorage) {
     let found = listed(records);
     assert!([["a", "b"], ["b", "c"]].iter().any(|expected| found == *expected), "{found:?}");
@@ -103,21 +103,21 @@ fn put_all(store: &mut dyn Store, names: &[&str]) -> Result<(), StoreError> {
 
 fn listed(records: &dyn RecordStorage) -> Vec<String> {
     let mut names = Vec::new();
-    let view = records.view().expect("it can be read");
+    let view = records.view().expect("failed to read records");
     view.scan(&b""[..]..&b"z"[..], &mut |key, value| {
         let name = String::from_utf8_lossy(key).into_owned();
         assert_eq!(value, format!("{name}!").as_bytes());
         names.push(name);
         ControlFlow::Continue(())
     })
-    .expect("it can be read");
+    .expect("failed to read records");
     names
 }
 
-/// Runs every check of what outlives a storage. `reopen` closes the storage it is given, if any, and opens it again.
+/// Runs all persistence checks. `reopen` closes the storage it is given, if any, and opens it again.
 ///
 /// # Panics
-/// When a promise is broken.
+/// Panics if the storage violates the contract.
 pub async fn survives_reopening<S: Storage>(mut reopen: impl FnMut(Option<S>) -> S) {
     let storage = reopen(None);
     fill_for_reopening(&storage).await;

@@ -1,4 +1,4 @@
-//! Why a storage operation failed. A full disk is not among the reasons: writes wait for space (see [`StorageHealth`]).
+//! Errors from storage operations. A full disk is not an error: writes wait for space (see [`StorageHealth`]).
 //!
 //! [`StorageHealth`]: crate::StorageHealth
 
@@ -6,24 +6,24 @@ use thiserror::Error;
 
 use crate::GroupId;
 
-/// Why an operation on an open storage failed.
+/// An error from an operation on an open storage.
 ///
-/// Only the local replica sees these, never the whole group, so none may be turned into an answer that other replicas
-/// would not give. [`Conflict`](Self::Conflict) and [`TooLarge`](Self::TooLarge) are mistakes of the caller;
-/// [`Failed`](Self::Failed), [`Damaged`](Self::Damaged) and [`Stopped`](Self::Stopped) end the replica.
+/// These errors are local to one replica, so they must not produce a result that differs from other replicas'.
+/// [`Conflict`](Self::Conflict) and [`TooLarge`](Self::TooLarge) indicate a bug in the caller.
+/// [`Failed`](Self::Failed), [`Damaged`](Self::Damaged) and [`Stopped`](Self::Stopped) stop the replica.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum StorageError {
-    /// The batch does not fit the log as it is. Nothing of the batch was written.
+    /// The batch conflicts with the current log. Nothing was written.
     #[error("group {group}: {conflict}")]
     Conflict {
-        /// The group whose log it does not fit.
+        /// The affected group.
         group: GroupId,
         /// Description of the mismatch.
         conflict: LogConflict,
     },
 
-    /// The batch is larger than a batch may be. Nothing of it was written.
-    #[error("a batch of {bytes} bytes is larger than the {limit_bytes} bytes that a batch may have")]
+    /// The batch exceeds the maximum size. Nothing was written.
+    #[error("log batch of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     TooLarge {
         /// Size of the batch.
         bytes: usize,
@@ -31,50 +31,50 @@ pub enum StorageError {
         limit_bytes: usize,
     },
 
-    /// As much waits for the disk as may wait; nothing of this operation was done.
-    #[error("the storage queue is full: {waiting_bytes} bytes wait for the disk")]
+    /// The storage queue is full. The operation had no effect.
+    #[error("the storage queue is full: {waiting_bytes} bytes are pending")]
     Overloaded {
-        /// Bytes that wait.
+        /// The number of queued bytes.
         waiting_bytes: usize,
     },
 
-    /// The disk failed in a way after which nothing more can be promised. It stays so until the node restarts.
-    #[error("the storage has failed and takes no more operations until a restart: {reason}")]
+    /// The disk failed and durability cannot be guaranteed. The error persists until the node restarts.
+    #[error("the storage has failed and rejects operations until the node restarts: {reason}")]
     Failed {
-        /// Description of the failure, for a person.
+        /// A human-readable description of the failure.
         reason: String,
     },
 
     /// Stored data cannot be read back as it was written.
     #[error("group {group}: stored data is damaged: {reason}")]
     Damaged {
-        /// The group whose data it is.
+        /// The affected group.
         group: GroupId,
-        /// Description of the damage, for a person.
+        /// A human-readable description of the damage.
         reason: String,
     },
 
-    /// The storage was closed before the operation was answered; whether it took place is unknown.
-    #[error("the storage was closed before it answered")]
+    /// The storage closed before the operation completed. The outcome is unknown.
+    #[error("the storage closed before the operation completed")]
     Stopped,
 }
 
-/// Mismatch of a batch with a log.
+/// A conflict between a batch and the log.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum LogConflict {
-    /// The log has entries, and the append does not start right behind them.
-    #[error("an append at index {first_index} does not continue the log, whose next index is {next_index}")]
+    /// The append does not directly follow the log's last entry.
+    #[error("cannot append at index {first_index}: expected index {next_index}")]
     NotNext {
-        /// Where the append starts.
+        /// The first index of the append.
         first_index: u64,
-        /// Where it would have to start.
+        /// The expected first index.
         next_index: u64,
     },
 
     /// The log is empty and the append starts among the indexes that were purged.
-    #[error("an append at index {first_index} lies before index {first_allowed}, up to which the log was purged")]
+    #[error("cannot append at index {first_index}: entries before index {first_allowed} were purged")]
     Purged {
-        /// Where the append starts.
+        /// The first index of the append.
         first_index: u64,
         /// The first index that was not purged.
         first_allowed: u64,
@@ -83,9 +83,9 @@ pub enum LogConflict {
     /// An index would not fit in 64 bits.
     #[error("an append of {count} entries at index {first_index} exceeds the largest index")]
     IndexOverflow {
-        /// Where the append starts.
+        /// The first index of the append.
         first_index: u64,
-        /// Number of entries that it has.
+        /// The number of entries in the append.
         count: usize,
     },
 }

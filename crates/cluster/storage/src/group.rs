@@ -1,4 +1,4 @@
-//! Which Raft group data belongs to.
+//! Raft group identifiers.
 
 use std::fmt;
 

@@ -1,24 +1,24 @@
-//! True if the storage still does its work.
+//! Storage health states.
 
 /// Health of the storage, as `/health` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StorageHealth {
-    /// Writes go through.
+    /// The storage accepts writes.
     Healthy,
-    /// The disk is full. Writes wait, in order, and go on by themselves when there is space; reads work.
+    /// The disk is full. Writes are queued in order and resume automatically when space is available. Reads still work.
     Full {
-        /// Description of the write that did not fit, for a person.
+        /// A human-readable description of the write error.
         reason: String,
     },
-    /// The disk failed. Every further write is refused until the node restarts; reads may still work.
+    /// The disk failed. Writes are rejected until the node restarts. Reads may still work.
     Failed {
-        /// Description of the failure, for a person.
+        /// A human-readable description of the failure.
         reason: String,
     },
 }
 
 impl StorageHealth {
-    /// True if writes go through.
+    /// Returns whether the storage accepts writes.
     pub fn is_healthy(&self) -> bool {
         *self == Self::Healthy
     }

@@ -1,10 +1,10 @@
-//! Data of a node on disk: Raft logs, their metadata, and snapshots. Bytes only: what they mean is known elsewhere.
+//! Persists a node's Raft logs, log metadata and snapshots as opaque bytes.
 //!
-//! A state that is too large for memory is kept in [`RecordStorage`] instead of snapshots.
+//! A state that is too large for memory uses [`RecordStorage`] instead of snapshots.
 //!
-//! Everything that touches a disk or owns a thread is in this crate, behind [`Storage`], so that a simulation can put a
-//! simulated disk in its place. [`DiskStorage`] is the production engine, [`MemoryStorage`] keeps nothing;
-//! [`contract`] is what all of them promise, as checks that can be run.
+//! The [`Storage`] trait hides all disk I/O and storage threads, so a simulation can substitute its own disk.
+//! [`DiskStorage`] is the production implementation, and [`MemoryStorage`] is a non-persistent one. [`contract`]
+//! contains the conformance checks that every implementation must pass.
 
 mod batch;
 mod completion;

@@ -1,4 +1,4 @@
-//! Which indexes a log has, and how each operation changes that. Pure, and the same for every engine.
+//! Computes a log's index range after each operation. The logic is pure and shared by all storage implementations.
 
 use std::ops::{Range, RangeInclusive};
 

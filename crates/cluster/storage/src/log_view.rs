@@ -1,7 +1,7 @@
-//! Knowledge of every log without asking the disk: bounds, metadata and the newest entries.
+//! An in-memory cache of each log's bounds, metadata and newest entries.
 //!
-//! Raft reads an entry back right after it was committed, to apply it. The newest entries are therefore kept in memory,
-//! and the disk is read only by a replica that lags or starts.
+//! Raft reads each entry right after committing it, in order to apply it. With the newest entries cached, only lagging
+//! or starting replicas cause disk reads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Range, RangeInclusive};
@@ -120,8 +120,7 @@ impl GroupView {
     }
 }
 
-/// True if all operations of `batch` fit the logs with these bounds; if so the bounds become those after it, else they
-/// stay.
+/// Validates `batch` against `bounds`, and updates them only if every operation is valid.
 ///
 /// # Errors
 /// [`StorageError::Conflict`] for the first operation that does not fit.

@@ -1,4 +1,4 @@
-//! Storage without a disk: for tests, and for nodes that may forget everything.
+//! In-memory storage for tests and for nodes that do not need persistence.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -10,9 +10,9 @@ use crate::batch::Operation;
 use crate::log_view::{self, LogView};
 use crate::{Completion, GroupId, LogBatch, MetadataKey, Snapshot, Storage, StorageError, StorageHealth};
 
-/// A [`Storage`] in memory. Clones are the same storage, so keeping one outlives a node that is restarted.
+/// An in-memory [`Storage`]. Clones share data, so a clone can preserve it across a simulated restart.
 ///
-/// It has no bound of its own: it holds what its groups have not purged.
+/// Its size is unbounded: it retains entries until their groups purge them.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
     state: Arc<Mutex<State>>,
@@ -26,12 +26,12 @@ struct State {
 }
 
 impl MemoryStorage {
-    /// An empty storage.
+    /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Another storage with what this one has now; from here on each goes its own way.
+    /// Returns an independent copy of the current data.
     pub fn fork(&self) -> Self {
         Self { state: Arc::new(Mutex::new(self.lock().clone())) }
     }

@@ -1,4 +1,4 @@
-//! Records without a disk.
+//! In-memory record storage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use crate::{
     Completion, GroupId, IncomingRecords, RecordChange, RecordStorage, RecordStorages, RecordView, StorageError,
 };
 
-/// [`RecordStorages`] in memory. Clones are the same, so keeping one outlives a node that is restarted.
+/// An in-memory [`RecordStorages`]. Clones share data, so a clone can preserve it across a simulated restart.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryRecords(Arc<Mutex<BTreeMap<GroupId, Arc<OneGroup>>>>);
 
@@ -29,7 +29,7 @@ struct State {
 }
 
 impl MemoryRecords {
-    /// Takes back what was not synced, as a crash may.
+    /// Simulates a crash by discarding unsynced changes.
     pub fn crash(&self) {
         for group in self.0.lock().values() {
             let mut state = group.0.lock();
@@ -88,7 +88,7 @@ impl RecordStorage for Opened {
     }
 }
 
-/// A store that remembers what it had.
+/// A store with an undo log.
 struct Undoable<'a> {
     store: &'a mut MemoryStore,
     before: Vec<(Vec<u8>, Option<Vec<u8>>)>,

@@ -1,17 +1,17 @@
-//! The small values that a Raft group keeps beside its log.
+//! Keys for the metadata that a Raft group stores with its log.
 
-/// Names a value beside the log of a group. Their meaning is Raft's; the storage only keeps the bytes.
+/// The key of a group's metadata value. The storage treats values as opaque bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetadataKey {
-    /// The term and candidate that the replica last voted for. Must be synced before the vote is answered.
+    /// The term and candidate that the replica last voted for. Must be synced before the vote is sent.
     Vote,
     /// The last log position known to be committed. Losing its latest value costs a longer replay, nothing else.
     Committed,
     /// The last log position that was purged.
     Purged,
-    /// Identity of the node; of group 0 alone.
+    /// The node's identity. Only in the metadata group.
     Identity,
-    /// Generations of the data of this node and its peers; of group 0 alone.
+    /// The data generations of this node and its peers. Only in the metadata group.
     Generations,
     /// The fence of a replica that joined its group without data.
     Fence,
@@ -20,7 +20,7 @@ pub enum MetadataKey {
 }
 
 impl MetadataKey {
-    /// Every key there is.
+    /// All metadata keys.
     pub const ALL: [Self; 7] = [
         Self::Vote,
         Self::Committed,

@@ -1,4 +1,4 @@
-//! States that are too large for memory.
+//! Key-value storage for states that are too large for memory.
 
 use std::sync::Arc;
 
@@ -8,25 +8,25 @@ use tollgate_kv::{Read, Store, StoreError};
 
 use crate::{Completion, GroupId, StorageError};
 
-/// A change of records. If it fails, nothing of it is kept.
+/// A transaction on records. It is rolled back if it fails.
 pub type RecordChange = Box<dyn FnOnce(&mut dyn Store) -> Result<(), StoreError> + Send>;
 
-/// Records as they were when the view was made, whatever is changed later.
+/// A point-in-time view of records, unaffected by later changes.
 pub type RecordView = Arc<dyn Read + Send + Sync>;
 
-/// Some of the records that are to replace those of a group, in their order.
+/// An ordered chunk of the records that will replace a group's current records.
 #[derive(Clone, Debug)]
 pub struct IncomingRecords {
-    /// Nothing was sent before: what may have come earlier is dropped.
+    /// Whether this is the first chunk. If so, any chunks from an earlier transfer are discarded.
     pub is_first: bool,
     /// Keys and values.
     pub records: Vec<(Bytes, Bytes)>,
 }
 
-/// Records of one group.
+/// The record storage of one group.
 ///
-/// Operations take effect in the order in which they are called. A crash takes back what was changed since the last
-/// [`sync`](Self::sync), all of it or some of the last changes, each as a whole. On a full disk operations wait.
+/// Operations take effect in call order. A crash may roll back the most recent changes, as far as the last
+/// [`sync`](Self::sync). Each change is atomic. Operations wait while the disk is full.
 pub trait RecordStorage: Send + Sync + 'static {
     /// Makes a change, which can be read when the completion resolves.
     ///
@@ -40,19 +40,19 @@ pub trait RecordStorage: Send + Sync + 'static {
     /// See [`Self::change`].
     fn sync(&self) -> Completion;
 
-    /// The records as they are now.
+    /// Returns a point-in-time view of the records.
     ///
     /// # Errors
     /// [`StorageError::Failed`].
     fn view(&self) -> Result<RecordView, StorageError>;
 
-    /// Takes some of the records that are to replace these.
+    /// Stages a chunk of replacement records.
     ///
     /// # Errors
     /// See [`Self::change`].
     fn receive(&self, records: IncomingRecords) -> Completion;
 
-    /// Replaces all records by those that were received. It is durable when the completion resolves, and until then nothing has changed.
+    /// Atomically replaces all records with the staged ones. The change is durable when the completion resolves.
     ///
     /// # Errors
     /// See [`Self::change`].
@@ -61,9 +61,9 @@ pub trait RecordStorage: Send + Sync + 'static {
 
 /// Opens the records of groups.
 pub trait RecordStorages: Send + Sync + 'static {
-    /// Opens the records of a group, or makes an empty set of them. They are closed when they are dropped.
+    /// Opens or creates a group's record storage. Dropping the handle closes it.
     ///
     /// # Errors
-    /// Records that cannot be read.
+    /// Fails if the records cannot be read.
     fn open_records(&self, group: GroupId) -> BoxFuture<'static, Result<Arc<dyn RecordStorage>, StorageError>>;
 }

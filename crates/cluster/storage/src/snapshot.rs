@@ -1,8 +1,8 @@
-//! The state of a group at some log position.
+//! Snapshots of a group's state at a log position.
 
 use bytes::Bytes;
 
-/// A snapshot: opaque bytes, kept and returned as they are.
+/// A snapshot, stored as opaque bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// Description of the snapshot: its log position, membership, format.

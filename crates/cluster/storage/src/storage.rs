@@ -1,4 +1,4 @@
-//! The seam between Raft and the disk.
+//! The storage interface that Raft uses.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -8,40 +8,39 @@ use bytes::Bytes;
 use crate::StorageError;
 use crate::{Completion, GroupId, LogBatch, MetadataKey, Snapshot, SnapshotEncoder, StorageHealth};
 
-/// Data of a node: for each Raft group a log, some metadata and one snapshot.
+/// Stores a log, metadata and one snapshot for each Raft group on a node.
 ///
-/// One storage serves all groups of a node. Methods never block on the disk: what needs it returns a [`Completion`] and
-/// has been started, in order, when the method returns. Every implementation passes [`contract`](crate::contract).
+/// Methods never block on disk I/O. They start operations in call order and return a [`Completion`]. Every
+/// implementation passes the checks in [`contract`](crate::contract).
 ///
-/// - A batch is atomic: after a crash it is there as a whole or not at all.
-/// - Log writes are prefix-durable: when a batch survived a crash, so did all batches that were written before it.
-/// - What a resolved [`sync`](Self::sync) or [`save_snapshot`](Self::save_snapshot) covered survives any crash.
+/// - Batches are atomic, even across a crash.
+/// - Log writes are prefix-durable: if a batch survives a crash, so do all earlier batches.
+/// - Data covered by a completed [`sync`](Self::sync) or [`save_snapshot`](Self::save_snapshot) survives any crash.
 pub trait Storage: Send + Sync + 'static {
-    /// Writes `batch` behind every earlier write. It can be read when the completion resolves, but is durable only after
-    /// a later [`sync`](Self::sync). On a full disk it waits.
+    /// Writes `batch` after all earlier writes. The batch is readable when the completion resolves, but durable only
+    /// after a later [`sync`](Self::sync). Waits while the disk is full.
     ///
     /// # Errors
-    /// [`StorageError::Conflict`] or [`StorageError::TooLarge`] when the batch does not fit, and then nothing of it was
-    /// done; [`StorageError::Overloaded`] likewise; [`StorageError::Failed`] once the disk has failed.
+    /// [`StorageError::Conflict`], [`StorageError::TooLarge`] and [`StorageError::Overloaded`] mean that nothing was
+    /// written. [`StorageError::Failed`] means that the disk has failed.
     fn write(&self, batch: LogBatch) -> Completion;
 
-    /// A barrier: what was written before this call is durable when the completion resolves.
+    /// Makes all earlier writes durable by the time the completion resolves.
     ///
     /// # Errors
-    /// [`StorageError::Failed`] or [`StorageError::Overloaded`]: nothing is known about what was written since the last
-    /// sync.
+    /// After [`StorageError::Failed`] or [`StorageError::Overloaded`], writes since the last sync may not be durable.
     fn sync(&self) -> Completion;
 
-    /// Resolves when the queue of writes has room, which a full disk may take long for. Whoever writes only after this, and one write at a
-    /// time, never meets [`StorageError::Overloaded`].
+    /// Resolves when the write queue has capacity, which may take a long time on a full disk. A caller that awaits this
+    /// before each write, and writes sequentially, never gets [`StorageError::Overloaded`].
     ///
     /// # Errors
-    /// [`StorageError::Stopped`] when the storage closes meanwhile.
+    /// [`StorageError::Stopped`] if the storage closes during the wait.
     fn room(&self) -> Completion {
         Completion::ready(Ok(()))
     }
 
-    /// The entries of `range` that the log has, in order, each with its index.
+    /// Returns the stored entries in `range`, in order, each with its index.
     ///
     /// # Errors
     /// [`StorageError::Damaged`] when an entry cannot be read back; [`StorageError::Overloaded`].
@@ -50,7 +49,7 @@ pub trait Storage: Send + Sync + 'static {
     /// The first and last index in the log, or `None` when it is empty.
     fn log_bounds(&self, group: GroupId) -> Option<RangeInclusive<u64>>;
 
-    /// The value kept for `key`, or `None` when none was ever put.
+    /// Returns the metadata value for `key`, or `None` if it was never set.
     fn metadata(&self, group: GroupId, key: MetadataKey) -> Option<Vec<u8>>;
 
     /// Runs the encoder of a snapshot. A storage with its own threads keeps that work off the threads that serve requests.
@@ -58,24 +57,24 @@ pub trait Storage: Send + Sync + 'static {
         Completion::ready(Ok(encode(&mut |_| ())))
     }
 
-    /// Replaces the snapshot of the group. The new one is durable when the completion resolves; until then, and after a
-    /// crash before then, the old one is whole. On a full disk it waits.
+    /// Atomically replaces the group's snapshot. The new snapshot is durable when the completion resolves. Until it is
+    /// durable, the old one stays intact, even across a crash. Waits while the disk is full.
     ///
     /// # Errors
-    /// [`StorageError::Overloaded`], [`StorageError::Failed`]: the old snapshot is still there.
+    /// [`StorageError::Overloaded`] or [`StorageError::Failed`]. The old snapshot remains.
     fn save_snapshot(&self, group: GroupId, snapshot: Snapshot) -> Completion;
 
-    /// The snapshot that was saved last, or `None` when none was ever saved.
+    /// Returns the latest snapshot, or `None` if none was ever saved.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] when it cannot be read back whole; [`StorageError::Failed`],
+    /// [`StorageError::Damaged`] if it is corrupt; [`StorageError::Failed`],
     /// [`StorageError::Overloaded`].
     fn load_snapshot(&self, group: GroupId) -> Completion<Option<Snapshot>>;
 
-    /// Groups whose old entries keep the log from shrinking: each should take a snapshot and purge its log. Never wrong
-    /// to ignore for a while; then the storage copies the entries, which costs writes.
+    /// Returns the groups whose old entries prevent log files from being reclaimed. Each should take a snapshot and
+    /// purge its log. Delaying is safe, but the storage then rewrites those entries, which costs I/O.
     fn groups_to_purge(&self) -> Vec<GroupId>;
 
-    /// True if writes go through now.
+    /// Returns the current storage health.
     fn health(&self) -> StorageHealth;
 }

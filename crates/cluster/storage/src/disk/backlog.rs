@@ -1,4 +1,4 @@
-//! Queue of the thread that writes the log, and of callers that wait for room in it.
+//! Tracks the size of the log writer's queue and applies backpressure to callers.
 
 use parking_lot::Mutex;
 
@@ -9,8 +9,8 @@ pub(super) const LIMIT: usize = 4096;
 /// Bytes that may wait, likewise.
 pub(super) const LIMIT_BYTES: usize = 128 << 20;
 
-/// There is room while no more than this waits. What is left above it is for the few requests that each of the node's 321 groups may
-/// make after it was told so.
+/// The queue reports capacity up to this length. The remainder is headroom for the few requests that each of up to 321
+/// groups may send after its capacity check.
 const ROOM: usize = LIMIT / 2;
 const ROOM_BYTES: usize = LIMIT_BYTES / 4;
 
@@ -24,7 +24,7 @@ struct State {
     bytes: usize,
     /// At most one of each group, which does nothing else meanwhile.
     waiting_for_room: Vec<Promise>,
-    /// The thread has ended: nobody makes room any more, and a write is answered at once.
+    /// Set when the writer thread has exited. Writes then fail immediately.
     has_ended: bool,
 }
 
@@ -38,7 +38,7 @@ impl Backlog {
     /// Counts a request that is about to be queued.
     ///
     /// # Errors
-    /// As much waits as may.
+    /// Fails if the queue is full.
     pub(super) fn add(&self, bytes: usize) -> Result<(), StorageError> {
         let mut state = self.0.lock();
         if state.requests >= LIMIT || state.bytes + bytes > LIMIT_BYTES {
@@ -49,10 +49,10 @@ impl Backlog {
         Ok(())
     }
 
-    /// A request waits no longer. Tells those who wait for room if there is some again.
+    /// Records a dequeued request, and wakes waiting callers if the queue has capacity.
     pub(super) fn remove(&self, bytes: usize) {
         let mut state = self.0.lock();
-        debug_assert!(state.requests > 0 && state.bytes >= bytes, "what is removed was added");
+        debug_assert!(state.requests > 0 && state.bytes >= bytes, "backlog counter underflow");
         state.requests -= 1;
         state.bytes -= bytes;
         if state.has_room() {
@@ -71,7 +71,7 @@ impl Backlog {
         completion
     }
 
-    /// The thread has ended: whoever waits for room finds out by writing.
+    /// Wakes all waiting callers when the writer exits. Their next write returns the error.
     pub(super) fn end(&self) {
         let mut state = self.0.lock();
         state.has_ended = true;

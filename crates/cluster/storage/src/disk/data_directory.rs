@@ -1,4 +1,4 @@
-//! The directory that holds everything: whether it is ours, whether we may write to it, and that nobody else does.
+//! Creates, validates and exclusively locks the data directory.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -123,8 +123,8 @@ fn check_empty(path: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Takes the lock, and writes our process id into it for whoever is refused. The id is a courtesy: a disk too full for it
-/// is no reason not to start.
+/// Acquires the lock and records the process ID for diagnostics. Failing to write the ID, as on a full disk, does not
+/// prevent startup.
 fn lock(path: &Path) -> Result<File, OpenError> {
     let file_path = path.join(LOCK_FILE);
     let mut options = File::options();
@@ -140,7 +140,7 @@ fn lock(path: &Path) -> Result<File, OpenError> {
 
     // The process id only helps whoever finds the directory locked; the lock is the file's.
     if let Err(error) = write_pid(&mut file) {
-        tracing::debug!(%error, file = %file_path.display(), "the process id was not written into the lock");
+        tracing::debug!(%error, file = %file_path.display(), "failed to write process ID to lock file");
     }
 
     Ok(file)
@@ -158,7 +158,7 @@ fn write_pid(file: &mut File) -> io::Result<()> {
     writeln!(file, "{}", std::process::id())
 }
 
-/// Marks the directory as ours, so that a crash leaves it marked or not at all.
+/// Writes the format file atomically.
 fn write_format(path: &Path) -> io::Result<()> {
     let draft = path.join(FORMAT_DRAFT_FILE);
     let mut file = File::create(&draft)?;

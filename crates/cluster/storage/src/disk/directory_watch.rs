@@ -1,4 +1,5 @@
-//! Notices that the data directory is deleted or replaced. Writes to open files would go on succeeding, and be gone after a restart.
+//! Detects deletion or replacement of the data directory. Writes to open files would otherwise succeed, but be lost on
+//! restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use super::shared::{Part, Shared};
 use super::worker::{StopSignal, Worker};
 use crate::StorageHealth;
 
-/// Interval between two looks, each a few system calls.
+/// The interval between checks. Each check costs a few system calls.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Starts the thread that watches. It takes no requests, and marks the storage as failed when something is gone.

@@ -1,4 +1,4 @@
-//! The production storage: what callers hold, and how it is opened and closed.
+//! The public handle of the on-disk storage, including startup and shutdown.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,9 +28,9 @@ use crate::{
     StorageError, StorageHealth,
 };
 
-/// A [`Storage`] in a directory.
+/// A [`Storage`] backed by a data directory.
 ///
-/// Dropping it writes what is queued, unless the disk is full, and waits for its threads.
+/// Dropping it flushes queued writes, unless the disk is full, and waits for its threads to exit.
 #[derive(Debug)]
 pub struct DiskStorage {
     // In the order in which they end: saving a snapshot notes it in the log, and the lock goes last.
@@ -44,7 +44,7 @@ pub struct DiskStorage {
     directory: Arc<DataDirectory>,
 }
 
-/// The way to the log writer.
+/// The log writer's request queue.
 #[derive(Debug)]
 struct LogQueue {
     writer: Worker<LogRequest>,
@@ -53,14 +53,13 @@ struct LogQueue {
 }
 
 impl DiskStorage {
-    /// Opens the directory at `path`, or makes it when it does not exist or is empty. Blocks on the disk: some
-    /// milliseconds for an empty directory, and the time it takes to read the log (at most 24 MiB by default) for a used
-    /// one.
+    /// Opens the data directory at `path`, and initializes it if it is missing or empty. Blocks for a few milliseconds
+    /// on an empty directory, and otherwise until it has read the log (see [`DiskOptions`] for its size).
     ///
-    /// The notices tell what was found and dealt with; the caller decides whether it can go on.
+    /// The notices describe problems found during recovery. The caller decides whether to continue.
     ///
     /// # Errors
-    /// See [`OpenError`]; acknowledged data that is damaged is refused, never skipped.
+    /// See [`OpenError`]. Damage to acknowledged data is an error and is never skipped.
     pub fn open(path: &Path, options: &DiskOptions) -> Result<(Self, Vec<Notice>), OpenError> {
         // An open that fails drops its engines, which then panic if they cannot sync.
         let opened = guarded(|| Self::open_engines(path, options));
@@ -80,8 +79,8 @@ impl DiskStorage {
         Ok((storage, notices))
     }
 
-    /// True if a group saved a snapshot that is gone or older than it should be. Such a group may only go on with its own
-    /// state if its log reaches back to the start; else it must be rebuilt from its peers.
+    /// Returns whether any group's latest snapshot is missing or stale. Such a group can recover locally only if it has
+    /// its complete log. Otherwise, it must be rebuilt from its peers.
     pub fn snapshot_lost(&self) -> bool {
         self.snapshot_lost
     }

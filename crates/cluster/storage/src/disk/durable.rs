@@ -1,4 +1,4 @@
-//! Syncs that the engines leave out.
+//! File and directory syncs that the storage engines omit.
 
 use std::fs::File;
 use std::io;

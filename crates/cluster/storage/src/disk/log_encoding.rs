@@ -1,9 +1,8 @@
-//! Encoding of our operations as raft-engine's.
+//! Translates log batches into raft-engine operations.
 //!
-//! raft-engine forgets some of what it is told: it cannot remove entries from the end of a log, only overwrite them, and
-//! a removed entry or key may come back after a restart when the removal was in a file that it has given up since. So
-//! nothing here relies on a removal: the bounds of a log are a value beside it, always put and never deleted, and entries
-//! outside of them do not exist.
+//! raft-engine cannot truncate the end of a log; it can only overwrite entries. A deleted entry or key may also
+//! reappear after a restart if the file that recorded the deletion was reclaimed. This module therefore never relies on
+//! deletion. It stores each log's bounds under a key that is never deleted, and ignores entries outside them.
 
 use std::collections::BTreeMap;
 
@@ -180,16 +179,16 @@ impl StoredGroup {
         physical: Option<(u64, u64)>,
     ) -> Result<Self, &'static str> {
         let stored = match get(BOUNDS_KEY) {
-            Some(value) => StoredBounds::decode(&value).ok_or("the bounds of a log cannot be read")?,
+            Some(value) => StoredBounds::decode(&value).ok_or("invalid log bounds")?,
             None => StoredBounds::of(LogBounds::default()),
         };
 
         // The bounds that were written last are right unless the engine has lost entries within them.
-        let bounds = stored.within(physical).ok_or("entries of a log are missing")?;
+        let bounds = stored.within(physical).ok_or("log entries are missing")?;
         let keys = MetadataKey::ALL.into_iter();
         let metadata = keys.filter_map(|key| Some((key, get(&metadata_key(key))?))).collect();
         let snapshot_generation = match get(SNAPSHOT_KEY) {
-            Some(value) => Some(decode_u64(&value).ok_or("the generation of a snapshot cannot be read")?),
+            Some(value) => Some(decode_u64(&value).ok_or("invalid snapshot generation")?),
             None => None,
         };
 

@@ -1,5 +1,5 @@
-//! raft-engine, made safe: its panics become errors, a full disk is told from a broken one, and it is only opened on a
-//! log that was verified.
+//! Wraps raft-engine: verifies the log before opening it, converts panics to errors, and distinguishes a full disk from
+//! a failed one.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -54,9 +54,9 @@ impl LogEngine {
         let (directory, mark) = (&data.log(), &data.sync_mark());
         let config = config(directory, options)?;
 
-        // The log is made before the snapshots' directory is, so this one was not just never written.
+        // The log is created before the snapshot directory, so a missing log here means data loss.
         if data.state().exists() && log_scan::newest_file(directory)?.is_none() {
-            let reason = "all files of the log are missing".to_owned();
+            let reason = "all log files are missing".to_owned();
             return Err(OpenError::DamagedLog { file: directory.clone(), offset: 0, reason });
         }
         let (mark, synced) = SyncMark::open(mark).map_err(|error| OpenError::from_io(mark, error))?;
@@ -92,8 +92,8 @@ impl LogEngine {
         Ok(bytes)
     }
 
-    /// Gives up files that hold nothing needed, and copies little of what is needed to free more. Returns the groups that
-    /// hold too much for that.
+    /// Reclaims obsolete files, and rewrites small amounts of live data to free more. Returns the groups that have too
+    /// much live data to rewrite.
     pub(super) fn reclaim(&self) -> Result<Vec<GroupId>, WriteError> {
         let regions = self.attempt(Engine::purge_expired_files)?;
         Ok(regions.into_iter().filter_map(|region| u32::try_from(region).ok()).map(GroupId).collect())
@@ -171,7 +171,7 @@ fn recover(engine: &Engine<LogFiles>, directory: &Path, notices: Vec<Notice>) ->
 
     // Records are numbered without gaps, which is how a lost one in the middle is noticed.
     if let Some(number) = engine.get(RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY) {
-        let last = log_encoding::decode_u64(&number).ok_or_else(|| damaged("a record number cannot be read"))?;
+        let last = log_encoding::decode_u64(&number).ok_or_else(|| damaged("invalid record number"))?;
         recovered.next_record = last + 1;
     }
 

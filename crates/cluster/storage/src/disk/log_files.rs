@@ -1,4 +1,4 @@
-//! raft-engine's own file system, without syncs during a panic.
+//! Wraps raft-engine's default file system to skip syncs during a panic.
 //!
 //! raft-engine panics when a sync fails, and syncs each of its two queues when it is dropped. On a failed disk the
 //! second panic would come while the first unwinds, which aborts the process.

@@ -1,4 +1,4 @@
-//! The thread that reads entries too old to be in memory: for a replica that lags, or a group that starts.
+//! The thread that reads uncached log entries from disk, for lagging replicas and at group startup.
 
 use std::ops::Range;
 use std::sync::mpsc::Receiver;

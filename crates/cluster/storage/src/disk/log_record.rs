@@ -1,7 +1,7 @@
-//! The records of raft-engine's log files, format version 2, read without raft-engine.
+//! A standalone parser for raft-engine's log files, format version 2.
 //!
-//! raft-engine takes the first broken record of the newest file for the end of the log and drops what follows. That is
-//! not enough here (see `log_scan`), so the files are verified before raft-engine opens them. All numbers below are part
+//! raft-engine treats the first invalid record in the newest file as the end of the log and drops the rest. That can
+//! lose data (see `log_scan`), so the files are verified before raft-engine opens them. All numbers below are part
 //! of its format, which is why its version is pinned.
 //!
 //! ```text
@@ -72,13 +72,13 @@ pub(super) struct WholeRecord {
 /// # Errors
 /// The defect.
 pub(super) fn read(bytes: &[u8], file_number: u64) -> Result<WholeRecord, &'static str> {
-    let layout = Layout::read(bytes, bytes.len()).ok_or("there is no record header")?;
-    let parts = Parts::split(bytes, layout, file_number).ok_or("the record has no room for its checksums")?;
+    let layout = Layout::read(bytes, bytes.len()).ok_or("missing or invalid record header")?;
+    let parts = Parts::split(bytes, layout, file_number).ok_or("record is too short for its checksums")?;
     if !parts.footer.is_whole() {
-        return Err("the checksum of a record does not match");
+        return Err("record checksum mismatch");
     }
     if !parts.entries_are_whole() {
-        return Err("the checksum of a record's entries does not match");
+        return Err("entry checksum mismatch");
     }
     Ok(WholeRecord { length: layout.length, number: record_number(parts.footer.content) })
 }

@@ -1,14 +1,13 @@
-//! Verifies the log files before raft-engine opens them, and removes what an unfinished write left at their end.
+//! Verifies the log files before raft-engine opens them, and truncates an unfinished final write.
 //!
-//! Every record is synced before the next is written (see `log_writer`), so only the last record can be unfinished, and
-//! a broken record that is followed by a whole one was acknowledged: then the log is damaged and the node must not start
-//! as if nothing were missing. The last record of all has no follower to testify for it. It is taken for unfinished unless
-//! it is known to have been synced (see `sync_mark`), or was whole up to one changed byte that no unwritten sector
-//! explains.
+//! Each record is synced before the next is written (see `log_writer`), so only the last record can be unfinished. An
+//! invalid record followed by a valid one was therefore acknowledged: the log is damaged and the node must not start.
+//! An invalid last record counts as unfinished, with two exceptions: it is known to have been synced (see `sync_mark`),
+//! or it differs from a valid record by one byte that no unwritten sector explains.
 //!
-//! The rewrite queue (raft-engine's copies of old entries) may have several unsynced records at its end after a power
-//! loss. If the disk kept a later one and lost an earlier, the log is refused although no data is lost: better than the
-//! opposite mistake.
+//! After a power loss, the rewrite queue (raft-engine's copies of old entries) may end in several unsynced records. If
+//! the disk persisted a later record but not an earlier one, the log is rejected even though no data was lost. That is
+//! safer than accepting a damaged log.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -101,8 +100,8 @@ pub(super) fn newest_file(directory: &Path) -> Result<Option<PathBuf>, OpenError
     Ok(list(directory, Queue::Append)?.pop().map(|file| file.path))
 }
 
-/// The place of the file behind the last gap. raft-engine gives up files in order and reuses some of them later, so what
-/// lies before a gap was given up. Should a file be missing for another reason, `log_engine` finds entries missing.
+/// Returns the index of the first file after the last gap. raft-engine reclaims files in order and reuses some later,
+/// so files before a gap are obsolete. If a needed file is missing, `log_engine` detects the missing entries.
 fn first_needed(files: &[LogFile]) -> usize {
     let gap = files.windows(2).rposition(|pair| pair[1].number != pair[0].number + 1);
     gap.map_or(0, |place| place + 1)
@@ -126,7 +125,7 @@ fn verify_older(file: &LogFile, queue: Queue, last_record: Option<u64>) -> Resul
     match scanned.rest {
         Rest::Damaged(reason) => Err(file.damaged(scanned.whole_bytes, reason)),
         Rest::Blank | Rest::Unfinished if scanned.whole_bytes < content.len() => {
-            Err(file.damaged(scanned.whole_bytes, "the file is not whole, and it is not the newest"))
+            Err(file.damaged(scanned.whole_bytes, "rotated log file is incomplete"))
         }
         Rest::Blank | Rest::Unfinished => Ok(scanned.last_record),
     }
@@ -181,7 +180,7 @@ fn remove_unwritten_end(files: &mut Vec<LogFile>) -> Result<(), OpenError> {
         let start = file.read_start()?;
         match log_record::file_header(&start) {
             FileHeader::Whole => return Ok(()),
-            FileHeader::Damaged => return Err(file.damaged(0, "the header of the file does not match")),
+            FileHeader::Damaged => return Err(file.damaged(0, "invalid file header")),
             FileHeader::Unwritten => {
                 fs::remove_file(&file.path).map_err(|error| OpenError::from_io(&file.path, error))?;
                 files.pop();
@@ -193,7 +192,7 @@ fn remove_unwritten_end(files: &mut Vec<LogFile>) -> Result<(), OpenError> {
 
 fn scan(content: &[u8], file: &LogFile, queue: Queue, last: Option<u64>) -> Result<ScannedFile, OpenError> {
     if log_record::file_header(content) != FileHeader::Whole {
-        return Err(file.damaged(0, "the header of the file does not match"));
+        return Err(file.damaged(0, "invalid file header"));
     }
 
     let mut offset = FILE_HEADER_BYTES;
@@ -220,7 +219,7 @@ fn scan(content: &[u8], file: &LogFile, queue: Queue, last: Option<u64>) -> Resu
 
 fn continue_numbers(last: Option<u64>, number: Option<u64>, file: &LogFile, offset: usize) -> Result<u64, OpenError> {
     match (last, number) {
-        (_, None) => Err(file.damaged(offset, "the record has no number")),
+        (_, None) => Err(file.damaged(offset, "record has no sequence number")),
         (Some(last), Some(number)) if Some(number) != last.checked_add(1) => {
             Err(file.damaged(offset, "a record is missing before this one"))
         }

@@ -1,12 +1,12 @@
-//! The one thread that writes the log.
+//! The single thread that writes the log.
 //!
-//! All that waits when the disk becomes free goes into one record with one sync, whichever groups it is for. Each record
-//! is synced before the next is begun: a sync costs the same with or without a caller that waits for it, and a log of
-//! which only the last record can be unfinished is one whose damage can be told (see `log_scan`).
+//! The writer combines queued batches from all groups into one record and one sync. It syncs each record before
+//! starting the next, even if no caller requested a sync. Only the last record can then be unfinished, which makes
+//! damage detectable (see `log_scan`).
 //!
-//! Writes that carry no entries and have no sync behind them would double the number of records, because Raft notes how
-//! far it has committed after each commit. They are shown and acknowledged at once, as an unsynced write may be, and
-//! linger until the next record takes them along, or until nothing else has come for a while.
+//! Raft saves its commit position after every commit, which would double the number of records. Writes without entries
+//! or a following sync are therefore buffered. They are visible and acknowledged immediately, as unsynced writes may
+//! be, and reach the disk with the next record or after an idle period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) const BATCH_LIMIT_BYTES: usize = 16 << 20;
 /// A record takes no more batches once it has this part of a log file, so that files stay near their size and a long queue
 /// is acknowledged bit by bit.
 const RECORDS_PER_FILE: u64 = 4;
-/// Batches that linger at most, whatever keeps coming.
+/// The maximum number of buffered batches.
 const LINGER_LIMIT: usize = 256;
 
 /// Requests to the writer.
@@ -165,7 +165,7 @@ impl Writing {
         }
     }
 
-    /// Waiting batches, or an empty urgent round when batches have lingered for long enough or for good.
+    /// Returns the queued batches, or an empty urgent round to flush buffered batches on timeout or shutdown.
     fn next_round(&self) -> Option<Round> {
         let mut round = Round::default();
         match self.receive() {
@@ -277,8 +277,8 @@ impl Writing {
         batches.for_each(|batch| view.apply(batch));
     }
 
-    /// Gives up old files once a file's worth was written. The disk being full is no reason to wait here: what was asked
-    /// for is written, and the next record tries again.
+    /// Reclaims old files after one file's worth of writes. Does not wait on a full disk: the requested writes are
+    /// complete, and the next record retries.
     fn reclaim(&mut self) -> Result<(), NotWritten> {
         if self.unreclaimed_bytes < self.writer.options.log_file_bytes {
             return Ok(());
@@ -297,15 +297,15 @@ impl Writing {
             }
             // Giving up old files needs some room itself. It is tried again after the next records.
             Err(WriteError::Full(reason)) => {
-                tracing::warn!(reason, "no log files were given up");
+                tracing::warn!(reason, "failed to reclaim log files");
                 Ok(())
             }
             Err(WriteError::Failed(reason)) => Err(NotWritten::Failed(reason)),
         }
     }
 
-    /// Refuses everything from now on: after a failed sync the kernel may have dropped what it could not write, and no
-    /// later sync would tell.
+    /// Rejects all further requests. After a failed sync, the kernel may have dropped dirty pages, and later syncs
+    /// would not report it.
     fn fail(self, reason: &str) {
         self.writer.shared.set_health(Part::Log, StorageHealth::Failed { reason: reason.to_owned() });
         self.writer.backlog.end();

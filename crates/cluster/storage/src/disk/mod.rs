@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <data>/lock       held for as long as the storage is open; names the process
-//! <data>/format     what this directory is, and the version of its layout
+//! <data>/format     the format name and layout version
 //! <data>/synced     the number of log records that were synced
 //! <data>/raft-log/  raft-engine: entries and metadata of all groups       thread tollgate-log writes, tollgate-read reads
 //! <data>/state/     sled: snapshots of all groups                         thread tollgate-snap

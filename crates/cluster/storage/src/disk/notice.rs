@@ -1,4 +1,4 @@
-//! Findings on opening a data directory that were dealt with.
+//! Non-fatal problems found when opening a data directory.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::GroupId;
 
-/// Something that an operator should know of, though the storage opened. Display says it in a sentence.
+/// A problem that did not prevent the storage from opening. `Display` formats it for operators.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Notice {
     /// The last write was not finished when the process or machine stopped. It was never acknowledged.
@@ -23,16 +23,16 @@ pub enum Notice {
     /// The snapshots could not be opened and were moved aside; the storage started with none.
     #[error("the snapshots could not be opened ({reason}); they were moved to {}", moved_to.display())]
     SnapshotsMovedAside {
-        /// Where they are now.
+        /// The new location of the snapshots.
         moved_to: PathBuf,
-        /// Why they did not open.
+        /// The error from opening them.
         reason: String,
     },
 
-    /// The log says that the group saved a snapshot, but it is gone or older than it should be.
-    #[error("group {group}: the snapshot that was saved last is lost")]
+    /// The log records a snapshot for this group, but the stored snapshot is missing or stale.
+    #[error("group {group}: the latest snapshot is lost")]
     SnapshotLost {
-        /// The group that lost it. Unless its log reaches back to the start, it must not vote on its own state.
+        /// The affected group. It must not vote based on its local state unless it has its complete log.
         group: GroupId,
     },
 }

@@ -1,9 +1,9 @@
-//! Tells a block in which one byte changed from a block that was never written whole.
+//! Distinguishes single-byte corruption from an incomplete write.
 //!
-//! The last record of a log may be incomplete because the machine stopped while it was written; it was not acknowledged
-//! then and can go. It may also be complete, acknowledged, and damaged since. A checksum alone cannot tell the two apart,
-//! but CRC-32 is linear: the difference between the stored and the actual checksum depends only on which byte changed and
-//! how, and stepping it back byte by byte finds that place, if there is one, in one pass over the block.
+//! An invalid last record may be an unacknowledged write interrupted by a crash, which is safe to drop. It may also be
+//! an acknowledged record that was corrupted later. A checksum mismatch alone does not distinguish the two. However,
+//! CRC-32 is linear: the difference between the stored and actual checksums depends only on which byte changed and how.
+//! Stepping that difference backwards locates the byte, if there is one, in a single pass.
 
 /// The reflected CRC-32 polynomial (IEEE 802.3) that `crc32fast` computes.
 const POLYNOMIAL: u32 = 0xEDB8_8320;

@@ -1,12 +1,12 @@
-//! Why a data directory cannot be used.
+//! Errors from opening a data directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-/// Why a data directory did not open. Each names the path and, where there is one, the way out. Nothing was changed that
-/// would matter to a later attempt.
+/// An error from opening a data directory. Messages include the path and, where possible, a remedy. A failed attempt
+/// does not affect later attempts.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// The path names something that is not a directory.
@@ -16,8 +16,8 @@ pub enum OpenError {
         path: PathBuf,
     },
 
-    /// The directory holds something else, so it is left alone.
-    #[error("{}: is not empty and not a data directory of ours; name another one", path.display())]
+    /// The directory contains unrelated files and was not modified.
+    #[error("{}: is not empty and not a Tollgate data directory; choose another directory", path.display())]
     Foreign {
         /// The directory.
         path: PathBuf,
@@ -39,56 +39,56 @@ pub enum OpenError {
     Locked {
         /// The directory.
         path: PathBuf,
-        /// The process that holds it, if it could be read.
+        /// The ID of the process that holds the lock, if known.
         pid: Option<u32>,
     },
 
-    /// Files cannot be written there.
+    /// The path is not writable.
     #[error("{}: cannot be written: {source}", path.display())]
     NotWritable {
         /// The file or directory.
         path: PathBuf,
-        /// Error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
 
-    /// There is no space for the files that must exist.
+    /// The disk has no space for the required files.
     #[error("{}: no space left on the disk", path.display())]
     NoSpace {
         /// The file or directory.
         path: PathBuf,
     },
 
-    /// Acknowledged data in the log is damaged. It is neither skipped nor repaired: other replicas have it whole.
-    #[error("{}: damaged at offset {offset}: {reason}; remove this node from its cluster and join it again with an empty directory (a single node: start empty and run `tollgate restore`); never put back an older copy of the directory", file.display())]
+    /// Acknowledged log data is damaged. It is not skipped or repaired, because other replicas have intact copies.
+    #[error("{}: damaged at offset {offset}: {reason}; remove this node from its cluster and join it again with an empty directory (a single node: start empty and run `tollgate restore`); never restore an older copy of the directory", file.display())]
     DamagedLog {
         /// The log file.
         file: PathBuf,
-        /// Where in it, in bytes.
+        /// The byte offset of the damage.
         offset: u64,
         /// Description of the damage.
         reason: String,
     },
 
     /// The options contradict each other.
-    #[error("storage options: {reason}")]
+    #[error("invalid storage options: {reason}")]
     InvalidOptions {
-        /// Which, and how.
+        /// A description of the invalid options.
         reason: String,
     },
 
-    /// Anything else that the system refused.
+    /// Any other I/O error.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// Error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
 impl OpenError {
-    /// The error that fits what the system said about `path`.
+    /// Classifies an I/O error on `path`.
     pub(super) fn from_io(path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {

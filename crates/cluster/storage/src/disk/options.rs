@@ -1,29 +1,30 @@
-//! Sizes and delays of the production engine.
+//! Size and timing options for the on-disk storage.
 
 use std::time::Duration;
 
-/// Use of disk and memory by [`DiskStorage`](crate::DiskStorage). The defaults suit a node; tests take smaller ones.
+/// Disk and memory settings for [`DiskStorage`](crate::DiskStorage). The defaults suit production; tests use smaller
+/// values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
-    /// Size of one log file, in bytes. A log file is closed when it is larger than this.
+    /// The size in bytes above which a log file is rotated.
     pub log_file_bytes: u64,
 
-    /// Log size in bytes beyond which old files are given up. At least `log_file_bytes`. Half of it again is prepared in
-    /// advance, so that a synced append overwrites blocks that exist rather than growing a file.
+    /// The log size in bytes above which old files are reclaimed. Must be at least `log_file_bytes`. An additional 50%
+    /// is preallocated, so that a synced append overwrites existing blocks instead of growing a file.
     ///
-    /// With the defaults the log takes at most 24 MiB in files of its own, and up to 4 MiB and the entries that groups
-    /// do not purge in files of copies. Beside large snapshots, it can grow to six times their size, within
-    /// about a third of the free space.
+    /// With the defaults, append files use at most 24 MiB. Rewrite files use up to 4 MiB plus any entries that groups
+    /// have not purged. With large snapshots, the log can grow to six times their size, up to about a third of the free
+    /// space.
     pub log_reclaim_bytes: u64,
 
-    /// Memory for reading snapshots, in bytes. Snapshots are read whole and rarely, so a cache has little to win.
+    /// The snapshot read cache size in bytes. Snapshots are read rarely and in full, so a large cache helps little.
     pub snapshot_cache_bytes: u64,
 
-    /// Pause on a full disk before the waiting write is tried again.
+    /// The delay between write retries on a full disk.
     pub retry_interval: Duration,
 
-    /// Longest wait of a write that carries no entries for one that does, when nobody asks for a sync: Raft records
-    /// after each commit how far it has committed, and that is not worth a disk write of its own.
+    /// How long a write without entries stays buffered while the writer is idle. An append or sync flushes it earlier.
+    /// This avoids a separate disk write each time Raft saves its commit position.
     pub linger: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! A file for redb that waits for space on a full disk.
+//! A redb file backend that retries writes while the disk is full.
 
 use std::fs::File;
 use std::io;
@@ -18,8 +18,8 @@ use crate::StorageHealth;
 /// Ends the waits of a thread's files when the storage closes.
 pub(super) type SharedStopSignal = Arc<Mutex<StopSignal>>;
 
-/// A file whose writes wait while the disk is full: after a write that failed redb would take no others until it is opened again, and have
-/// lost what was not synced.
+/// A file whose writes block while the disk is full. After a failed write, redb would lose unsynced changes and reject
+/// writes until reopened.
 pub(super) struct PatientFile {
     file: File,
     shared: Arc<Shared>,

@@ -1,4 +1,4 @@
-//! Records of a group in a file of redb, and the thread that changes them.
+//! Stores a group's records in a redb file and applies changes on a dedicated thread.
 
 use std::fs;
 use std::io;
@@ -30,7 +30,7 @@ const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records
 /// Memory for the pages of one file.
 const CACHE_BYTES: usize = 16 << 20;
 
-/// Requests that may wait. A group changes its state by one change at a time, so this is never met in health.
+/// The maximum queue length. A group makes one change at a time, so normal operation never reaches it.
 const QUEUE_LIMIT: usize = 64;
 
 /// Requests to the keeper.
@@ -256,7 +256,7 @@ impl RecordKeeper {
         sync(&incoming)?;
         drop(incoming);
 
-        // Views that are open keep the file that goes.
+        // Open views continue to read the replaced file.
         fs::rename(self.files.incoming(), &self.files.path).map_err(failed)?;
         self.files.sync_names()?;
         self.database = Arc::new(self.files.open(&self.files.path, &self.stop_signal)?);

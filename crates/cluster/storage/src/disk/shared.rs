@@ -1,4 +1,4 @@
-//! Shared state of a storage's threads and its callers.
+//! State shared between the storage threads and their callers.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -80,8 +80,8 @@ impl Shared {
             return;
         }
         match current {
-            StorageHealth::Healthy => tracing::info!(?part, "the storage goes on"),
-            StorageHealth::Full { reason } => tracing::warn!(?part, reason, "the disk is full; writes wait"),
+            StorageHealth::Healthy => tracing::info!(?part, "storage recovered"),
+            StorageHealth::Full { reason } => tracing::warn!(?part, reason, "disk is full; writes are waiting for space"),
             StorageHealth::Failed { reason } => tracing::error!(?part, reason, "the storage has failed"),
         }
     }

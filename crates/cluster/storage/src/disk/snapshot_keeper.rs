@@ -1,4 +1,5 @@
-//! The thread that saves and loads snapshots. It is apart from the log's, so that a large snapshot never delays a commit.
+//! The thread that saves and loads snapshots. It is separate from the log writer, so large snapshots do not delay
+//! commits.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -133,7 +134,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
         self.store.free_bytes().is_ok_and(|free| free >= MIN_BYTES.max(8 * self.sizes.values().sum::<u64>()))
     }
 
-    /// Saves the snapshot, for as long as it takes the disk to have space.
+    /// Saves the snapshot, retrying while the disk is full.
     fn save(
         &mut self,
         group: GroupId,
@@ -187,7 +188,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
     }
 
     fn fail(&self, group: GroupId, error: &StoreError) -> StorageError {
-        let reason = format!("the snapshot of group {group}: {error}");
+        let reason = format!("failed to access the snapshot of group {group}: {error}");
         self.shared.set_health(Part::Snapshots, StorageHealth::Failed { reason: reason.clone() });
         StorageError::Failed { reason }
     }

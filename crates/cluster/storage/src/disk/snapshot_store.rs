@@ -1,12 +1,12 @@
-//! Snapshots in sled.
+//! Stores snapshots in sled.
 //!
-//! A snapshot is cut into chunks under a generation of its own; then one small pointer to that generation is written, and
-//! only then does the older generation go. Both steps are synced. `sled`'s `flush` hands its buffers to the system and
-//! does not sync the file, so this does.
+//! Saving writes the snapshot in chunks under a new generation, then writes a pointer to that generation. Both steps
+//! are synced before the old generation is deleted. `sled`'s `flush` only passes its buffers to the kernel, so this
+//! module syncs the file itself.
 //!
 //! ```text
 //! group, 0                      pointer: generation, bytes of meta, bytes of data, crc of both
-//! group, 1, generation, chunk   a chunk of meta and data, one behind the other
+//! group, 1, generation, chunk   a chunk of the concatenated meta and data
 //! ```
 //! All numbers in keys are big-endian, so that keys sort by them.
 
@@ -155,7 +155,7 @@ impl SnapshotStore {
 impl Drop for SnapshotStore {
     fn drop(&mut self) {
         if let Err(reason) = self.close() {
-            tracing::warn!(reason, "cannot sync the snapshots on close");
+            tracing::warn!(reason, "failed to sync snapshots on close");
         }
     }
 }
@@ -208,8 +208,7 @@ fn try_open_database(path: &Path, cache_bytes: u64) -> Result<sled::Db, StoreErr
     guarded(|| config.open()).map_err(StoreError::Damaged)?.map_err(StoreError::from)
 }
 
-/// Removes what sled began to write about itself and did not finish: it takes such a file for damage of the whole, and it is
-/// written anew.
+/// Removes sled's unfinished metadata files. sled would treat them as database corruption, and can regenerate them.
 fn remove_unfinished(path: &Path) -> Result<(), StoreError> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -312,7 +311,7 @@ impl Pointer {
     fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let fields = bytes.split_last_chunk().zip(bytes.as_chunks().0.first_chunk());
         let Some(((_, crc), [generation, meta_bytes, data_bytes])) = fields else {
-            return Err(StoreError::Damaged("the pointer to a snapshot cannot be read".to_owned()));
+            return Err(StoreError::Damaged("invalid snapshot pointer".to_owned()));
         };
         Ok(Self {
             generation: u64::from_le_bytes(*generation),
@@ -326,7 +325,7 @@ impl Pointer {
     fn split(self, mut meta: Vec<u8>) -> Result<Snapshot, StoreError> {
         let is_complete = meta.len() as u64 == self.meta_bytes + self.data_bytes;
         if !is_complete || crc32fast::hash(&meta) != self.crc {
-            return Err(StoreError::Damaged("a snapshot is not what was written".to_owned()));
+            return Err(StoreError::Damaged("snapshot length or checksum mismatch".to_owned()));
         }
         let data = meta.split_off(self.meta_bytes as usize).into();
         Ok(Snapshot { meta, data })

@@ -1,8 +1,9 @@
-//! The number of log records that were synced, kept outside the log.
+//! Stores the number of synced log records outside the log.
 //!
-//! By itself, a log that has lost its end looks like one whose last write was never finished. The mark tells them apart. It is written after the
-//! sync of each record and before its acknowledgement, so it is never ahead of the log. It is not synced each time, which would double the cost of
-//! a commit: after a loss of power it is as old as the kernel's last writeback.
+//! The mark distinguishes a log that lost acknowledged records from one whose last write was interrupted. It is written
+//! after each record is synced and before it is acknowledged, so it is never ahead of the log. The mark is not synced
+//! each time, because that would double the cost of a commit. After a power loss, it reflects the kernel's last
+//! writeback.
 
 use std::fs::File;
 use std::io;
@@ -26,10 +27,10 @@ impl SyncMark {
         Ok((Self(file), if bytes[..read] == encode(records) { records } else { 0 }))
     }
 
-    /// Notes that so many records are synced. A mark that stays behind only notices less, so a failure is no error.
+    /// Stores the number of synced records. A failure is not fatal, because a stale mark only weakens loss detection.
     pub(super) fn set(&self, records: u64) {
         if let Err(error) = self.0.write_all_at(&encode(records), 0) {
-            tracing::debug!(%error, "the number of synced log records was not written");
+            tracing::debug!(%error, "failed to write count of synced log records");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A thread that serves a bounded queue of requests, and ends with it.
+//! A worker thread that serves a bounded request queue and exits when the queue closes.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
@@ -12,8 +12,8 @@ use super::log_engine::guarded;
 use super::shared::{Part, Shared};
 use crate::{StorageError, StorageHealth};
 
-/// Deadline of a thread to end: below the time that a node has to stop in. One that takes longer hangs in a system call or
-/// in sled, and what it did not do has not been acknowledged.
+/// The timeout for a thread to exit, shorter than the node's shutdown timeout. A slower thread is stuck in a system
+/// call or in sled, and its pending work is unacknowledged.
 const END_DEADLINE: Duration = Duration::from_secs(4);
 
 /// The sending side of a thread. Dropping it lets the thread serve what is queued, and waits for it.
@@ -29,7 +29,7 @@ pub(super) struct Worker<Request> {
 #[derive(Debug)]
 pub(super) struct StopSignal(Receiver<()>);
 
-/// The storage closes, and what was waited for did not come.
+/// The storage closed during a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stopping;
 
@@ -82,7 +82,7 @@ impl<Request: Send + 'static> Worker<Request> {
 /// Why a request was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// As many wait as may.
+    /// The queue is full.
     Full,
     /// The thread is gone.
     Ended,
@@ -110,7 +110,7 @@ impl<Request> Drop for Worker<Request> {
         drop(mem::take(&mut self.stopping));
         let ended = self.ended.get_mut();
         if ended.recv_timeout(END_DEADLINE) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!("a thread of the storage does not end: what it had not acknowledged is not done");
+            tracing::warn!("timed out stopping storage thread; abandoning unacknowledged operations");
         }
     }
 }

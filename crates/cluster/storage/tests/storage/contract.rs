@@ -1,4 +1,4 @@
-//! Both engines keep the contract.
+//! Runs the conformance checks against the in-memory and on-disk storage.
 
 use tollgate_storage::{DiskStorage, GroupId, LogBatch, MemoryStorage, Storage, StorageError, contract};
 

@@ -1,4 +1,4 @@
-//! The data of a killed process opens again with all that was acknowledged.
+//! Tests that all acknowledged data survives a killed process.
 
 use tollgate_storage::{DiskStorage, GroupId, LogBatch, MetadataKey, Storage};
 

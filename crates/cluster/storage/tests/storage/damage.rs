@@ -1,4 +1,4 @@
-//! Acknowledged data that is damaged is never skipped; what was never finished is removed.
+//! Tests that recovery rejects damaged acknowledged data and removes unfinished writes.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Directories that cannot be used are refused with the reason, and left alone.
+//! Tests that an unusable data directory is rejected with a reason and is not modified.
 
 use std::fs;
 use std::path::Path;
@@ -45,9 +45,9 @@ fn a_directory_with_something_else_in_it_is_left_alone() {
 fn formats_are_told_apart() {
     let cases = [
         ("tollgate-storage 2\n", "has format 2, and this release reads up to 1"),
-        ("tollgate-storage 0\n", "not a data directory of ours"),
-        ("another program\n", "not a data directory of ours"),
-        ("", "not a data directory of ours"),
+        ("tollgate-storage 0\n", "not a Tollgate data directory"),
+        ("another program\n", "not a Tollgate data directory"),
+        ("", "not a Tollgate data directory"),
     ];
     for (content, expected) in cases {
         let directory = temporary_directory();

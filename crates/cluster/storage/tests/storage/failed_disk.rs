@@ -1,4 +1,4 @@
-//! A disk that fails otherwise than by being full ends all writing, with an answer for every caller.
+//! Tests that a disk failure stops all writes and returns an error to every caller.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A full disk stops writes, loses none, and lets them go on in order.
+//! Tests that writes block on a full disk, then resume in order without loss.
 
 use tollgate_storage::{Completion, DiskStorage, GroupId, LogBatch, Snapshot, Storage, StorageError, StorageHealth};
 use tollgate_test_support::small_disk::SmallDisk;

@@ -1,4 +1,4 @@
-//! The production storage on real files: what it promises, what outlives it, and what it does with bad disks.
+//! Integration tests of the on-disk storage: conformance, durability and disk faults.
 
 mod contract;
 mod crash;

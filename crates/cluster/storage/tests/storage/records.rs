@@ -1,4 +1,4 @@
-//! Records: what both engines promise, what a crash leaves, and a full disk.
+//! Tests record storage: conformance, crash recovery and full disks.
 
 use std::sync::Arc;
 

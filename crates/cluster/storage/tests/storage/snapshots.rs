@@ -1,4 +1,4 @@
-//! Snapshots that are damaged are noticed, and never returned.
+//! Tests that damaged snapshots are detected and never returned.
 
 use std::fs;
 use std::path::Path;
