@@ -1,23 +1,23 @@
-//! Where nodes are: `host:port` as text, since what a name stands for may change while nodes run.
+//! Parses node addresses. They stay in `host:port` text form because DNS records may change at runtime.
 
 use thiserror::Error;
 
-/// As long as the one byte that tells the length of an address in a hello allows.
+/// A hello encodes the address length in one byte.
 const MAX_ADDRESS_BYTES: usize = u8::MAX as usize;
 
-/// A text that is no address of a node.
+/// An invalid node address.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum AddressError {
-    /// It does not fit in a hello.
-    #[error("the address of a node has {bytes} bytes, and may have {MAX_ADDRESS_BYTES}")]
+    /// The address is too long for the handshake.
+    #[error("node address is {bytes} bytes long; the maximum is {MAX_ADDRESS_BYTES}")]
     TooLong {
-        /// Its length.
+        /// The address length in bytes.
         bytes: usize,
     },
-    /// It is something else.
-    #[error("{address:?} is not the address of a node: it must be host:port, as node-1.example:7000 or [::1]:7000")]
+    /// The address is not in `host:port` form.
+    #[error("{address:?} is not a valid node address: must be host:port, such as node-1.example:7000 or [::1]:7000")]
     NotHostAndPort {
-        /// The text.
+        /// The invalid address.
         address: String,
     },
 }

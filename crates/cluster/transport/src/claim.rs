@@ -1,7 +1,8 @@
-//! Claim of a node that connects with a key: the part of the handshake that is not secret.
+//! The public part of the key handshake, which identifies the connecting node's credential.
 //!
-//! `magic | u32 protocol | u64 key | u8 joins | u128 number | u64 expires`, little-endian: the key that it has, or, if `joins` is 1, the
-//! join token that was made of that key. The handshake proves it.
+//! The format is `magic | u32 protocol | u64 key | u8 joins | u128 number | u64 expires`, little-endian. It identifies
+//! a cluster key or, if `joins` is 1, a join token derived from that key. The handshake proves that the node holds the
+//! credential.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -12,7 +13,7 @@ const MAGIC: [u8; 8] = *b"tollkey?";
 /// Length of a claim in this version of the protocol.
 pub(crate) const CLAIM_BYTES: usize = MAGIC.len() + 4 + 8 + 1 + 16 + 8;
 
-/// True if the first bytes of a connection are those of a node that has a key, or a join token.
+/// Returns whether a connection's first bytes start a handshake that uses a cluster key or join token.
 pub fn begins_handshake(bytes: &[u8]) -> bool {
     bytes.windows(MAGIC.len()).any(Claim::is_begun)
 }
@@ -26,7 +27,7 @@ pub(crate) struct Claim {
     pub(crate) token: Option<TokenClaim>,
 }
 
-/// A join token, but for its secret.
+/// The public fields of a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TokenClaim {
     pub(crate) number: u128,

@@ -1,4 +1,4 @@
-//! The key that the nodes of a cluster share, and the tokens by which a node joins that does not have it yet.
+//! The shared cluster key, and the join tokens with which new nodes obtain it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,37 +7,37 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 const KEY_BYTES: usize = 32;
 
-/// Two while one takes the place of the other.
+/// A node holds two keys during key rotation.
 const MAX_KEYS: usize = 2;
 
-/// Begins every join token, so that one is known wherever it turns up.
+/// The prefix that makes join tokens recognizable.
 const JOIN_PREFIX: &str = "tgj";
 
-/// A text that is no key, or no join token. Never says what was written.
+/// An invalid cluster key or join token. The message never includes the input.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum KeyError {
-    /// Something else than a key.
-    #[error("must hold 64 hexadecimal digits, as `openssl rand -hex 32` prints them")]
+    /// The input is not a valid key.
+    #[error("must contain 64 hexadecimal digits; generate a key with `openssl rand -hex 32`")]
     NotAKey,
-    /// None, or too many.
-    #[error("must hold one key, or two, each in a line of its own, while the first takes the place of the second")]
+    /// The input contains no key, or more than two.
+    #[error("must contain one key, or two keys on separate lines during key rotation")]
     NotOneOrTwo,
-    /// Something else than a join token, or a part of one.
-    #[error("must hold a join token, as `tollgate cluster token` prints it")]
+    /// The input is not a complete join token.
+    #[error("must contain a join token; create one with `tollgate cluster token`")]
     NotAToken,
 }
 
-/// A secret of 32 bytes by which nodes prove to each other that they belong together.
+/// A 32-byte shared secret with which cluster nodes authenticate each other.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct ClusterKey([u8; KEY_BYTES]);
 
 impl ClusterKey {
-    /// The key of these bytes, which must be random.
+    /// Creates a key from `bytes`, which must be random.
     pub fn new(bytes: [u8; KEY_BYTES]) -> Self {
         Self(bytes)
     }
 
-    /// Tells it from other keys, and nothing else of it.
+    /// Returns an identifier that does not reveal the key.
     pub(crate) fn id(&self) -> u64 {
         let id = blake3::derive_key("tollgate 2026-12-23 identity of a cluster's key", &self.0);
         u64::from_le_bytes(*id.first_chunk().expect("a hash has 32 bytes"))
@@ -48,7 +48,7 @@ impl ClusterKey {
         blake3::derive_key("tollgate 2026-12-23 handshake between members of a cluster", &self.0)
     }
 
-    /// A token of which only the number and the end must be known to check it.
+    /// Derives a join token. A node with this key needs only the token's number and expiry to verify it.
     pub fn join_token(&self, number: u128, expires_s: u64) -> JoinToken {
         let key = blake3::derive_key("tollgate 2026-12-23 tokens by which nodes join a cluster", &self.0);
         let mut hasher = blake3::Hasher::new_keyed(&key);
@@ -57,7 +57,7 @@ impl ClusterKey {
         JoinToken { key: self.id(), number, expires_s, secret: *hasher.finalize().as_bytes() }
     }
 
-    /// As it stands in a file.
+    /// Returns the secret key in hexadecimal, as stored in a key file.
     pub fn expose(&self) -> String {
         blake3::Hash::from_bytes(self.0).to_hex().to_string()
     }
@@ -77,12 +77,12 @@ impl FromStr for ClusterKey {
     }
 }
 
-/// The keys that a node takes. It proves itself by the first.
+/// The keys that a node accepts. The node authenticates itself with the first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterKeys(Vec<ClusterKey>);
 
 impl ClusterKeys {
-    /// The key by which this node proves itself.
+    /// Returns the key with which this node authenticates itself.
     pub fn first(&self) -> &ClusterKey {
         &self.0[0]
     }
@@ -96,7 +96,7 @@ impl ClusterKeys {
         self.0.iter().all(|key| others.0.contains(key))
     }
 
-    /// As they stand in a file.
+    /// Returns the secret keys in key file format, one per line.
     pub fn expose(&self) -> String {
         self.0.iter().map(|key| key.expose() + "\n").collect()
     }
@@ -119,20 +119,20 @@ impl FromStr for ClusterKeys {
     }
 }
 
-/// Lets one node join a cluster: it gets the cluster's keys for it.
+/// A single-use credential that a joining node exchanges for the cluster keys.
 #[derive(Clone, PartialEq, Eq, ZeroizeOnDrop)]
 pub struct JoinToken {
-    /// The key that it was made of.
+    /// The ID of the key from which the token was derived.
     pub(crate) key: u64,
     pub(crate) number: u128,
     /// Seconds since 1970, by the clock of the node that made it.
     pub(crate) expires_s: u64,
-    /// Of the handshake.
+    /// The handshake secret.
     pub(crate) secret: [u8; KEY_BYTES],
 }
 
 impl JoinToken {
-    /// As it is handed over.
+    /// Returns the token as text, including its secret.
     pub fn expose(&self) -> String {
         let Self { key, number, expires_s, secret } = self;
         let secret = blake3::Hash::from_bytes(*secret).to_hex();

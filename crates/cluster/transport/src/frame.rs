@@ -1,5 +1,5 @@
-//! Framing of a stream of bytes: `u32 length | u8 version | payload`, little-endian, the length counting what
-//! follows it.
+//! Splits a byte stream into frames: `u32 length | u8 version | payload`, little-endian. The length covers the version
+//! and the payload.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
@@ -11,17 +11,17 @@ const VERSION_BYTES: usize = 1;
 /// The largest payload whose length can be written.
 pub(crate) const LARGEST_PAYLOAD_BYTES: usize = u32::MAX as usize - VERSION_BYTES;
 
-/// Bytes that are no frame. The rest of the stream cannot be understood either.
+/// An invalid frame. The rest of the stream cannot be decoded.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub(crate) enum FrameError {
     /// The frame would be larger than allowed.
-    #[error("a frame of {bytes} bytes is larger than the {limit_bytes} bytes allowed")]
+    #[error("frame of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     TooLarge { bytes: usize, limit_bytes: usize },
     /// There is not even a version.
-    #[error("a frame without a version")]
+    #[error("frame has no version byte")]
     Empty,
     /// Another framing.
-    #[error("frame version {found} is not {FRAME_VERSION}")]
+    #[error("unsupported frame version {found}, expected {FRAME_VERSION}")]
     UnknownVersion { found: u8 },
 }
 

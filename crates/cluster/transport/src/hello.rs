@@ -1,9 +1,11 @@
-//! Introductions of nodes: the first frame of every connection between them.
+//! The hello frame, which identifies the connecting node at the start of each peer connection.
 //!
-//! `magic | u32 protocol | u128 cluster | u64 from | u64 to | u128 instance | u64 incarnation | u8 length | address`,
-//! little-endian: the node that connects says which protocol it speaks, which cluster and node it is, which node it means to
-//! reach, which data it has, which of the processes is it that ran with them, and where it is reached. The other one answers whether that fits (`refusal`), so that the reason can be told on
-//! both sides.
+//! The format is little-endian:
+//! `magic | u32 protocol | u128 cluster | u64 from | u64 to | u128 instance | u64 incarnation | u8 length | address`.
+//!
+//! `instance` identifies the sender's data directory, `incarnation` identifies its process, and `address` is its
+//! advertised address. The receiver responds with a verdict (see `refusal`), so both sides can report the reason for a
+//! rejection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -11,7 +13,7 @@ use crate::address::host_and_port;
 use crate::claim::Claim;
 use crate::{ClusterId, HelloRefusal, Instance, Introduction, NodeId};
 
-/// The version of what nodes say to each other. Nodes talk only when theirs are equal.
+/// The version of the peer protocol. Nodes communicate only if their versions match.
 pub const PROTOCOL_VERSION: u32 = 3;
 
 const MAGIC: [u8; 8] = *b"tollgate";
@@ -29,7 +31,7 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
-    /// Answer of a node to another.
+    /// Creates the hello that this node sends to `to`.
     pub(crate) fn new(own: &Introduction, to: NodeId) -> Self {
         let Introduction { cluster, node: from, instance, incarnation, address } = own.clone();
         Self { cluster, from, to, instance, incarnation, address }
@@ -56,8 +58,8 @@ impl Hello {
         bytes.freeze()
     }
 
-    /// The version comes first, so that other ones can be told apart whatever they say behind it; and more may be said
-    /// behind the rest.
+    /// Decodes a hello and ignores trailing bytes. The version comes first, so a mismatch is detected regardless of the
+    /// remaining layout.
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, HelloRefusal> {
         if Claim::is_begun(&bytes) {
             return Err(HelloRefusal::NoKey);
@@ -84,7 +86,7 @@ impl Hello {
         })
     }
 
-    /// True if this is meant for this node, by another node of its cluster.
+    /// Checks that the hello is addressed to this node and comes from another node in the same cluster.
     pub(crate) fn check(&self, own: &Introduction) -> Result<(), HelloRefusal> {
         if self.cluster != own.cluster {
             return Err(HelloRefusal::OtherCluster);

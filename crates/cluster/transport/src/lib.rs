@@ -1,8 +1,9 @@
-//! Frames between the nodes of a cluster.
+//! Messaging between the nodes of a cluster.
 //!
-//! Below is [`Transport`]: one way, in no promised order, and lossy, so that a simulated network can take its place.
-//! [`TcpTransport`] is the production one and the only code that opens sockets between nodes; [`MemoryNetwork`] joins
-//! nodes of one process. Above is [`Calls`]: requests with answers and deadlines, and notices, over any transport.
+//! The lower layer, [`Transport`], is one-way, unordered and lossy, so a simulated network can implement it.
+//! [`TcpTransport`] is the production implementation and the only code that opens sockets between nodes.
+//! [`MemoryNetwork`] connects nodes within one process. The upper layer, [`Calls`], adds requests, responses, deadlines
+//! and one-way notices to any transport.
 
 mod address;
 mod calls;
@@ -32,13 +33,13 @@ pub use tcp::{
 };
 pub use transport::{Inbound, PeerAddress, Received, Transport};
 
-/// Reads whatever a stranger may say before it has proven anything: for fuzzing.
+/// A fuzzing entry point that runs every parser reachable by an unauthenticated peer.
 #[cfg(fuzzing)]
 pub fn read_as_stranger(bytes: &[u8]) {
     let mut stream = bytes::BytesMut::from(bytes);
     while let Ok(Some(first)) = frame::decode(&mut stream, 1024) {
         if let Ok(hello) = hello::Hello::decode(first.clone()) {
-            assert!(first.starts_with(&hello.encode()), "a hello has one meaning: {hello:?}");
+            assert!(first.starts_with(&hello.encode()), "hello does not round-trip: {hello:?}");
         }
         if let Ok(claim) = claim::Claim::decode(&first) {
             assert_eq!(claim::Claim::decode(&claim.encode()), Ok(claim));

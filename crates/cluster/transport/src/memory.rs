@@ -1,4 +1,4 @@
-//! A network within one process.
+//! An in-process transport.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,26 +14,26 @@ const QUEUE_LIMIT: usize = 1024;
 /// As large as a frame over TCP may be by default.
 const MAX_FRAME_BYTES: usize = 16 << 20;
 
-/// Joins nodes of one process. Clones are the same network.
+/// Connects nodes within one process. Clones share the network.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
     nodes: Arc<Mutex<BTreeMap<NodeId, mpsc::Sender<Received>>>>,
 }
 
 impl MemoryNetwork {
-    /// A network without nodes.
+    /// Creates an empty network.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a node. Should it be there already, it has been restarted: frames go to the new one from now on.
+    /// Adds a node. An existing node with the same ID is replaced, as after a restart.
     pub fn join(&self, node: NodeId) -> (MemoryTransport, Inbound) {
         let (sender, inbound) = mpsc::channel(QUEUE_LIMIT);
         self.nodes().insert(node, sender);
         (MemoryTransport { node, network: self.clone() }, inbound)
     }
 
-    /// Cuts a node off: frames to it are dropped until it joins again.
+    /// Disconnects a node. Frames sent to it are dropped until it rejoins.
     pub fn leave(&self, node: NodeId) {
         self.nodes().remove(&node);
     }
@@ -64,11 +64,10 @@ impl Transport for MemoryTransport {
     fn max_frame_bytes(&self) -> usize {
         MAX_FRAME_BYTES
     }
-    /// Nothing: the network knows where its nodes are.
+    /// Does nothing, because this network needs no addresses.
     fn connect(&self, _peer: NodeId, _peer_address: PeerAddress) {}
 
-    /// Nothing: see [`MemoryNetwork::leave`].
-    /// There is no connection to be made.
+    /// Does nothing, because this network has no connections. See [`MemoryNetwork::leave`] to disconnect a node.
     fn reconnect(&self, _peer: NodeId) {}
 
     fn forget(&self, _peer: NodeId) {}

@@ -1,4 +1,4 @@
-//! Frame of [`Calls`](crate::Calls): `u8 kind | u64 incarnation | u64 number | body`, little-endian.
+//! The wire format of [`Calls`](crate::Calls): `u8 kind | u64 incarnation | u64 number | body`, little-endian.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

@@ -1,8 +1,8 @@
-//! Identities of nodes.
+//! Identifiers for nodes, clusters and data directories.
 
 use std::fmt;
 
-/// A node of the cluster, for as long as its data lives. Never reused for another node.
+/// A node's number in its cluster. A replacement node may reuse the number with a different [`Instance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -12,7 +12,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A cluster. Nodes of different clusters refuse to talk, whatever addresses they were given.
+/// Identifies a cluster. Nodes reject connections from other clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u128);
 
@@ -22,8 +22,8 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// The data directory of a node: random, made once with the data. Tells a node that was restarted from one that lost its
-/// data, or that was given a number that another node has.
+/// A random ID generated when a data directory is created. It distinguishes a restarted node from one that lost its
+/// data or uses another node's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(pub u128);
 
@@ -33,17 +33,17 @@ impl fmt::Display for Instance {
     }
 }
 
-/// Report of a node on itself, for the others.
+/// The identity and address that a node presents to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// The cluster that it belongs to.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// Its number.
+    /// The node's number.
     pub node: NodeId,
-    /// Its data.
+    /// The ID of the node's data directory.
     pub instance: Instance,
-    /// Random number of this process, by which a copy of the data is known that runs beside it.
+    /// A random ID for this process, used to detect a second process running on a copy of the data.
     pub incarnation: u64,
-    /// Where others reach it: `host:port`, at most 255 bytes. Port 0 stands for the port that it listens on.
+    /// The advertised `host:port`, at most 255 bytes. Port 0 means the listening port.
     pub address: String,
 }

@@ -1,7 +1,7 @@
-//! Question to a node of which only an address is known: who is there?
+//! The wire format of the probe that identifies the node at an address.
 //!
-//! The question is a magic alone; the answer is `magic | u32 protocol | u128 cluster | u64 node`, little-endian. Both are
-//! the same in all versions of the protocol up to the version that the answer tells.
+//! The request is only a magic value. The response is `magic | u32 protocol | u128 cluster | u64 node`, little-endian.
+//! The request, and the response up to its `protocol` field, are the same in all protocol versions.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -10,12 +10,12 @@ use crate::{ClusterId, HelloRefusal, Introduction, NodeId, PROTOCOL_VERSION};
 const QUESTION: [u8; 8] = *b"tollwho?";
 const ANSWER: [u8; 8] = *b"tollhere";
 
-/// The node that was asked.
+/// The identity of a probed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Introduced {
-    /// The cluster that it belongs to.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// Its number.
+    /// The node's number.
     pub node: NodeId,
 }
 

@@ -1,4 +1,4 @@
-//! Why nodes do not talk, and how one tells the other: `u8 code | u32 protocol`, little-endian.
+//! Reasons for rejecting a peer connection, and their wire format: `u8 code | u32 protocol`, little-endian.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
@@ -10,72 +10,72 @@ const WELCOME: u8 = 0;
 /// Length of an answer.
 pub(crate) const VERDICT_BYTES: usize = 5;
 
-/// Why two nodes do not talk. "This node" is the one that connected, and "the other side" whoever is at the other end for
-/// the one that reports it.
+/// The reason a handshake was rejected. In the messages, "this node" is the connecting node, and "peer" is the remote
+/// end of the connection.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum HelloRefusal {
-    /// The other end is no node of ours.
-    #[error("the other side does not introduce itself as a node: check the address")]
+    /// The peer is not a Tollgate node.
+    #[error("peer is not a Tollgate node: check the address")]
     NotANode,
-    /// Another release.
+    /// The peer uses a different protocol version.
     #[error(
-        "the other side speaks version {theirs} of the protocol and this side version {PROTOCOL_VERSION}: \
-         run releases with the same version on all nodes"
+        "peer uses protocol version {theirs}, but the local version is {PROTOCOL_VERSION}: \
+         run releases with the same protocol version on all nodes"
     )]
     OtherProtocol {
-        /// The version that the other side speaks.
+        /// The peer's protocol version.
         theirs: u32,
     },
-    /// Another cluster, by a mistaken address or list of nodes.
+    /// The peer belongs to another cluster, because an address or the node list is wrong.
     #[error(
-        "the other side belongs to another cluster, or was given another list of nodes \
-         (cluster.nodes must be the same on all)"
+        "peer belongs to another cluster or has a different node list \
+         (cluster.nodes must be the same on all nodes)"
     )]
     OtherCluster,
-    /// Another node than was meant is at this address.
-    #[error("the other side is another node than the one meant: check the addresses of the nodes")]
+    /// The node at this address is not the expected one.
+    #[error("peer is not the expected node: check the node addresses")]
     OtherNode,
-    /// The number of the node that connected is that of the node it connected to, or of one that is connected to it.
-    #[error("another node with this number is running: each node needs a number of its own")]
+    /// The connecting node has the same number as the peer, or as a node connected to the peer.
+    #[error("another node with this number is running: each node needs a unique number")]
     NumberTaken,
-    /// The number of the node that connected is known with another [`Instance`](crate::Instance).
+    /// The connecting node's number is registered with a different [`Instance`](crate::Instance).
     #[error(
-        "this node's number is known with other data: its directory was replaced; \
-         remove the node from the cluster and join it anew"
+        "this node's number is registered with another data directory; \
+         remove the node from the cluster and join it again"
     )]
     OtherData,
-    /// The node that connected was forgotten: it is no member of the cluster any more.
-    #[error("this node was removed from the cluster: stop it, or empty its directory and join it anew")]
+    /// The connecting node was removed from the cluster.
+    #[error("this node was removed from the cluster: stop it, or empty its directory and join it again")]
     Forgotten,
-    /// The node that connected is unknown, and the one it connected to knows as many as it may.
-    #[error("the other side knows as many nodes as it may and this node is none of them: remove nodes that are gone")]
+    /// The connecting node is unknown, and the peer has reached its maximum number of known nodes.
+    #[error("peer has reached its maximum number of known nodes: remove unused nodes from the cluster")]
     TooManyNodes,
     /// Two processes run on copies of one data directory.
     #[error(
-        "another process runs with the data of this node: one of the directories is a copy; \
-         stop one of them, empty its directory and join it anew"
+        "two processes are running on copies of this node's data directory; \
+         stop one of them, empty its directory and join it again"
     )]
     CopiedData,
-    /// This node shows no key, and the other side takes only nodes that have the cluster's.
-    #[error("the other side takes only nodes that have the cluster's key: cluster.key_file names it")]
+    /// The peer requires the cluster key, and this node presented none.
+    #[error("a cluster key is required: set cluster.key_file")]
     KeyRequired,
-    /// The key is not the cluster's, or the join token was not made of it.
-    #[error("the cluster has another key than this node, or its join token was made with one that is replaced")]
+    /// The key or join token does not match the cluster's key.
+    #[error("this node's key does not match the cluster key, or its join token predates a key rotation")]
     OtherKey,
-    /// This node has a key, and the other side has none.
-    #[error("the other side has no cluster key, and this node has one: cluster.key_file must name the same on all")]
+    /// This node has a cluster key, but the peer has none.
+    #[error("only the connecting node has a cluster key: cluster.key_file must contain the same key on all nodes")]
     NoKey,
-    /// This node shows no certificate, and the other side takes only nodes that do.
-    #[error("the other side takes only nodes with certificates: cluster.tls names them")]
+    /// The peer requires a certificate, and this node presented none.
+    #[error("a node certificate is required: configure cluster.tls")]
     CertificateRequired,
-    /// This node has a certificate, and the other side has none.
-    #[error("one side has certificates, and the other has none: cluster.tls must be set on all nodes")]
+    /// This node has a certificate, but the peer has none.
+    #[error("only one side of the connection uses TLS: cluster.tls must be set on all nodes")]
     NoCertificates,
-    /// The certificate is another node's.
-    #[error("the certificate of a node names neither its host nor its number, such as node-3")]
+    /// The certificate belongs to another node.
+    #[error("node certificate matches neither the node's host nor its number (such as node-3)")]
     OtherCertificate,
-    /// The join token let another node in, or has expired.
-    #[error("the join token has expired, or another node has used it: `tollgate cluster token` makes a new one")]
+    /// The join token has expired or was used by another node.
+    #[error("the join token has expired or was already used: create a new one with `tollgate cluster token`")]
     TokenSpent,
 }
 
@@ -122,7 +122,7 @@ impl HelloRefusal {
         }
     }
 
-    /// Meaning of this byte from a node that speaks `protocol`. One that stands for nothing comes from no node.
+    /// Decodes a rejection code from a peer that uses `protocol`. Unknown codes map to `NotANode`.
     fn from_code(code: u8, protocol: u32) -> Self {
         match code {
             2 => Self::OtherProtocol { theirs: protocol },
@@ -153,7 +153,7 @@ pub(crate) fn encode_verdict(verdict: Result<(), HelloRefusal>) -> Bytes {
     answer.freeze()
 }
 
-/// Answer of the other side, or none from something that is no node.
+/// Decodes the peer's verdict. Malformed input maps to `NotANode`.
 pub(crate) fn decode_verdict(answer: &[u8]) -> Result<(), HelloRefusal> {
     let (code, rest) = answer.split_first().ok_or(HelloRefusal::NotANode)?;
     let protocol = rest.first_chunk().ok_or(HelloRefusal::NotANode)?;
@@ -179,7 +179,7 @@ mod tests {
     fn the_version_of_the_other_side_is_told() {
         let refusal = decode_verdict(&[2, 9, 0, 0, 0]).expect_err("it is a refusal");
         assert_eq!(refusal, HelloRefusal::OtherProtocol { theirs: 9 });
-        let versions = format!("version 9 of the protocol and this side version {PROTOCOL_VERSION}");
+        let versions = format!("protocol version 9, but the local version is {PROTOCOL_VERSION}");
         assert!(refusal.to_string().contains(&versions), "{refusal}");
     }
 

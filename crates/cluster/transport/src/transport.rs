@@ -1,54 +1,56 @@
-//! The seam between nodes.
+//! The interface for sending frames between nodes.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::{HelloRefusal, Instance, NodeId};
 
-/// Sends frames to other nodes: one way, at most once or, on some networks, more often, in any order, or not at all.
+/// Sends one-way frames to other nodes. Frames may be lost, duplicated or reordered.
 ///
-/// More is built above it: see [`Calls`](crate::Calls).
+/// See [`Calls`](crate::Calls) for requests and responses.
 pub trait Transport: Send + Sync + 'static {
-    /// Hands `frame` over for delivery and returns at once. A frame to an unknown node, or larger than
-    /// [`max_frame_bytes`](Self::max_frame_bytes), is dropped; so are the oldest ones to a node that does not keep up.
+    /// Queues `frame` for delivery and returns immediately. Drops the frame if the node is unknown or the frame exceeds
+    /// [`max_frame_bytes`](Self::max_frame_bytes). If a peer falls behind, its oldest frames are dropped.
     fn send(&self, to: NodeId, frame: Bytes);
 
-    /// The largest frame that can be delivered, in bytes.
+    /// Returns the maximum frame size in bytes.
     fn max_frame_bytes(&self) -> usize;
 
-    /// Says where a node is and, once known, which data it has; connects to it. Said again with another address, it
-    /// moves, unless it is connected and has named its own, and what waits for it goes there; said again without an instance, the one said before holds.
+    /// Registers a peer's address and, if known, its instance, then connects to it.
+    ///
+    /// A later call with a new address redirects the connection and its queued frames, unless the peer is connected and
+    /// has advertised its own address. A later call without an instance retains the known one.
     fn connect(&self, peer: NodeId, peer_address: PeerAddress);
 
-    /// Gives up the connection to a node and makes another: nothing comes back over the one there is, though it seems open.
+    /// Replaces the connection to a peer. Use this when the connection appears open but the peer does not respond.
     fn reconnect(&self, peer: NodeId);
 
-    /// Forgets a node, closes the connections to it and from it, and refuses its next ones until it is known again or
-    /// introduces itself as new, which means with other data.
+    /// Removes a peer and closes its connections in both directions. The peer is rejected until it is registered again
+    /// or connects with a new instance.
     fn forget(&self, peer: NodeId);
 
-    /// Why the node refused us when we last tried to connect; `None` when it did not or was not reached.
+    /// Returns why the peer rejected the last connection attempt, or `None` if it accepted or was unreachable.
     fn refusal(&self, peer: NodeId) -> Option<HelloRefusal>;
 }
 
-/// Where a node is, and which one is meant.
+/// A peer's address and expected identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// `host:port`; looked up anew for each connection.
+    /// The `host:port`, resolved again for each connection.
     pub address: String,
-    /// The data of the node: a node of the same number with other data is refused. `None` while it is not known: then
-    /// any is taken, but only one at a time.
+    /// The expected data directory ID. A node with the same number and a different instance is rejected. `None` accepts
+    /// any instance, but only one at a time.
     pub instance: Option<Instance>,
 }
 
-/// A frame that arrived.
+/// A received frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// The node that sent it, as it introduced itself.
+    /// The sender, as identified in its handshake.
     pub from: NodeId,
     /// The frame.
     pub frame: Bytes,
 }
 
-/// The frames that arrive at a node, in a bounded queue. Reading too slowly slows the senders down.
+/// The bounded queue of received frames. A slow reader applies backpressure to senders.
 pub type Inbound = mpsc::Receiver<Received>;

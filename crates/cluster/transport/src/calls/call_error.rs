@@ -1,4 +1,4 @@
-//! Why a call fails.
+//! Errors from calls to other nodes.
 
 use std::time::Duration;
 
@@ -6,46 +6,46 @@ use thiserror::Error;
 
 use crate::NodeId;
 
-/// Why a call has no answer. None of them tells whether the request was handled, except the first two.
+/// An error from a call. After `DeadlinePassed` or `Closed`, the peer may or may not have handled the request.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum CallError {
-    /// As many calls to the node wait as may; the request was not sent.
-    #[error("{limit} calls to node {to} wait for an answer already")]
+    /// Too many calls to the node are in flight. The request was not sent.
+    #[error("too many requests in flight to node {to}; the maximum is {limit}")]
     TooManyOutstanding {
-        /// The node that was to be called.
+        /// The target node.
         to: NodeId,
-        /// The most calls that may wait.
+        /// The maximum number of in-flight calls.
         limit: usize,
     },
     /// The request or notice does not fit in a frame; it was not sent.
-    #[error("a request or notice of {bytes} bytes is larger than the {limit_bytes} bytes that one may have")]
+    #[error("peer message of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     RequestTooLarge {
-        /// Its size.
+        /// The message size in bytes.
         bytes: usize,
-        /// The largest one possible.
+        /// The maximum size in bytes.
         limit_bytes: usize,
     },
-    /// The other node handles as many requests as it may; it did not look at this one.
+    /// The peer reached its concurrency limit and did not handle the request.
     #[error("node {to} is too busy")]
     Busy {
         /// The node that was called.
         to: NodeId,
     },
-    /// The request was handled, and its answer does not fit in a frame.
-    #[error("the answer of node {to} is too large to be sent")]
+    /// The peer handled the request, but the response does not fit in a frame.
+    #[error("response from node {to} exceeds the maximum message size")]
     AnswerTooLarge {
         /// The node that was called.
         to: NodeId,
     },
-    /// No answer came in time. The request, or the answer, may be lost or late.
-    #[error("node {to} did not answer within {deadline:?}")]
+    /// The call timed out. The request or the response may have been lost or delayed.
+    #[error("node {to} did not respond within {deadline:?}")]
     DeadlinePassed {
         /// The node that was called.
         to: NodeId,
-        /// The time it had.
+        /// The timeout that elapsed.
         deadline: Duration,
     },
-    /// This node closes, or its transport has ended.
-    #[error("this node takes no more answers")]
+    /// This node is shutting down, or its transport has closed.
+    #[error("cluster transport is closed")]
     Closed,
 }

@@ -1,14 +1,14 @@
-//! Handler of messages from other nodes.
+//! The handler interface for messages from other nodes.
 
 use bytes::Bytes;
 
 use crate::NodeId;
 
-/// Takes what other nodes say to this one. One that panics loses that request or notice and nothing else.
+/// Handles messages from other nodes. A panic affects only the request or notice that caused it.
 pub trait Handler: Send + Sync + 'static {
-    /// Answers a request of another node. Requests are handled at once, each in a task of its own.
+    /// Handles a request and returns its response. Requests run concurrently, each in its own task.
     fn request(&self, from: NodeId, request: Bytes) -> impl Future<Output = Bytes> + Send + 'static;
 
-    /// Takes a notice. Called one after the other in the order of arrival; must not block.
+    /// Handles a one-way notice. Calls are sequential and in arrival order. Must not block.
     fn notice(&self, from: NodeId, notice: Bytes);
 }

@@ -1,9 +1,8 @@
-//! Requests with answers, and notices, over any transport.
+//! Request-response calls and one-way notices over any transport.
 //!
-//! A transport may lose, repeat and reorder frames. So every call has a number and a deadline; the first answer to a call
-//! that still waits counts, and every other is ignored. A request may be handled more than once, if the network repeats
-//! it, or not at all, whatever the caller hears: handlers must bear both, as Raft does. A notice is what the transport
-//! makes of it.
+//! A transport may lose, duplicate and reorder frames, so every call has an ID and a deadline. The first response
+//! completes a pending call, and other responses are ignored. A request may be handled more than once or not at all.
+//! Handlers must tolerate both, as Raft does. Notices have only the transport's delivery guarantees.
 
 mod call_error;
 mod handler;
@@ -26,12 +25,12 @@ use self::shared::Shared;
 use crate::message::{CallId, Kind, Message};
 use crate::{Inbound, NodeId, Transport};
 
-/// Limits of [`Calls`].
+/// Concurrency limits for [`Calls`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallsOptions {
-    /// Calls to one node that may wait for their answer. Further ones fail at once.
+    /// The maximum number of in-flight calls to one node. Additional calls fail immediately.
     pub outstanding_per_peer: usize,
-    /// Requests of other nodes that are handled at a time. Further ones are refused at once.
+    /// The maximum number of incoming requests handled concurrently. Additional requests are rejected immediately.
     pub handled_at_once: usize,
 }
 
@@ -41,18 +40,17 @@ impl Default for CallsOptions {
     }
 }
 
-/// Calls other nodes and answers their calls. Dropping it ends both; requests that are being handled are abandoned.
+/// An RPC client and server for node-to-node calls. Dropping it stops both and cancels running handlers.
 pub struct Calls {
     shared: Arc<Shared>,
     receiving: AbortHandle,
 }
 
 impl Calls {
-    /// Starts to give what comes in through `inbound` to `handler`, and to make calls. Must be called within a tokio
-    /// runtime.
+    /// Starts dispatching messages from `inbound` to `handler`. Must be called within a tokio runtime.
     ///
-    /// `incarnation` must differ between runs of the same node, as a random number does: answers to an earlier run may
-    /// still be under way.
+    /// `incarnation` must be unique to each run of the node, such as a random number. Responses to an earlier run may
+    /// still be in flight.
     pub fn start(
         transport: Arc<dyn Transport>,
         inbound: Inbound,
@@ -66,7 +64,7 @@ impl Calls {
         Self { shared, receiving }
     }
 
-    /// Sends `request` to the node and waits for its answer, at most for `deadline`. Dropping the future gives the call up.
+    /// Sends `request` to a node and waits up to `deadline` for the response. Dropping the future abandons the call.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -82,10 +80,10 @@ impl Calls {
         }
     }
 
-    /// Sends a notice to the node, as reliably as the transport does, and returns at once.
+    /// Sends a best-effort, one-way notice to a node and returns immediately.
     ///
     /// # Errors
-    /// [`CallError::RequestTooLarge`], and no other.
+    /// [`CallError::RequestTooLarge`] if the notice does not fit in a frame.
     pub fn tell(&self, to: NodeId, body: Bytes) -> Result<(), CallError> {
         self.check_size(&body)?;
         let call = CallId { incarnation: self.shared.incarnation, number: 0 };
@@ -93,17 +91,17 @@ impl Calls {
         Ok(())
     }
 
-    /// The largest request, answer or notice, in bytes.
+    /// Returns the maximum size of a request, response or notice, in bytes.
     pub fn max_body_bytes(&self) -> usize {
         self.shared.max_body_bytes()
     }
 
-    /// Number of calls to the node that wait for their answer.
+    /// Returns the number of in-flight calls to the node.
     pub fn outstanding(&self, to: NodeId) -> usize {
         self.shared.waiting().outstanding(to)
     }
 
-    /// When the last frame of the node was taken; `None` when none was in this run.
+    /// Returns when the last frame from the node arrived, or `None` if none has arrived since startup.
     pub fn last_heard(&self, from: NodeId) -> Option<Instant> {
         self.shared.last_heard().get(&from).copied()
     }

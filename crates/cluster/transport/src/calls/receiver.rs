@@ -1,4 +1,4 @@
-//! Receiver of incoming frames.
+//! Receives frames and dispatches them to pending calls or to the handler.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::{CallError, Handler};
 use crate::message::{CallId, Kind, Message};
 use crate::{Inbound, NodeId, Received};
 
-/// Takes what comes in apart: answers go to their calls, requests and notices to the handler.
+/// Routes responses to their calls, and requests and notices to the handler.
 pub(super) struct Receiver<H> {
     shared: Arc<Shared>,
     handler: Arc<H>,
@@ -38,20 +38,20 @@ impl<H: Handler> Receiver<H> {
                 },
                 Some(handled) = self.handling.join_next() => {
                     if let Err(error) = handled {
-                        tracing::error!(%error, "the handler of a request ended without an answer");
+                        tracing::error!(%error, "peer request handler exited without a response");
                     }
                 }
             }
         }
 
-        // Nobody will answer the calls that still wait: they end now and not at their deadlines.
+        // No more responses can arrive, so fail pending calls without waiting for their deadlines.
         self.shared.waiting().close();
     }
 
     fn receive(&mut self, Received { from, frame }: Received) {
         self.shared.last_heard().insert(from, Instant::now());
         let Some(Message { kind, call, body }) = Message::decode(frame) else {
-            tracing::warn!(%from, "a frame that is no message was ignored");
+            tracing::warn!(%from, "ignored malformed peer message");
             return;
         };
         match kind {
@@ -79,7 +79,7 @@ impl<H: Handler> Receiver<H> {
     /// A panic here would end the receiving of everything else.
     fn notice(&self, from: NodeId, notice: Bytes) {
         if catch_unwind(AssertUnwindSafe(|| self.handler.notice(from, notice))).is_err() {
-            tracing::error!(%from, "the handler of a notice panicked");
+            tracing::error!(%from, "peer notice handler panicked");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Shared state of callers and the receiver.
+//! State shared between callers and the receiver task.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,8 +60,8 @@ impl Shared {
         Ok((Registered { call, shared: Arc::clone(self) }, receiver))
     }
 
-    /// Hands an answer to the call that waits for it. One that nobody waits for, that answers an earlier run, or that comes
-    /// from another node than was called, is ignored.
+    /// Delivers a response to its pending call. Ignores it if the call is not pending, belongs to an earlier run, or
+    /// targeted a different node.
     pub(super) fn answer(&self, from: NodeId, call: CallId, answer: Result<Bytes, CallError>) {
         if call.incarnation != self.incarnation {
             return;

@@ -1,4 +1,4 @@
-//! The calls that have no answer yet.
+//! Tracks calls that are waiting for a response.
 
 use std::collections::BTreeMap;
 

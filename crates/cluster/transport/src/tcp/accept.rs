@@ -1,4 +1,4 @@
-//! The connections that others make to this node.
+//! Accepts, authenticates and reads inbound peer connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ use crate::{HelloRefusal, Instance, NodeId, Received};
 /// Pause when the system refuses to accept, as it does when this process has too many files open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Time for an earlier process with the same data to turn out to be gone. Less than the other side waits for its handshake.
+/// How long to wait for the connections of an earlier process with the same data to close. This is shorter than the
+/// peer's handshake timeout.
 const COPY_PATIENCE: Duration = Duration::from_millis(1_500);
 const COPY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -69,7 +70,7 @@ impl Acceptor {
                     }
                     Err(error) => {
                         // Usually out of file descriptors, which passes; without a pause this would spin.
-                        tracing::warn!(%error, "cannot accept a connection");
+                        tracing::warn!(%error, "failed to accept peer connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -96,17 +97,17 @@ impl Acceptor {
             Ok(HandshakeOutcome::Joiner(ends, token, instance)) => {
                 return self.admit_joiner(ends, (token, instance), address).await;
             }
-            Ok(HandshakeOutcome::Asker) => return tracing::debug!(%address, "answered a probe"),
+            Ok(HandshakeOutcome::Asker) => return tracing::debug!(%address, "responded to probe"),
             Err(ConnectionError::RefusedHere(refusal)) => return self.peers.log_refusal((address.ip(), None), refusal),
             Err(error) => return self.peers.log_stranger(address.ip(), &error),
         };
         match ended {
-            ConnectionError::ClosedByPeer => tracing::info!(%address, "a peer closed its connection"),
-            error => tracing::warn!(%address, %error, "closed a connection"),
+            ConnectionError::ClosedByPeer => tracing::info!(%address, "peer closed connection"),
+            error => tracing::warn!(%address, %error, "closed peer connection"),
         }
     }
 
-    /// Lets the other side introduce itself, or tells it who this is if that is what it asks.
+    /// Runs the inbound handshake for a peer, a joining node or a probe.
     async fn meet(
         &self,
         stream: TcpStream,
@@ -118,7 +119,8 @@ impl Acceptor {
         let (mut ends, proof) = trust.accept(stream).await?;
         let first = ends.reader.next().await?;
 
-        // The first message of a handshake may be a repeat of another's. Whoever can seal a frame has the secret, and gives way to nobody.
+        // The first handshake message could be a replay. An encrypted frame proves that the peer has the secret, so the
+        // connection is now exempt from eviction.
         drop(handshake);
         if let Proof::Token(token) = proof {
             let instance = joining_instance(&first).ok_or(ConnectionError::RefusedHere(HelloRefusal::NotANode))?;
@@ -145,7 +147,7 @@ impl Acceptor {
         let begun = Instant::now();
         loop {
             match self.peers.admit(&hello) {
-                // Most often it was started anew, and the end of the connections of before is not noticed yet.
+                // Usually the node has restarted, and its old connections have not been detected as closed yet.
                 Err(HelloRefusal::CopiedData) if begun.elapsed() < COPY_PATIENCE => sleep(COPY_PAUSE).await,
                 admitted => {
                     if let Ok(guest) = &admitted {
@@ -164,8 +166,8 @@ impl Acceptor {
         let Some(gatekeeper) = self.peers.gatekeeper().load_full() else { return };
         let joined = timeout(JOIN_DEADLINE, answer_joiner(ends, joiner, &**gatekeeper, (self.peers.own(), keys)));
         match joined.await.unwrap_or(Err(ConnectionError::HandshakeTimeout)) {
-            Ok(()) => tracing::info!(%address, "a node has the cluster's key now, by a join token"),
-            Err(error) => tracing::warn!(%address, %error, "a node did not join by a token"),
+            Ok(()) => tracing::info!(%address, "accepted join token and sent cluster key"),
+            Err(error) => tracing::warn!(%address, %error, "failed to admit node with join token"),
         }
     }
 
@@ -184,8 +186,7 @@ impl Acceptor {
         }
     }
 
-    /// Passes frames on until the connection ends. When nobody reads them fast enough it stops reading, and the sender
-    /// notices.
+    /// Forwards frames until the connection closes. A full inbound queue applies backpressure to the sender.
     async fn pass_on(&self, from: NodeId, mut reader: FrameReader) -> ConnectionError {
         loop {
             let frame = match reader.next().await {
@@ -199,7 +200,7 @@ impl Acceptor {
     }
 }
 
-/// Sends a frame that means nothing. If nobody acknowledges it, the system ends the connection.
+/// Sends an empty frame as a liveness probe. The kernel closes the connection if it is not acknowledged.
 async fn doubt(writer: &mut WriteEnd) -> Result<(), ConnectionError> {
     Ok(write_frames(writer, [Bytes::new()]).await?)
 }

@@ -1,4 +1,4 @@
-//! Connections that certificates protect: TLS 1.3, by rustls, both sides showing one.
+//! Secures peer connections with mutual TLS 1.3, using rustls.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::{HelloRefusal, NodeId};
 /// First byte of every connection by TLS: the type of the record of a handshake (RFC 8446 §5.1). No frame of ours begins with it.
 const HANDSHAKE_RECORD: u8 = 22;
 
-/// The certificate of this node, and the authorities whose certificates it takes.
+/// This node's certificate and the certificate authorities that it trusts.
 #[derive(Clone, Debug)]
 pub struct PeerCertificates {
     accepts: Arc<ServerConfig>,
@@ -29,10 +29,10 @@ pub struct PeerCertificates {
 }
 
 impl PeerCertificates {
-    /// Shows `own`, and takes whoever shows a certificate that one of `authorities` vouches for.
+    /// Creates a configuration that presents `own` and accepts certificates issued by `authorities`.
     ///
     /// # Errors
-    /// No authorities.
+    /// Fails if `authorities` is empty.
     pub fn new(own: CertifiedKey, authorities: RootCertStore) -> Result<Self, Error> {
         let (provider, authorities) = (Arc::new(aws_lc_rs::default_provider()), Arc::new(authorities));
         let own = Arc::new(SingleCertAndKey::from(own));
@@ -43,7 +43,7 @@ impl PeerCertificates {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::clone(&own) as _);
 
-        // Each connection is judged by the certificates of its time.
+        // Disable session resumption, so that every connection is verified against the current certificates.
         accepts.session_storage = Arc::new(NoServerSessionStorage {});
         accepts.send_tls13_tickets = 0;
 
@@ -67,7 +67,7 @@ impl PeerCertificates {
         let name = ServerName::try_from(without_brackets(host).to_owned()).map_err(io::Error::other)?;
         let connected = TlsConnector::from(Arc::clone(&self.connects)).connect(name, stream).await;
         let stream = connected.map_err(|error| match error.kind() {
-            // So does a node that does not speak TLS, or one that is just being started.
+            // The peer does not use TLS, or is still starting.
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => ConnectionError::NoTls,
             _ => error.into(),
         })?;
@@ -96,7 +96,7 @@ pub(super) async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(read == 1 && first[0] == HANDSHAKE_RECORD)
 }
 
-/// Takes the certificate of any node. Whether it is of the one that was meant is looked at afterwards, by its host and its number.
+/// Verifies only the certificate chain. The host or node number is checked after the handshake.
 #[derive(Debug)]
 struct NodeVerifier {
     authorities: Arc<RootCertStore>,

@@ -1,4 +1,4 @@
-//! The way to one peer: a connection that is made again whenever it is lost.
+//! Maintains the outbound connection to one peer, and reconnects with backoff.
 
 use std::io;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) struct Connector {
     pub(super) address: String,
     pub(super) queue: Arc<PeerQueue>,
     pub(super) failures: Failures,
-    /// Told when the peer is there, and is to be connected to without a pause.
+    /// Notified when the peer is known to be up, to skip the backoff.
     pub(super) hurry: Arc<Notify>,
     pub(super) options: TcpOptions,
     /// Read for each connection: keys and certificates are replaced while nodes run.

@@ -1,4 +1,4 @@
-//! Why a peer cannot be reached.
+//! Tracks and logs failures to connect to a peer.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::stream::ConnectionError;
 use crate::{HelloRefusal, NodeId};
 
-/// Why the last attempt to connect to a peer failed because the peer refused. Clones are the same.
+/// The peer's reason for rejecting the last connection attempt, if any. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LastRefusal(Arc<Mutex<Option<HelloRefusal>>>);
 
@@ -21,8 +21,7 @@ impl LastRefusal {
     }
 }
 
-/// The failures to connect to a peer, one after the other; tells each of them loudly only when it is another one than
-/// before.
+/// Logs connection failures for one peer. Repeats of the same failure are logged at debug level.
 pub(super) struct Failures {
     last_refusal: LastRefusal,
     /// The last one, since the peer was last reached.

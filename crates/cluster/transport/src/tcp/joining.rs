@@ -1,7 +1,7 @@
-//! The first connection of a node that joins with a token: it gets the cluster's keys for it.
+//! Exchanges a join token for the cluster keys.
 //!
-//! Over a connection that the token protects it says `magic | u128 instance`, and is answered `verdict | u128 cluster | u64 node | keys`,
-//! little-endian, the keys as text.
+//! The token secures the connection. The joining node sends `magic | u128 instance` and receives `verdict | u128
+//! cluster | u64 node | keys`. Integers are little-endian, and the keys are text.
 
 use std::time::Duration;
 
@@ -19,24 +19,24 @@ use crate::{ClusterId, ClusterKeys, HelloRefusal, Instance, Introduced, Introduc
 
 const REQUEST: [u8; 8] = *b"tolljoin";
 
-/// Decides who may join with a token.
+/// Authorizes nodes that join with a token.
 pub trait Gatekeeper: Send + Sync + 'static {
-    /// Uses up the token of this number, made to be good until `expires_s` seconds after 1970, for the node with these data. The same node may
-    /// ask again. `None`: it cannot be decided now.
+    /// Redeems the token numbered `token` for the node with this `instance`. `expires_s` is the token's expiry in Unix
+    /// seconds. The same node may retry. Returns `None` if the cluster is temporarily unable to decide.
     fn admit(&self, token: u128, expires_s: u64, instance: Instance)
     -> BoxFuture<'_, Option<Result<(), HelloRefusal>>>;
 }
 
-/// Answer to a node that joins.
+/// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// The node that was asked, and its cluster.
+    /// The responding node and its cluster.
     pub introduced: Introduced,
     /// The keys of the cluster.
     pub keys: ClusterKeys,
 }
 
-/// Asks the node at `address`, which is `host:port`, for the keys of its cluster. May be repeated with the same data.
+/// Requests the cluster keys from the node at `address` (`host:port`). Safe to retry with the same `instance`.
 ///
 /// # Errors
 /// See [`ProbeError`].
@@ -53,7 +53,7 @@ pub async fn join(
         request.put_u128_le(instance.0);
         ends.write([request.freeze()]).await?;
 
-        // Without an answer it could not be decided yet, and is to be asked again.
+        // A close without a response means that the cluster could not decide yet. The caller should retry.
         let answer = match ends.reader.next().await {
             Err(ConnectionError::ClosedByPeer) => return Err(ConnectionError::Undecided),
             answer => answer?,
@@ -65,14 +65,14 @@ pub async fn join(
     .await
 }
 
-/// Answers a node with these data that has proven that it has a token.
+/// Responds to a joining node that has authenticated with a token.
 pub(super) async fn answer_joiner(
     mut ends: Ends,
     (token, instance): (TokenClaim, Instance),
     gatekeeper: &dyn Gatekeeper,
     (own, keys): (&Introduction, &ClusterKeys),
 ) -> Result<(), ConnectionError> {
-    // Without an answer it asks again.
+    // The joining node retries if it gets no response.
     let Some(admitted) = gatekeeper.admit(token.number, token.expires_s, instance).await else {
         return Err(ConnectionError::HandshakeTimeout);
     };

@@ -1,9 +1,8 @@
-//! The production transport: one connection per peer and direction.
+//! The production transport, with one TCP connection per peer and direction.
 //!
-//! Each node connects to each peer it knows and sends over that connection; what it receives comes over the connections
-//! that peers made to it. A connection starts with a proof that both belong together (`trust`), by which it is protected
-//! from then on, then comes a hello and a verdict on it (`hello`, `refusal`), and then frames, one way. Who connects is known
-//! from then on as well, so that answers find their way.
+//! Each node sends on its outbound connections and receives on its inbound ones. A connection starts with mutual
+//! authentication (`trust`), which also secures the later traffic. A hello and its verdict follow (`hello`, `refusal`),
+//! and then frames flow in one direction. The hello registers the sender's address, so responses can reach it.
 
 #![expect(clippy::disallowed_types, reason = "this is the crate that owns the sockets between nodes")]
 

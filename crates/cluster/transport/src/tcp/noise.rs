@@ -1,8 +1,8 @@
-//! Connections that a key protects: Noise (revision 34), pattern `NNpsk0`, by the crate snow.
+//! Secures peer connections with the cluster key, using Noise (revision 34, pattern `NNpsk0`) from the snow crate.
 //!
-//! The first frame each way is the handshake: `claim | message`, answered by `verdict | message`. From then on everything is sealed
-//! (`sealed`). The key proves who is a member; both sides also make a key for this connection alone, so
-//! that nothing of it can be read later by whoever gets hold of the cluster's key, and nothing that was recorded can be sent again.
+//! The handshake is one frame in each direction: `claim | message`, then `verdict | message`. All later traffic is
+//! encrypted (see `sealed`). The cluster key authenticates members. Ephemeral keys for each connection provide forward
+//! secrecy and replay protection.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{ClusterKeys, HelloRefusal};
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
-/// Length of each message of the handshake: a public key, and the seal of nothing.
+/// The length of each handshake message: a public key and the authentication tag of an empty payload.
 const MESSAGE_BYTES: usize = 32 + TAG_BYTES;
 
 /// Connects to a node that has the same secret.
@@ -31,7 +31,7 @@ pub(super) async fn initiate(stream: TcpStream, claim: Claim, secret: &[u8; 32])
     let mut ends = Ends::plain(stream, MAX_HELLO_BYTES);
     ends.write([Bytes::from([&claim[..], &message[..length]].concat())]).await?;
 
-    // The verdict is not protected: at worst somebody in between makes the connection fail, as he could anyway.
+    // The verdict is unauthenticated. Forging it only fails the connection, which an on-path attacker can do anyway.
     let answer = ends.reader.next().await?;
     let (verdict, message) = answer.split_at(VERDICT_BYTES.min(answer.len()));
     decode_verdict(verdict).map_err(ConnectionError::RefusedThere)?;
@@ -65,7 +65,7 @@ fn check(first: &[u8], keys: &ClusterKeys) -> Result<Checked, HelloRefusal> {
         Some(token) => (key.join_token(token.number, token.expires_s).secret, Proof::Token(token)),
     };
 
-    // Whoever does not have the secret cannot make the message, so it costs us no more than to look at it.
+    // A valid message requires the secret, so an unauthenticated peer costs only one verification.
     let unproven = |_| HelloRefusal::OtherKey;
     let (prologue, message) = first.split_at(CLAIM_BYTES);
     let mut handshake = builder(prologue, &secret).and_then(Builder::build_responder).map_err(unproven)?;

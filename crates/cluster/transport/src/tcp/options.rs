@@ -1,42 +1,43 @@
-//! Sizes and delays of the TCP transport.
+//! Size and timing options for the TCP transport.
 
 use std::time::Duration;
 
 /// Memory and time limits of a [`TcpTransport`](crate::TcpTransport). The defaults suit nodes in one data centre.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpOptions {
-    /// The largest frame, in bytes, sent or taken. At most 4 GiB less a few bytes.
+    /// The maximum size of a sent or received frame, in bytes. Capped at just under 4 GiB.
     pub max_frame_bytes: usize,
-    /// Frames that may wait for one peer. Beyond it the oldest are dropped: by then they are late anyway.
+    /// The maximum number of frames queued for one peer. On overflow, the oldest frames are dropped as stale.
     pub queued_frames_per_peer: usize,
-    /// Bytes of frames that may wait for one peer, likewise; the newest frame may always wait.
+    /// The maximum number of bytes queued for one peer. On overflow, the oldest frames are dropped, but never the
+    /// newest.
     pub queued_bytes_per_peer: usize,
-    /// Frames that arrived and may wait to be read. Beyond it peers are made to wait.
+    /// The capacity of the inbound queue, in frames. A full queue applies backpressure to peers.
     pub inbound_frames: usize,
-    /// Pause after a connection was lost or refused before the next one is tried; doubles with each failure.
+    /// The initial reconnect backoff after a lost or rejected connection. Doubles with each failure.
     pub reconnect_first: Duration,
-    /// Longest such pause.
+    /// The maximum reconnect backoff.
     pub reconnect_last: Duration,
-    /// Longest time that sent bytes may stay unacknowledged until the connection counts as dead and is made anew; likewise how long
-    /// a peer may take nothing, being overloaded, while frames wait for it. Where the system knows `TCP_USER_TIMEOUT`.
+    /// How long sent data may stay unacknowledged, or an overloaded peer may accept no data, before the transport
+    /// reconnects. Requires `TCP_USER_TIMEOUT` support.
     pub unacknowledged_timeout: Duration,
     /// Idle time of a connection before the other end is probed, in whole seconds.
     pub keepalive_idle: Duration,
-    /// Pause after an unanswered probe before the next one is sent, in whole seconds.
+    /// The interval between keepalive probes, in whole seconds.
     pub keepalive_interval: Duration,
-    /// Unanswered probes after which a connection counts as dead. Where `unacknowledged_timeout` works it counts as dead at
-    /// the first probe that is not answered within that.
+    /// The number of failed probes after which a connection is closed. Where `unacknowledged_timeout` is supported, the
+    /// first probe that exceeds it closes the connection.
     pub keepalive_probes: u32,
-    /// Deadline of a host to answer that it listens: its kernel does, however busy the node is. One that is away answers nothing, and
-    /// is tried again soon, so that it is found within a second when it is back.
+    /// The TCP connect timeout. It can be short because the peer's kernel responds even if the node is busy. Quick
+    /// retries detect a recovered host within a second.
     pub connect_timeout: Duration,
-    /// Deadline of connecting and introducing, each way.
+    /// The timeout for connecting and completing the handshake, in either direction.
     pub handshake_timeout: Duration,
-    /// Nodes that may be known at once. Further ones that introduce themselves are refused; for those that are told with
-    /// [`connect`](crate::Transport::connect) there is always room.
+    /// The maximum number of known nodes. Beyond it, connections from unknown nodes are rejected. Nodes registered with
+    /// [`connect`](crate::Transport::connect) are always accepted.
     pub known_nodes: usize,
-    /// Connections whose other end has not proven yet that it belongs here. Beyond it the oldest is closed of the address that has
-    /// the most, so that nobody keeps a node out by connecting and saying nothing.
+    /// The maximum number of unauthenticated connections. On overflow, the address with the most connections loses its
+    /// oldest one, so idle connections cannot lock out other nodes.
     pub pending_handshakes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The frames that wait for one peer.
+//! The bounded queue of outbound frames for one peer.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The other nodes and the ways to them.
+//! Manages known peers and their connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -84,12 +84,12 @@ impl Peers {
         &self.gatekeeper
     }
 
-    /// True if there is a way to the node, and so the frame waits to be sent.
+    /// Queues a frame for a node. Returns `false` if the node is unknown.
     pub(super) fn push(&self, to: NodeId, frame: Bytes) -> bool {
         let mut state = self.state();
         let has_ended = state.ways.get(&to).is_some_and(|way| way.connecting.is_finished());
         if has_ended && let Some(address) = state.roster.address(to) {
-            tracing::error!(peer = %to, "the task that connects to a peer has failed and is started anew");
+            tracing::error!(peer = %to, "restarting failed peer connection task");
             self.lead(&mut state.ways, to, address);
         }
         let way = state.ways.get(&to);
@@ -102,7 +102,7 @@ impl Peers {
         host_and_port(&address).ok().map(|(host, _)| host.to_owned())
     }
 
-    /// Asks for this proof from now on. Whoever is connected by a key that is not taken any more has to prove itself anew.
+    /// Replaces the authentication settings. If a key was removed, all peers must reconnect and authenticate again.
     pub(super) fn set_trust(&self, trust: &Arc<PeerTrust>) {
         let before = self.trust.swap(Arc::clone(trust));
         if let (PeerTrust::Keys(before), PeerTrust::Keys(now)) = (&*before, &**trust)
@@ -151,7 +151,7 @@ impl Peers {
         state.ways.remove(&peer);
     }
 
-    /// Lets a node in that said this, if it may.
+    /// Validates a hello and admits its sender.
     pub(super) fn admit(self: &Arc<Self>, hello: &Hello) -> Result<InboundSession, HelloRefusal> {
         let mut state = self.state();
         let admitted = state.roster.admit(hello)?;
@@ -165,22 +165,22 @@ impl Peers {
         Ok(InboundSession { node: hello.from, visit, closed, doubted, peers: Arc::clone(self) })
     }
 
-    /// Logs a refusal, loudly if it is a new one.
+    /// Logs a rejection. Repeats are logged at debug level.
     pub(super) fn log_refusal(&self, caller: Caller, refusal: HelloRefusal) {
         let (address, node) = (caller.0, caller.1.map(|node| node.0));
         if self.state().refusals.is_news(caller, refusal) {
-            tracing::error!(%address, node, told = %refusal, "refused a connection, telling the other side why");
+            tracing::error!(%address, node, told = %refusal, "rejected peer connection");
         } else {
-            tracing::debug!(%address, node, told = %refusal, "still refuses a connection");
+            tracing::debug!(%address, node, told = %refusal, "still rejecting peer connections");
         }
     }
 
-    /// Logs that somebody connected and did not introduce himself, loudly if it is the first from there.
+    /// Logs an incomplete handshake. Repeats from the same address are logged at debug level.
     pub(super) fn log_stranger(&self, address: IpAddr, error: &ConnectionError) {
         if self.state().refusals.is_news((address, None), HelloRefusal::NotANode) {
-            tracing::warn!(%address, %error, "closed the connection of a stranger");
+            tracing::warn!(%address, %error, "closed unauthenticated connection");
         } else {
-            tracing::debug!(%address, %error, "closed another connection of a stranger");
+            tracing::debug!(%address, %error, "closed another unauthenticated connection");
         }
     }
 
@@ -217,12 +217,12 @@ impl Peers {
     }
 }
 
-/// A node that was let in, for as long as its connection is open.
+/// An admitted peer's inbound connection.
 pub(super) struct InboundSession {
     pub(super) node: NodeId,
     /// Ends when the connection is to be closed.
     pub(super) closed: oneshot::Receiver<()>,
-    /// Told to find out whether the other end is still there.
+    /// Notified to request a liveness probe.
     pub(super) doubted: Arc<Notify>,
     visit: u64,
     peers: Arc<Peers>,

@@ -1,4 +1,4 @@
-//! Connections whose other end has not proven yet that it belongs here.
+//! Limits the number of inbound connections that have not authenticated yet.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Bounds the handshakes that are under way. Beyond it the oldest gives way of the address that has the most, so that whoever connects and
-/// says nothing keeps out nobody from elsewhere. Clones are the same.
+/// Limits concurrent handshakes. On overflow, the address with the most handshakes loses its oldest one, so idle
+/// connections cannot lock out other addresses. Clones share state.
 #[derive(Clone, Debug)]
 pub(super) struct PendingHandshakes {
     max: usize,
@@ -34,7 +34,7 @@ impl PendingHandshakes {
         Self { max: max.max(1), pending: Arc::default() }
     }
 
-    /// A handshake from this address begins. The receiver hears `()` if it is to end.
+    /// Registers a handshake from `address`. The receiver resolves to `()` if the handshake is evicted.
     pub(super) fn begin(&self, address: IpAddr) -> (PendingHandshake, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
         let mut pending = self.pending.lock();

@@ -1,4 +1,4 @@
-//! Proofs of nodes that connect.
+//! Checks a connecting node's credential against the identity that it claims.
 
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -18,8 +18,8 @@ pub(super) enum Proof {
 }
 
 impl Proof {
-    /// True if whoever gave this proof may introduce itself like this, where its number is known on `known_host`. A node that has moved to another
-    /// host needs a certificate that names its number: that of its new host could be another node's.
+    /// Checks that this credential permits the identity in `hello`. A node that has moved from `known_host` needs a
+    /// certificate for its number, because a certificate for the new host could belong to another node.
     pub(super) fn check(&self, hello: &Hello, known_host: Option<&str>) -> Result<(), HelloRefusal> {
         match self {
             Self::None | Self::Key => Ok(()),

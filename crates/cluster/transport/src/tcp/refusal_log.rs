@@ -1,17 +1,17 @@
-//! Which refusals were told already.
+//! Deduplicates log messages about rejected connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::{HelloRefusal, NodeId};
 
-/// Refusals remembered at once. Beyond it all are forgotten, and told once more if they go on.
+/// The maximum number of tracked rejections. On overflow, the set is cleared and rejections are logged again.
 const MAX_REMEMBERED: usize = 1024;
 
 /// Peer of a connection: its address, and its identity if that can be known.
 pub(super) type Caller = (IpAddr, Option<NodeId>);
 
-/// Tells refusals that begin or change from those that go on as the other side tries again.
+/// Distinguishes new or changed rejections from those repeated by retries.
 #[derive(Debug, Default)]
 pub(super) struct RefusalLog {
     told: BTreeMap<Caller, HelloRefusal>,

@@ -1,4 +1,4 @@
-//! Which nodes there are, and whom to let in.
+//! Tracks known nodes and decides which connections to admit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::hello::Hello;
 use crate::{HelloRefusal, Instance, Introduction, NodeId, PeerAddress};
 
-/// The most connections of one node. More there are only while it finds out that earlier ones are dead.
+/// The maximum number of connections from one node. A node has several only until the dead ones are detected.
 const MAX_VISITS: usize = 4;
 
 /// Roster of the other nodes, and of those that are connected.
@@ -33,7 +33,7 @@ enum Standing {
         /// The cluster knows it. One that only introduced itself is known for as long as it is connected.
         is_told: bool,
     },
-    /// With these data it must not come back; `None` when they were not known: then with none.
+    /// A removed node. It cannot reconnect with this instance, or with any instance if this is `None`.
     Forgotten { instance: Option<Instance> },
 }
 
@@ -42,7 +42,7 @@ struct Visit {
     number: u64,
     instance: Instance,
     incarnation: u64,
-    /// Told to find out whether the other end is still there.
+    /// Notified to request a liveness probe.
     doubted: Arc<Notify>,
     /// Dropped to close the connection.
     _close: oneshot::Sender<()>,
@@ -54,7 +54,7 @@ pub(super) struct Admitted {
     pub(super) visit: u64,
     /// Ends when the connection is to be closed.
     pub(super) closed: oneshot::Receiver<()>,
-    /// Told to find out whether the other end is still there.
+    /// Notified to request a liveness probe.
     pub(super) doubted: Arc<Notify>,
     /// True if the node is now known at another address than before, or only now.
     pub(super) has_moved: bool,
@@ -65,8 +65,8 @@ impl Roster {
         Self { own, max_known, standings: BTreeMap::new(), visits: BTreeMap::new(), next_visit: 0 }
     }
 
-    /// Makes a node known, and tells whether it is now known at another address than before, or only now. A connection of
-    /// a node of the same number with other data is closed.
+    /// Registers a node and returns whether it is new or has moved. Closes connections that use the same number with a
+    /// different instance.
     pub(super) fn know(&mut self, node: NodeId, mut peer_address: PeerAddress) -> bool {
         // A node that is connected has said itself where it is. The cluster may not have heard of its move yet.
         let is_same_data = |visit: &Visit| peer_address.instance.is_none_or(|instance| instance == visit.instance);
@@ -112,7 +112,7 @@ impl Roster {
         self.visits.remove(&node);
     }
 
-    /// Lets the node that said this in, if it may; and makes it known at the address that it said.
+    /// Validates a hello, admits its sender and records the advertised address.
     pub(super) fn admit(&mut self, hello: &Hello) -> Result<Admitted, HelloRefusal> {
         self.judge(hello)?;
         let has_moved = self.note(hello.from, PeerAddress { address: hello.address.clone(), instance: None }, false);
@@ -177,7 +177,7 @@ impl Roster {
         if is_taken { Err(HelloRefusal::NumberTaken) } else { self.check_copy(hello) }
     }
 
-    /// Refuses a second process with the same data. The first may be gone, and its connections are to find out.
+    /// Rejects a second process with the same data, and probes the first one's connections in case it has exited.
     fn check_copy(&self, hello: &Hello) -> Result<(), HelloRefusal> {
         let visits = self.visits.get(&hello.from).into_iter().flatten();
         let others: Vec<&Visit> = visits.filter(|visit| visit.incarnation != hello.incarnation).collect();

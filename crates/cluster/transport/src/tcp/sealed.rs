@@ -1,4 +1,4 @@
-//! A stream of bytes that a Noise session protects, cut into chunks: `u16 length | sealed bytes`, little-endian.
+//! Encrypts a byte stream with a Noise session, in chunks of `u16 length | ciphertext`, little-endian.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use snow::StatelessTransportState;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// By so much are sealed bytes more.
+/// The size of the authentication tag added to each chunk.
 pub(super) const TAG_BYTES: usize = 16;
 
 /// The most bytes that are sealed together.
@@ -22,7 +22,7 @@ pub(super) struct SealedReader {
     session: Arc<StatelessTransportState>,
     /// Read, and not opened yet.
     sealed: BytesMut,
-    /// Of the next chunk: one that is missing, repeated or out of order does not open.
+    /// The nonce of the next chunk. A missing, repeated or reordered chunk makes decryption fail.
     number: u64,
 }
 
@@ -62,14 +62,14 @@ impl SealedReader {
 }
 
 fn forged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "what came was changed on the way, or is not of the node that connected")
+    io::Error::new(io::ErrorKind::InvalidData, "failed to decrypt peer data: corrupted in transit or forged")
 }
 
 /// The end of a protected connection that writes.
 pub(super) struct SealedWriter {
     stream: OwnedWriteHalf,
     session: Arc<StatelessTransportState>,
-    /// Of the next chunk.
+    /// The nonce of the next chunk.
     number: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Settings of a connection.
+//! Socket options for peer connections.
 
 use std::io;
 
@@ -7,8 +7,8 @@ use tokio::net::TcpStream;
 
 use super::TcpOptions;
 
-/// Sends small frames at once, and notices when the other end is gone without a word, as it is when a link fails: without
-/// this a connection outlives the link by minutes.
+/// Disables Nagle's algorithm and enables dead peer detection. Without it, a connection stays open for minutes after a
+/// link fails.
 pub(super) fn set_options(stream: &TcpStream, options: &TcpOptions) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()

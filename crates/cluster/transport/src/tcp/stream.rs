@@ -1,4 +1,4 @@
-//! Reading and writing frames on a connection, whatever protects it.
+//! Reads and writes frames on plaintext, Noise and TLS connections.
 
 use std::io;
 
@@ -24,27 +24,27 @@ const READ_BYTES: usize = 64 << 10;
 pub(super) enum ConnectionError {
     #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
-    #[error("the other side sent no valid frame: {0}")]
+    #[error("peer sent an invalid frame: {0}")]
     Frame(#[from] FrameError),
-    #[error("the connection was closed by the other side")]
+    #[error("connection closed by peer")]
     ClosedByPeer,
-    #[error("connecting and introducing took too long")]
+    #[error("connection or handshake timed out")]
     HandshakeTimeout,
     #[error(
-        "the other side closed the connection instead of speaking TLS: cluster.tls must be set on all nodes, or on none"
+        "peer closed the connection during the TLS handshake: cluster.tls must be set on all nodes, or on none"
     )]
     NoTls,
-    #[error("the cluster cannot decide now whether this node may join")]
+    #[error("the cluster is temporarily unable to process the join request")]
     Undecided,
     #[error("the handshake failed: {0}")]
     Handshake(#[from] snow::Error),
-    #[error("too many others connected before this one had introduced itself")]
+    #[error("connection evicted: too many pending handshakes")]
     Evicted,
-    #[error("refused, and the other side was told: {0}")]
+    #[error("rejected by this node: {0}")]
     RefusedHere(HelloRefusal),
-    #[error("refused by the other node: {0}")]
+    #[error("rejected by peer: {0}")]
     RefusedThere(HelloRefusal),
-    #[error("the other node was forgotten, or turned out to have other data than it should")]
+    #[error("peer was removed or replaced, or must authenticate again")]
     SentAway,
 }
 
@@ -129,7 +129,7 @@ impl FrameReader {
                 return Ok(payload);
             }
 
-            // As long as only small frames are taken, so much is not needed.
+            // Use a smaller buffer while only small frames are allowed.
             let read_bytes = READ_BYTES.min(2 * self.max_frame_bytes);
 
             // Frames share the buffer's memory, so reserving all of it for each read would allocate each time.

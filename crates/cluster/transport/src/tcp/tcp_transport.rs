@@ -1,4 +1,4 @@
-//! The transport that callers hold.
+//! The public handle of the TCP transport.
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,35 +30,35 @@ pub struct TcpTransport {
     undeliverable: AtomicU64,
 }
 
-/// The transport cannot start.
+/// An error from starting the transport.
 #[derive(Debug, Error)]
 pub enum BindError {
-    /// It cannot listen.
+    /// The listen address could not be bound.
     #[error("cannot listen for other nodes on {listen}: {source}")]
     Listen {
-        /// Where it was to listen.
+        /// The listen address.
         listen: SocketAddr,
-        /// Error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Others could not reach it.
-    #[error("others cannot reach this node: {0}")]
+    /// The advertised address is invalid.
+    #[error("invalid advertised address: {0}")]
     Address(#[from] AddressError),
 }
 
 impl TcpTransport {
-    /// Listens on `listen`, as the node that introduces itself like this, for nodes that give the proof that `trust` asks for. Port 0 lets the
-    /// system choose one: see [`local_address`](Self::local_address). Must be called within a tokio runtime with IO and time.
+    /// Starts a transport that listens on `listen` and authenticates peers with `trust`. With port 0, the system
+    /// chooses a port: see [`local_address`](Self::local_address). Requires a tokio runtime with I/O and time enabled.
     ///
     /// # Errors
-    /// When `listen` cannot be listened on, or the address in the introduction is not `host:port` of at most 255 bytes.
+    /// Fails if `listen` cannot be bound, or the advertised address is not a `host:port` of at most 255 bytes.
     pub async fn bind(
         mut introduction: Introduction,
         listen: SocketAddr,
         trust: PeerTrust,
         options: TcpOptions,
     ) -> Result<(Self, Inbound), BindError> {
-        // Before it listens, so that a mistake is told even when the port is taken.
+        // Validate first, so that an invalid address is reported even if the port is in use.
         host_and_port(&introduction.address)?;
         let (listener, local_address) = listen_on(listen).await?;
         introduction.address = with_port(&introduction.address, local_address.port())?;
@@ -67,11 +67,11 @@ impl TcpTransport {
         Ok((transport, received))
     }
 
-    /// A transport that others cannot reach yet: it opens no port before [`listen`](Self::listen). Must be called within a tokio runtime with IO
-    /// and time.
+    /// Creates a standalone transport that opens no port until [`listen`](Self::listen) is called. Requires a tokio
+    /// runtime with I/O and time enabled.
     ///
     /// # Errors
-    /// An address in the introduction that is not `host:port` of at most 255 bytes.
+    /// Fails if the advertised address is not a `host:port` of at most 255 bytes.
     pub fn alone(
         introduction: Introduction,
         trust: PeerTrust,
@@ -85,10 +85,10 @@ impl TcpTransport {
         Ok((transport, received))
     }
 
-    /// Listens from now on, unless it does already.
+    /// Starts listening. Does nothing if the transport is already listening.
     ///
     /// # Errors
-    /// When `listen` cannot be listened on.
+    /// Fails if `listen` cannot be bound.
     pub async fn listen(&self, listen: SocketAddr) -> Result<(), BindError> {
         if self.listening.get().is_none() {
             let (listener, local_address) = listen_on(listen).await?;
@@ -105,33 +105,32 @@ impl TcpTransport {
         }
     }
 
-    /// Where it listens; `None` while it does not.
+    /// Returns the bound address, or `None` if the transport is not listening.
     pub fn local_address(&self) -> Option<SocketAddr> {
         self.listening.get().map(|(address, _)| *address)
     }
 
-    /// The proof that it asks for, and gives.
+    /// Returns the current authentication settings.
     pub fn trust(&self) -> PeerTrust {
         PeerTrust::clone(&self.peers.trust().load())
     }
 
-    /// Asks for this proof, and gives it, from the next connection on. Those that there are stay, unless a key by
-    /// which they may have been made is not taken any more.
+    /// Sets the authentication settings for new connections. Existing connections stay open unless a key was removed.
     pub fn set_trust(&self, trust: PeerTrust) {
         self.peers.set_trust(&Arc::new(trust));
     }
 
-    /// Has `gatekeeper` decide from now on who joins with a token.
+    /// Sets the gatekeeper that authorizes join tokens.
     pub fn set_gatekeeper(&self, gatekeeper: impl Gatekeeper) {
         self.peers.gatekeeper().store(Some(Arc::new(Box::new(gatekeeper))));
     }
 
-    /// Frames to the node that were dropped because too many waited, since it became known.
+    /// Returns the number of frames dropped by queue overflow since `peer` was registered.
     pub fn dropped_frames(&self, peer: NodeId) -> u64 {
         self.peers.dropped_frames(peer)
     }
 
-    /// Frames that were dropped because their node is unknown or they are too large.
+    /// Returns the number of frames dropped because they were too large or their destination was unknown.
     pub fn undeliverable_frames(&self) -> u64 {
         self.undeliverable.load(Ordering::Relaxed)
     }
@@ -145,7 +144,7 @@ impl Transport for TcpTransport {
     fn send(&self, to: NodeId, frame: Bytes) {
         let limit_bytes = self.max_frame_bytes();
         if frame.len() > limit_bytes {
-            tracing::error!(%to, bytes = frame.len(), limit_bytes, "dropped a frame that is too large");
+            tracing::error!(%to, bytes = frame.len(), limit_bytes, "dropped oversized frame");
             return self.count_undeliverable();
         }
         if to == self.peers.own().node {

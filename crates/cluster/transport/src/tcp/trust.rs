@@ -1,4 +1,4 @@
-//! Proofs by which nodes know that they belong together.
+//! Mutual authentication of cluster nodes.
 
 use tokio::net::TcpStream;
 
@@ -10,19 +10,19 @@ use crate::claim::Claim;
 use crate::refusal::encode_verdict;
 use crate::{ClusterKeys, HelloRefusal, NodeId};
 
-/// Proof that a node asks of the others, and gives them.
+/// How a node and its peers authenticate each other.
 #[derive(Clone, Debug)]
 pub enum PeerTrust {
-    /// None: for nodes that reach each other over loopback, where nobody else listens.
+    /// No authentication. Intended for nodes that communicate over a trusted loopback interface.
     Everybody,
-    /// One of the cluster's keys.
+    /// Authentication with a shared cluster key.
     Keys(ClusterKeys),
-    /// A certificate.
+    /// Authentication with mutual TLS.
     Certificates(PeerCertificates),
 }
 
 impl PeerTrust {
-    /// Proves to the node `to` on `host` that this one belongs there, and has it prove the same.
+    /// Runs mutual authentication with the node `to` on `host`.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
@@ -39,7 +39,7 @@ impl PeerTrust {
         }
     }
 
-    /// Has whoever connected prove that it belongs here.
+    /// Authenticates an inbound connection.
     pub(super) async fn accept(&self, stream: TcpStream) -> Result<(Ends, Proof), ConnectionError> {
         match (self, certificates::is_tls(&stream).await?) {
             (Self::Certificates(certificates), true) => certificates.accept(stream).await,
@@ -48,7 +48,7 @@ impl PeerTrust {
                 Ends::plain(stream, MAX_HELLO_BYTES).write([encode_verdict(Err(refusal))]).await?;
                 Err(ConnectionError::RefusedHere(refusal))
             }
-            // It would not understand an answer.
+            // A TLS client could not parse a verdict, so none is sent.
             (Self::Everybody | Self::Keys(_), true) => Err(ConnectionError::RefusedHere(HelloRefusal::NoCertificates)),
             (Self::Keys(keys), false) => noise::respond(stream, keys).await,
             (Self::Everybody, false) => Ok((Ends::plain(stream, MAX_HELLO_BYTES), Proof::None)),

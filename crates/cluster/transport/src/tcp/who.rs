@@ -1,4 +1,4 @@
-//! Asking an address who is there.
+//! Probes an address to identify the node that listens on it.
 
 use std::io;
 use std::time::Duration;
@@ -12,62 +12,62 @@ use crate::address::host_and_port;
 use crate::question::{decode_answer, encode_question};
 use crate::{HelloRefusal, Introduced, PROTOCOL_VERSION};
 
-/// No answer came.
+/// An error from a probe or join request.
 #[derive(Debug, Error)]
 pub enum ProbeError {
-    /// Nothing listens there, the name is unknown, or there is no way to it.
+    /// The port is closed, the name does not resolve, or the host is unreachable.
     #[error("cannot connect to {address}: {source}")]
     CannotConnect {
-        /// The address that was asked.
+        /// The target address.
         address: String,
-        /// Error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Nothing came in time.
-    #[error("no answer from {address} within {timeout:?}")]
+    /// The request timed out.
+    #[error("no response from {address} within {timeout:?}")]
     Timeout {
-        /// The address that was asked.
+        /// The target address.
         address: String,
-        /// The time it had.
+        /// The timeout that elapsed.
         timeout: Duration,
     },
-    /// Something listens there that answers as no node would, or closes the connection without an answer.
-    #[error("what listens at {address} is no tollgate node, or it is the port for clients of one")]
+    /// The server sent an invalid response or closed the connection without responding.
+    #[error("{address} is not the cluster port of a Tollgate node: check that it is not the HTTP API port")]
     NotANode {
-        /// The address that was asked.
+        /// The target address.
         address: String,
     },
-    /// A node of another release.
+    /// The peer uses a different protocol version.
     #[error(
-        "the node at {address} speaks version {theirs} of the protocol, and this one version {PROTOCOL_VERSION}: \
-         run releases with the same version on all nodes"
+        "the node at {address} uses protocol version {theirs}, but this node uses version {PROTOCOL_VERSION}: \
+         run releases with the same protocol version on all nodes"
     )]
     OtherProtocol {
-        /// The address that was asked.
+        /// The target address.
         address: String,
-        /// The version that the node speaks.
+        /// The peer's protocol version.
         theirs: u32,
     },
-    /// The node does not take this one.
-    #[error("the node at {address} says: {refusal}")]
+    /// The peer rejected this node.
+    #[error("the node at {address} rejected the connection: {refusal}")]
     Refused {
-        /// The address that was asked.
+        /// The target address.
         address: String,
-        /// Why not.
+        /// The reason for the rejection.
         refusal: HelloRefusal,
     },
-    /// The connection broke off, or its other end did not prove that it belongs to the cluster.
-    #[error("the node at {address} cannot be asked: {reason}")]
+    /// The connection was interrupted, or the peer failed authentication.
+    #[error("request to the node at {address} failed: {reason}")]
     Failed {
-        /// The address that was asked.
+        /// The target address.
         address: String,
-        /// The fault of the connection.
+        /// A description of the connection error.
         reason: String,
     },
 }
 
-/// Asks the node at `address`, which is `host:port`, who it is. For a node that is to join a cluster of which it knows
-/// nothing else but the proof that its nodes ask for.
+/// Returns the identity of the node at `address` (`host:port`). A joining node uses this when it has only an address
+/// and credentials for the cluster.
 ///
 /// # Errors
 /// See [`ProbeError`].
@@ -81,7 +81,7 @@ pub async fn probe(address: &str, trust: &PeerTrust, timeout: Duration) -> Resul
     .await
 }
 
-/// Connects to an address, and has `exchange` end in time.
+/// Connects to `address` and runs `exchange`, all within `timeout`.
 pub(super) async fn within<T>(
     address: &str,
     timeout: Duration,

@@ -1,4 +1,4 @@
-//! Calls over memory, with a clock that stands still unless everyone waits, and over TCP.
+//! Tests calls over TCP, and over the in-memory network with a paused clock.
 
 use std::future;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Nodes that talk over real loopback sockets and over memory, and others that talk nonsense.
+//! Integration tests over loopback sockets and the in-memory network, including malformed input.
 
 mod calls;
 mod membership;

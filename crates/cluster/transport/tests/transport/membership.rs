@@ -1,4 +1,4 @@
-//! Nodes that join, move, leave, and take the place of others.
+//! Tests nodes that join, change address, leave or replace other nodes.
 
 use tollgate_transport::{
     ClusterId, HelloRefusal, Inbound, Instance, Introduction, NodeId, PeerAddress, PeerTrust, TcpOptions, TcpTransport,

@@ -1,4 +1,4 @@
-//! Nodes for tests.
+//! Helpers that start and connect test nodes.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;

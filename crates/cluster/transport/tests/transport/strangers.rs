@@ -1,4 +1,4 @@
-//! Strangers that connect to a node.
+//! Tests invalid handshakes, malformed input and idle connections.
 
 #![expect(clippy::disallowed_types, reason = "these tests play strangers that connect to a node")]
 

@@ -1,4 +1,4 @@
-//! The TCP transport on loopback.
+//! Tests the TCP transport over loopback.
 
 use bytes::Bytes;
 use tollgate_transport::{AddressError, BindError, Introduction, NodeId, PeerTrust, Received, TcpTransport, Transport};
@@ -96,5 +96,5 @@ async fn a_node_that_others_could_not_reach_does_not_start() {
         assert!(matches!(bound, Err(BindError::Address(_))), "{address:?}");
     }
     let error = BindError::Address(AddressError::NotHostAndPort { address: "no-port".to_owned() });
-    assert!(error.to_string().contains("\"no-port\" is not the address of a node: it must be host:port"));
+    assert!(error.to_string().contains("\"no-port\" is not a valid node address: must be host:port"));
 }

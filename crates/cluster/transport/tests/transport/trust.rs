@@ -1,4 +1,4 @@
-//! Nodes that have to prove that they belong together.
+//! Tests peer authentication with cluster keys, certificates and join tokens.
 
 #![expect(clippy::disallowed_types, reason = "these tests read what goes over the wire")]
 
@@ -154,7 +154,7 @@ async fn whoever_does_not_prove_that_it_belongs_here_is_refused_with_the_reason(
 
     let (one, _to_one) = start_with(introduction(ONE), keys(&[key(1)])).await;
     let told = probe(&address_of(&one).to_string(), &by(&["127.0.0.1"]), LONG).await;
-    assert!(told.as_ref().is_err_and(|error| error.to_string().contains("instead of speaking TLS")), "{told:?}");
+    assert!(told.as_ref().is_err_and(|error| error.to_string().contains("during the TLS handshake")), "{told:?}");
 
     // Of these TLS itself tells, in its own words.
     let strangers = [

@@ -1,4 +1,4 @@
-//! Asking an address who is there.
+//! Tests probing an address for its node's identity.
 
 #![expect(clippy::disallowed_types, reason = "these tests play something else than a node")]
 
@@ -59,7 +59,7 @@ async fn who_says_nothing_is_not_waited_for() {
     // The system accepts connections for it, and nobody reads them.
     let (_listener, address) = listen().await;
     let error = probe(&address, &PeerTrust::Everybody, Duration::from_millis(10)).await.expect_err("nobody answers");
-    assert_eq!(error.to_string(), format!("no answer from {address} within 10ms"));
+    assert_eq!(error.to_string(), format!("no response from {address} within 10ms"));
 }
 
 #[tokio::test]
