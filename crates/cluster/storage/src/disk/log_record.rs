@@ -72,7 +72,7 @@ pub(super) struct WholeRecord {
 /// # Errors
 /// The defect.
 pub(super) fn read(bytes: &[u8], file_number: u64) -> Result<WholeRecord, &'static str> {
-    let layout = Layout::read(bytes, bytes.len()).ok_or("missing or invalid record header")?;
+    let layout = Layout::read(bytes, bytes.len()).ok_or("invalid record header")?;
     let parts = Parts::split(bytes, layout, file_number).ok_or("record is too short for its checksums")?;
     if !parts.footer.is_whole() {
         return Err("record checksum mismatch");
