@@ -1,8 +1,8 @@
-//! The shards of a node: one Raft group each, and the actors that answer.
+//! A cluster node: hosts a Raft group per shard and supervises the actors that serve requests.
 //!
-//! A request goes through [`Node::acquire`] to the router, which finds the limits it meets and asks the bucket actor of
-//! each one's shard. A bucket actor decides from memory (`tollgate_limiter`) and has its group grant what it may spend.
-//! Time, chance, disk and observers come from outside, as an [`Environment`], and the network as a [`Link`].
+//! [`Node::acquire`] passes a request to the router, which finds the matching limits and calls the bucket actor of each
+//! bucket's shard. A bucket actor decides in memory (`tollgate_limiter`), within grants that its group has committed.
+//! Clocks, randomness, storage and observers are injected as an [`Environment`], and the network as a [`Link`].
 
 mod alerts;
 mod jobs;

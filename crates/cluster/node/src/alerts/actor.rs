@@ -1,8 +1,10 @@
-//! Raises alarms. On the node that leads group 0 it looks at what all nodes measured, writes down what changed and what is to be said of
-//! it as one entry of group 0, and has that delivered; on any other it passes on what its own node measured.
+//! Evaluates alert rules and delivers notifications.
 //!
-//! Committed entries survive this node. An attempt to deliver is committed before it is made, so a node that leads no longer
-//! makes none, and what became of it after, so the next leader knows which messages may have arrived.
+//! The metadata leader evaluates the samples of all nodes, and commits state transitions and their notifications in one
+//! entry. Other nodes only forward their samples.
+//!
+//! A delivery attempt is committed before it starts, so a deposed leader cannot start one. Its outcome is committed
+//! afterwards, so the next leader knows which notifications may have arrived.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -29,21 +31,20 @@ use crate::alerts::delivering::{ATTEMPT_ENDED_MS, Delivering};
 use crate::alerts::ledger::{LedgerClock, write};
 use crate::alerts::samples::{Samples, Taken};
 
-/// Interval at which rules are looked at.
+/// Interval between rule evaluations.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The most changes in one entry. Nothing is said before all are written down.
+/// Maximum transitions per entry. Notifications are planned only once no transition remains.
 const MOST_CHANGES: usize = 500;
 
-/// The pause between two messages to a receiver, so that ours is not the flood that it drops.
+/// Delay between two messages to a receiver, to stay within its rate limit.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) enum AlertMsg {
-    /// From a task of this actor: the entry of this number was written, or could not be.
+    /// From a task of this actor: an entry's number, and whether it was committed.
     Written(u64, bool),
-    /// From a task of this actor: the attempt to deliver to this receiver is over, what became of it is written, and it may be sent the
-    /// next.
+    /// From a task of this actor: the delivery attempt has ended, so this receiver can get its next message.
     Attempted(String),
     /// From a timer of this actor.
     Tick,
@@ -52,7 +53,7 @@ pub(crate) enum AlertMsg {
 #[derive(Clone)]
 pub(crate) struct AlertArgs {
     pub(crate) me: NodeId,
-    /// Tells the cluster from all others: with the number of a message, that message from all others.
+    /// The cluster ID. Combined with a message number, it forms a globally unique delivery ID.
     pub(crate) cluster: u128,
     pub(crate) group: Arc<MetaGroup>,
     pub(crate) census: Arc<Census>,
@@ -67,15 +68,15 @@ pub(crate) struct AlertArgs {
 pub(crate) struct AlertState {
     args: AlertArgs,
     myself: ActorRef<AlertMsg>,
-    /// Evaluation while this node leads group 0.
+    /// Set while this node is the metadata leader.
     evaluation: Option<Evaluation>,
     /// Number of entries that this actor has written.
     entries: u64,
-    /// Receivers to whom a message is on its way, or that have just had one.
+    /// Receivers with a delivery in flight, or in the delay after one.
     busy_receivers: BTreeSet<String>,
 }
 
-/// Evaluation within one leadership of group 0.
+/// Evaluation state for one leadership of the metadata group.
 struct Evaluation {
     leadership: LeaderId,
     options: AlertOptions,
@@ -86,7 +87,7 @@ struct Evaluation {
     changes: VecDeque<Transition>,
     /// Number of the entry that is being written.
     writing: Option<u64>,
-    /// Number of advances that the ledger has that this evaluation knows of.
+    /// The ledger's advance count, as last seen by this evaluation.
     advances: u64,
     /// Attempts of earlier leaders that may still arrive.
     inherited: InheritedAttempts,
@@ -139,14 +140,14 @@ impl AlertState {
         self.deliver();
     }
 
-    /// Begins to evaluate when this node begins to lead, or is configured otherwise, and ends when it does no more.
+    /// Starts, restarts or stops the evaluation when leadership or the configuration changes.
     fn follow_leadership(&mut self) {
-        // Before a quorum has confirmed it, a leader does not know what its predecessor wrote down.
+        // Until a quorum confirms it, a leader may not know all of its predecessor's commits.
         let leadership = self.args.group.leadership().filter(|_| self.args.group.confirmed_at().is_some());
         let options = self.args.options.borrow_and_update().clone();
         let advances = self.args.group.state().read(|state| state.alerts().advances());
 
-        // What is being written is waited for: it says what stands, whatever is configured by then.
+        // Wait for an entry in flight: it determines the alert state even if the configuration has changed.
         let goes_on = |evaluation: &Evaluation| {
             let is_known = evaluation.options == options && evaluation.advances == advances;
             Some(evaluation.leadership) == leadership && (evaluation.writing.is_some() || is_known)
@@ -160,7 +161,7 @@ impl AlertState {
         self.evaluation = leadership.map(|leadership| self.begin(leadership, options, before));
     }
 
-    /// Goes on from what was written down; and from what was measured, if this node looked at that already.
+    /// Starts an evaluation from the committed state, keeping the samples of `before`.
     fn begin(&self, leadership: LeaderId, options: AlertOptions, before: Option<Evaluation>) -> Evaluation {
         let (latest_ms, advances, standing) = self.args.group.state().read(|state| {
             let standing = state.alerts().standing();
@@ -194,7 +195,8 @@ impl AlertState {
         }
     }
 
-    /// Adds what was measured, or passes on what this node measured to whoever leads group 0. While nobody does, it waits.
+    /// Adds samples to the evaluation, or forwards this node's to the metadata leader. Without a leader they stay
+    /// queued.
     fn route_samples(&mut self) {
         let AlertArgs { me, group, peers, view, samples, .. } = &self.args;
         if let Some(evaluation) = &mut self.evaluation {
@@ -202,7 +204,7 @@ impl AlertState {
             return samples.take().into_iter().for_each(|taken| evaluation.take(taken));
         }
 
-        // On a disk that is full or has failed, the group does not hear of later leaders, and that disk has to be told of.
+        // A replica on a full or failed disk misses leader changes. Broadcast, so that the disk still raises an alert.
         let is_stalled = !group.is_running() || group.takes_nothing();
         let may_lead = |node: &NodeId| node != me && (is_stalled || group.leader() == Some(*node));
         let leaders: Vec<NodeId> = view.load().nodes.keys().copied().filter(may_lead).collect();
@@ -212,7 +214,7 @@ impl AlertState {
         }
     }
 
-    /// Looks at all rules, and writes down what changed and what is to be said.
+    /// Evaluates all rules, and commits the resulting transitions and notifications.
     fn evaluate(&mut self) {
         let Some(evaluation) = self.evaluation.as_mut().filter(|evaluation| evaluation.writing.is_none()) else {
             return;
@@ -244,7 +246,7 @@ impl AlertState {
         entry.map(|entry| self.write(entry)).is_some()
     }
 
-    /// Writes down what changed, and, when that is all, what is to be said.
+    /// Commits pending transitions. The last batch also carries the notifications.
     fn write_changes(&mut self) {
         let Some(evaluation) = &mut self.evaluation else { return };
         let count = evaluation.changes.len().min(MOST_CHANGES);
@@ -277,7 +279,7 @@ impl AlertState {
 
     fn write(&mut self, entry: Entry) {
         let Some(evaluation) = &mut self.evaluation else { return };
-        debug_assert!(evaluation.writing.is_none(), "two entries are written at once, of which one would be stale");
+        debug_assert!(evaluation.writing.is_none(), "another ledger write is in flight");
         self.entries += 1;
         let number = self.entries;
         evaluation.writing = Some(number);
@@ -286,7 +288,7 @@ impl AlertState {
         tokio::spawn(async move {
             events.on(Event::Alerting);
 
-            // In a task of its own, so that whatever becomes of it is told.
+            // A separate task, so that a panic is reported as a failed write.
             let written = tokio::spawn(async move { write(&group, leadership, entry).await }).await;
             let is_written = matches!(written, Ok(Some(Ledgered::Done)));
             if is_written {
@@ -297,9 +299,9 @@ impl AlertState {
         });
     }
 
-    /// Changes that could not be committed are known to nobody: they are evaluated again from what is.
+    /// Handles the result of a write. After a failure, evaluation restarts from the committed state.
     fn written(&mut self, number: u64, is_written: bool) {
-        // One of an evaluation that was given up concerns nobody.
+        // Ignore writes of an abandoned evaluation.
         let is_awaited = |evaluation: &&mut Evaluation| evaluation.writing == Some(number);
         let Some(evaluation) = self.evaluation.as_mut().filter(is_awaited) else { return };
         let leadership = evaluation.leadership;
@@ -307,7 +309,7 @@ impl AlertState {
         evaluation.writing = None;
         evaluation.advances = self.args.group.state().read(|state| state.alerts().advances());
 
-        // A ledger that may have changed otherwise is read anew.
+        // A failed write may still have changed the ledger, so reload it.
         if !is_written {
             let Some(before) = self.evaluation.take() else { return };
             self.evaluation = Some(self.begin(leadership, before.options.clone(), Some(before)));
@@ -318,7 +320,7 @@ impl AlertState {
         }
     }
 
-    /// Sends what is due, to each receiver one message at a time.
+    /// Delivers due messages, one at a time per receiver.
     fn deliver(&mut self) {
         let Some(evaluation) = &self.evaluation else { return };
         let due = self.args.group.state().read(|state| {
@@ -338,7 +340,7 @@ impl AlertState {
         for (receiver, (number, waiting)) in due {
             let Some(under_way) = self.args.attempts.begin() else { return };
             let is_first = self.busy_receivers.insert(receiver.clone());
-            debug_assert!(is_first, "{receiver} is sent two messages at once");
+            debug_assert!(is_first, "{receiver} already has a delivery in flight");
             let delivering = Delivering {
                 cluster: self.args.cluster,
                 group: Arc::clone(&self.args.group),
@@ -352,7 +354,7 @@ impl AlertState {
 
             let myself = self.myself.clone();
             tokio::spawn(async move {
-                // In a task of its own, so that whatever becomes of it, the receiver gets the next.
+                // A separate task, so that a panic does not leave the receiver marked busy.
                 drop(tokio::spawn(delivering.attempt()).await);
                 drop(under_way);
                 sleep(PAUSE).await;
@@ -363,7 +365,7 @@ impl AlertState {
 
     fn attempted(&mut self, receiver: &str) {
         let was_busy = self.busy_receivers.remove(receiver);
-        debug_assert!(was_busy, "{receiver} was sent nothing");
+        debug_assert!(was_busy, "{receiver} had no delivery in flight");
         self.deliver();
     }
 }
@@ -380,7 +382,7 @@ impl Evaluation {
         self.window.take(node, sample, age_ms, self.clock.mono_ms(now));
     }
 
-    /// Looks at what all signals show now; returns how much of it found no place.
+    /// Evaluates the current signals. Returns the number of subjects skipped for lack of capacity.
     fn look(&mut self, census: &Census) -> u64 {
         let mut readings = self.window.read(self.clock.mono_ms(Instant::now()));
         if census.agreement().has_extensions {

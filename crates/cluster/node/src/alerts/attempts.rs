@@ -1,17 +1,17 @@
-//! The attempts to deliver that a node has under way.
+//! Tracks this node's in-flight alert deliveries.
 //!
-//! The next leader of group 0 waits half a minute for an attempt that was claimed and has no receipt, and then repeats it. So a node
-//! that gives up the leadership of its own accord lets its attempts end first.
+//! If a claimed attempt has no receipt, the next metadata leader waits 30 seconds and then retries it. A node therefore
+//! lets its attempts finish before it transfers leadership.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Longest wait for the attempts under way: a receiver that does not answer must not keep a node from stopping.
+/// Maximum wait for attempts in flight, so that an unresponsive receiver cannot block shutdown.
 const END_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Counts attempts and pauses, each by the guards that live. Clones are the same.
+/// Counts attempts and pauses by their live guards. Clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempts {
     under_way: watch::Sender<()>,
@@ -29,11 +29,11 @@ impl Attempts {
         self.pauses.is_closed().then_some(attempt)
     }
 
-    /// Begins a pause, and waits until no attempt is under way, for at most [`END_DEADLINE`].
+    /// Blocks new attempts, and waits up to [`END_DEADLINE`] for those in flight.
     pub(crate) async fn pause(&self) -> Guard {
         let pause = self.pauses.subscribe();
         if timeout(END_DEADLINE, self.under_way.closed()).await.is_err() {
-            tracing::warn!("an alert is still on its way: the next leader may repeat it");
+            tracing::warn!("alert delivery is still in flight; the next leader may send a duplicate");
         }
         pause
     }

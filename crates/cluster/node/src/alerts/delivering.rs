@@ -1,4 +1,4 @@
-//! One attempt to deliver a message: claimed before it is made, and what became of it written down after.
+//! Runs one alert delivery attempt: commits a claim, sends the message, then commits the outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tollgate_raft::LeaderId;
 
 use crate::alerts::ledger::{LedgerClock, write};
 
-/// The longest that an attempt may take from its claim on: so long others wait behind it.
+/// Timeout of an attempt, measured from its claim. Later messages wait behind it.
 const LONGEST_ATTEMPT: Duration = Duration::from_secs(25);
 
 /// Time after its claim when an attempt has certainly ended, in milliseconds.
@@ -35,7 +35,7 @@ pub(crate) struct Delivering {
 }
 
 impl Delivering {
-    /// Makes the attempt, if it can be claimed. What became of it and cannot be written down is left to the next leader.
+    /// Claims and makes the attempt. If the outcome cannot be committed, the next leader takes over.
     pub(crate) async fn attempt(self) {
         let events = &self.environment.events;
         let until_ms = self.clock.now_ms().saturating_add(LONGEST_ATTEMPT.as_millis() as i64);
@@ -59,7 +59,7 @@ impl Delivering {
             Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: true,
-                reason: format!("no answer within {LONGEST_ATTEMPT:?}"),
+                reason: format!("no response within {LONGEST_ATTEMPT:?}"),
             })
         });
 
@@ -84,7 +84,7 @@ impl Delivering {
         self.waiting.attempts.saturating_add(1)
     }
 
-    /// Claims the attempt; whether the message may have arrived already, or `None` if the attempt is not this node's to make.
+    /// Claims the attempt. Returns whether the message may already have arrived, or `None` if the claim failed.
     async fn claim(&self) -> Option<bool> {
         let claim = Entry::Claim { message: self.number, attempt: self.number_of_attempt() };
         let claimed = self.write(claim);
@@ -97,7 +97,7 @@ impl Delivering {
             return None;
         }
 
-        // A claim of a leader that was deposed may be committed by its successor, long after, and is heard of only then.
+        // A successor may commit a deposed leader's claim much later, so check that this node still leads.
         let leads = self.group.leadership() == Some(self.leadership);
         let attempt = self.number_of_attempt();
         self.group.state().read(|state| {
@@ -115,17 +115,17 @@ impl Delivering {
     fn recorded(&self, attempt: Attempt) -> RecordedOutcome {
         let Message { receiver, .. } = &self.waiting.message;
         if let Attempt::Retry(RetryLater { reason, .. }) = &attempt {
-            tracing::warn!(receiver, reason, "alert not delivered");
+            tracing::warn!(receiver, reason, "failed to deliver alert");
         }
         let drawn = self.environment.entropy.bits();
         let outcome = retry::recorded(&self.waiting, attempt, self.clock.now_ms(), drawn);
         if let RecordedOutcome::GivenUp(reason) = &outcome {
-            tracing::error!(receiver, reason, "alert given up");
+            tracing::error!(receiver, reason, "abandoned alert delivery");
         }
         outcome
     }
 
-    /// Messages to others about one that is given up.
+    /// Returns the messages that notify other receivers of an abandoned delivery.
     fn notices(&self, outcome: &RecordedOutcome, at_ms: i64) -> Vec<Message> {
         let RecordedOutcome::GivenUp(reason) = outcome else { return Vec::new() };
         self.group.state().read(|state| state.alerts().notices(&self.waiting.message, reason, &self.policy, at_ms))

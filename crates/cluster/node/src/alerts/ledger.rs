@@ -1,4 +1,4 @@
-//! The ledger of alerts, for whoever leads group 0: its time, and how something is written down in it.
+//! The metadata leader's clock and write path for the alert ledger.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use tollgate_peers::environment::Clock;
 use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::LeaderId;
 
-/// Tells the ledger's time: Unix time as this node had it when it began to lead, or just after the last entry if that is later, and from
-/// there on by the monotonic clock, so that no step of the wall clock ends a silence or gives up a message.
+/// The ledger's clock. It starts at this node's Unix time, or just after the last entry if that is later. It then
+/// advances monotonically, so a wall clock step cannot expire a silence or a message.
 #[derive(Clone)]
 pub(crate) struct LedgerClock {
     clock: Arc<dyn Clock>,
@@ -39,13 +39,13 @@ impl LedgerClock {
     }
 }
 
-/// Writes an entry down under this leadership and no other; what came of it, `None` if it is not known to be written.
+/// Commits an entry under `leadership` only. Returns `None` if the commit is unconfirmed.
 pub(crate) async fn write(group: &MetaGroup, leadership: LeaderId, entry: Entry) -> Option<Ledgered> {
     match group.propose(leadership, &Command::Alerts(Box::new(entry))).await {
         Ok(Applied::Alerts(ledgered)) => Some(ledgered),
         Ok(_) => None,
         Err(error) => {
-            tracing::warn!(%error, "what is to be told could not be written down");
+            tracing::warn!(%error, "failed to commit alert state");
             None
         }
     }

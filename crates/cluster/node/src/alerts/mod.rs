@@ -1,4 +1,4 @@
-//! Alerts: evaluated and delivered where group 0 is led.
+//! Alert evaluation and delivery, which run on the metadata leader.
 
 pub(crate) mod actor;
 pub(crate) mod attempts;

@@ -1,4 +1,4 @@
-//! Test messages to receivers of alerts, sent at once by the node that is asked.
+//! Sends test messages to alert receivers, directly from the node that handles the request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use tollgate_peers::environment::Notifier;
 /// Pause between two tests of one receiver.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A receiver is being tested already, or was within the last second.
+/// A test of this receiver is in progress, or finished within the last second.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("is being tested already, or was a moment ago")]
+#[error("is already being tested, or was tested within the last second")]
 pub struct TestedAlready;
 
 /// Receivers that are being tested, or were within the last second.

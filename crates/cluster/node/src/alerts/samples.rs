@@ -1,4 +1,4 @@
-//! Samples of nodes on their way to the evaluator.
+//! Queues the nodes' metric samples for the alert evaluator.
 
 use std::collections::VecDeque;
 
@@ -8,8 +8,8 @@ use tollgate_alerts::sample::Sample;
 use tollgate_metadata::state::MAX_NODES;
 use tollgate_raft::NodeId;
 
-/// The most samples that wait: a minute's of this node while nobody leads group 0, and a few seconds' of all others. One more drives
-/// out the oldest.
+/// Maximum queued samples: one minute of this node's while there is no metadata leader, plus a few seconds of every
+/// other node's. Overflow evicts the oldest.
 const MAX_WAITING: usize = 60 + 4 * MAX_NODES;
 
 /// A node's sample, and when it was taken.
@@ -20,12 +20,12 @@ pub(crate) struct Taken {
     pub(crate) at: Instant,
 }
 
-/// Samples that wait to be looked at, in the order in which they came.
+/// Samples awaiting evaluation, in arrival order.
 #[derive(Debug, Default)]
 pub(crate) struct Samples(Mutex<VecDeque<Taken>>);
 
 impl Samples {
-    /// Adds one that was taken so long ago.
+    /// Queues a sample taken `age_ms` ago.
     pub(crate) fn add(&self, node: NodeId, sample: Sample, age_ms: u64) {
         let now = Instant::now();
         let at = now.checked_sub(std::time::Duration::from_millis(age_ms)).unwrap_or(now);
@@ -37,7 +37,7 @@ impl Samples {
         debug_assert!(waiting.len() <= MAX_WAITING, "{} samples wait", waiting.len());
     }
 
-    /// Takes all that wait.
+    /// Drains the queue.
     pub(crate) fn take(&self) -> VecDeque<Taken> {
         std::mem::take(&mut *self.0.lock())
     }

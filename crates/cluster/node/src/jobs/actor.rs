@@ -1,4 +1,4 @@
-//! Looks after a group of jobs that this node leads: does what is due, and ends the leadership in order.
+//! Runs the timers and the leadership transfer of a job group that this node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tollgate_raft::{LeaderId, NodeId};
 use crate::jobs::leader::{JobLeader, JobLeaders};
 use crate::jobs::msg::JobMsg;
 
-/// Interval at which the actor looks for what is due.
+/// Interval between checks for due timers.
 const TICK: Duration = Duration::from_millis(100);
 
 pub(crate) struct JobArgs {
@@ -23,7 +23,7 @@ pub(crate) struct JobArgs {
     /// The leadership that this actor looks after. It ends with it.
     pub(crate) leadership: LeaderId,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Where the leader is found by those who ask for it.
+    /// The registry through which requests find the leader.
     pub(crate) leaders: Arc<JobLeaders>,
 }
 

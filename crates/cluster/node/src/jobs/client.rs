@@ -1,4 +1,4 @@
-//! Jobs as a node is asked for them: finds the leader of a queue's group, here or elsewhere.
+//! Routes batch job requests to the local or remote leader of a queue's job group.
 
 use std::time::Duration;
 
@@ -11,68 +11,68 @@ use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse, Request};
 
 use crate::Node;
 
-/// Deadline of a change or a question, elections included.
+/// Timeout of a change or query, including elections.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// The pause before a group without a leader is asked again.
+/// Delay before a retry when the group has no leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Time for the answer of a node that leads a group no more. One that has handed it over answers within that; one that has died never does.
+/// Grace period for a former leader's response. It suffices after a handover; a crashed leader never responds.
 const LAST_ANSWER: Duration = Duration::from_millis(250);
 
-/// Why a change of jobs was not made, or a question not answered.
+/// An error from a job change or query.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum JobError {
-    /// The cluster has no groups of jobs.
+    /// The cluster has no job groups.
     #[error("this cluster was created without the batch service: jobs.groups was 0")]
     Off,
-    /// No leader answered in time.
+    /// No leader responded in time.
     #[error(transparent)]
     Unavailable(#[from] JobFailure),
 }
 
 impl Node {
-    /// Number of groups of jobs.
+    /// Returns the number of job groups.
     pub fn job_groups(&self) -> u32 {
         self.identity().job_groups
     }
 
-    /// True if this node leads a group of jobs.
+    /// Returns whether this node leads the job group.
     pub fn leads_jobs(&self, group: u8) -> bool {
         self.routes().leader(self.identity().shards + ShardId::from(group)) == Some(self.number())
     }
 
-    /// The group of jobs that has a queue.
+    /// Returns the job group that stores `queue`.
     ///
     /// # Errors
-    /// A cluster without jobs.
+    /// Fails if the cluster has no job groups.
     pub fn job_group_of(&self, queue: &QueueName) -> Result<u8, JobError> {
         let groups = u64::from(self.job_groups());
         let hash = blake3::hash(queue.as_str().as_bytes());
         let hash = u64::from_le_bytes(hash.as_bytes()[..8].try_into().expect("a hash has 32 bytes"));
-        // There are fewer groups than numbers of them.
+        // The maximum number of groups fits in a `u8`.
         hash.checked_rem(groups).map(|group| group as u8).ok_or(JobError::Off)
     }
 
-    /// The time by the clock of this node, in Unix milliseconds.
+    /// Returns this node's wall clock time, in Unix milliseconds.
     pub fn wall_ms(&self) -> i64 {
         self.environment().clock.wall_ms()
     }
 
-    /// The id of a new batch of this queue.
+    /// Generates an ID for a new batch in `queue`.
     ///
     /// # Errors
-    /// A cluster without jobs.
+    /// Fails if the cluster has no job groups.
     pub fn new_batch_id(&self, queue: &QueueName) -> Result<BatchId, JobError> {
         let group = self.job_group_of(queue)?;
         let environment = self.environment();
         Ok(BatchId::new(environment.clock.wall_ms(), group, environment.entropy.bits()))
     }
 
-    /// The id of a new file, in whichever group.
+    /// Generates an ID for a new file in a random job group.
     ///
     /// # Errors
-    /// A cluster without jobs.
+    /// Fails if the cluster has no job groups.
     pub fn new_file_id(&self) -> Result<FileId, JobError> {
         let environment = self.environment();
         let random = environment.entropy.bits();
@@ -80,10 +80,10 @@ impl Node {
         Ok(FileId::new(environment.clock.wall_ms(), group as u8, random))
     }
 
-    /// Makes a change in a group of jobs; returns when it is committed. It may have been made twice, unless it adds workers.
+    /// Commits a change to a job group. Retries may apply it twice, unless it adds workers.
     ///
     /// # Errors
-    /// A group without a leader that answers in time. The change may have been made all the same.
+    /// Fails if no leader responds in time. The change may still have been applied.
     pub async fn change_jobs(&self, group: u8, change: Change) -> Result<Applied, JobError> {
         match self.ask_jobs(group, &JobRequest::Change(change), DEADLINE).await? {
             JobResponse::Applied(applied) => Ok(applied),
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Asks a group of jobs.
+    /// Queries a job group.
     ///
     /// # Errors
     /// See [`Node::change_jobs`].
@@ -102,10 +102,10 @@ impl Node {
         }
     }
 
-    /// Asks for messages for a worker. With `most` 0 it only waits for a while until there are some.
+    /// Leases messages to a worker. If `most` is 0, only waits up to `wait` for a message to become ready.
     ///
     /// # Errors
-    /// See [`Node::change_jobs`]. The worker may have messages then that it does not know of: it should end, and be replaced by another.
+    /// See [`Node::change_jobs`]. After an error the worker may hold leases unknowingly, so replace it.
     pub async fn lease_jobs(&self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobError> {
         let group = self.job_group_of(&request.queue)?;
         let request = JobRequest::Lease(request.clone(), wait.as_millis() as u64);
@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// Asks the leader of a group, and whoever leads it next.
+    /// Sends a request to the group's leader, retrying across leader changes.
     fn ask_jobs<'a>(
         &'a self,
         group: u8,
@@ -145,9 +145,9 @@ impl Node {
         let number: ShardId = identity.shards + ShardId::from(group);
         let leader = self.routes().leader(number).ok_or(JobFailure::NotLed)?;
         if leader == self.number() {
-            // On a full disk nothing is committed until there is room.
+            // On a full disk, commits block until space is freed.
             let answer = timeout(within, self.job_leaders().answer(number, request.clone())).await;
-            let late = |_| JobFailure::Unknown("it was not committed in time".to_owned());
+            let late = |_| JobFailure::Unknown("commit timed out".to_owned());
             return Ok(answer.map_err(late)??);
         }
         let request = Request::Jobs(number, Box::new(request.clone()));
@@ -161,11 +161,11 @@ impl Node {
             answer = self.peers().call::<Result<JobResponse, JobFailure>>(leader, &request, within) => {
                 Ok(answer.map_err(|error| JobFailure::Unknown(error.to_string()))??)
             }
-            () = is_deposed => Err(JobFailure::Unknown(format!("node {leader} leads the group no more")).into()),
+            () = is_deposed => Err(JobFailure::Unknown(format!("node {leader} lost leadership of the group")).into()),
         }
     }
 }
 
 fn unexpected() -> JobError {
-    JobFailure::Unknown("the leader answered something else".to_owned()).into()
+    JobFailure::Unknown("unexpected response from the leader".to_owned()).into()
 }

@@ -1,4 +1,4 @@
-//! The leadership of a group of jobs: proposes changes at the group's time, and answers questions.
+//! The leader of a job group: timestamps and proposes changes, and serves queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tollgate_peers::peers::wire::{JobFailure, JobRequest, JobResponse};
 use tollgate_raft::{LeaderId, NodeId, ProposeError};
 use tollgate_storage::RecordView;
 
-/// The longest wait of a worker for messages, so that it hears soon when another node leads.
+/// Maximum time that a worker waits for messages, so that it soon notices a leader change.
 const MAX_LEASE_WAIT: Duration = Duration::from_secs(10);
 
 const NS_PER_MS: i64 = 1_000_000;
@@ -39,7 +39,7 @@ impl JobLeaders {
         }
     }
 
-    /// Answers a request to the leader of a group.
+    /// Serves a request, if this node leads the group.
     pub(crate) async fn answer(&self, group: ShardId, request: JobRequest) -> Result<JobResponse, JobFailure> {
         let leader = self.0.lock().get(&group).cloned().ok_or(JobFailure::NotLed)?;
         match request {
@@ -58,9 +58,9 @@ pub(crate) struct JobLeader {
     group: Arc<JobGroup>,
     leadership: LeaderId,
     clock: Arc<dyn Clock>,
-    /// The group's clock when this leadership began to tell it, and the node's then. Set once all that came before is applied.
+    /// The group and node clocks at the start of this leadership. Set once all earlier entries are applied.
     began: Mutex<Option<Began>>,
-    /// A tick is under way.
+    /// Whether a tick is running.
     is_ticking: AtomicBool,
 }
 
@@ -75,7 +75,8 @@ impl JobLeader {
         Self { group, leadership, clock, began: Mutex::default(), is_ticking: AtomicBool::new(false) }
     }
 
-    /// The time by the group's clock. It goes on from the last entry by as much as this process has seen pass since, or else by the wall clock.
+    /// Returns the group's time: that of the last entry plus the time elapsed since. Uses the monotonic clock if this
+    /// process saw the entry arrive, and the wall clock otherwise.
     async fn time(&self) -> Result<Time, JobFailure> {
         let known = *self.began.lock();
         let began = match known {
@@ -116,7 +117,7 @@ impl JobLeader {
         })
     }
 
-    /// Answers a question. All that was acknowledged before it is in the answer.
+    /// Runs a query. The result reflects every change acknowledged before the call.
     async fn query(&self, query: &Query) -> Result<Found, JobFailure> {
         self.group.caught_up(self.leadership).await;
         let now_ms = self.time().await?.now_ms;
@@ -125,7 +126,7 @@ impl JobLeader {
 
     /// Gives messages to a worker; with `most` 0 it waits until there are some.
     async fn lease(&self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobFailure> {
-        // The state knows whether it gave messages for this request before, whatever is ready now.
+        // Propose even if nothing is ready: the state machine recognizes a retried request.
         if request.most > 0 {
             return self.propose(Change::Lease(request.clone())).await;
         }
@@ -148,7 +149,7 @@ impl JobLeader {
         }
     }
 
-    /// Does what is due, in a task of its own. While one is at it no other begins.
+    /// Spawns a task that fires due timers, unless one is already running.
     pub(crate) fn begin_tick(self: &Arc<Self>) {
         if self.is_ticking.swap(true, Ordering::Relaxed) {
             return;
@@ -156,7 +157,7 @@ impl JobLeader {
         let leader = Arc::clone(self);
         tokio::spawn(async move {
             if let Err(error) = leader.tick().await {
-                tracing::debug!(group = ?leader.group, %error, "what was due was not done");
+                tracing::debug!(group = ?leader.group, %error, "failed to run job timers");
             }
             leader.is_ticking.store(false, Ordering::Relaxed);
         });

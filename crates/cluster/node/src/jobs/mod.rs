@@ -1,4 +1,4 @@
-//! Groups of jobs: their leaders, and the way to them.
+//! Job group leaders, and the routing of requests to them.
 
 pub(crate) mod actor;
 pub(crate) mod client;

@@ -7,6 +7,6 @@ use tollgate_raft::NodeId;
 pub(crate) enum JobMsg {
     /// From a timer of this actor.
     Tick,
-    /// From the supervisor: end the leadership, in favour of a node if one is named. Answered when that is done.
+    /// From the supervisor: step down, transferring leadership to the given node if any. Replies when done.
     HandOver(Option<NodeId>, oneshot::Sender<()>),
 }

@@ -1,4 +1,4 @@
-//! Keeps the cluster's own state (group 0): makes changes where it is led, has this node follow them, and renews the node's lease.
+//! Drives the metadata group: commits changes on the leader, publishes them locally, and renews this node's lease.
 
 mod leases;
 
@@ -34,20 +34,22 @@ use crate::meta::msg::{ChangeReply, MetaMsg};
 use crate::meta::propose::{CHANGE_DEADLINE, propose};
 use crate::node::msg::SupervisorMsg;
 
-/// The most changes that wait for the one that is being made; one more is refused at once.
+/// Maximum queued changes. Further changes are rejected immediately.
 const MAX_WAITING: usize = 256;
 
-/// The longest that a change of the limits waits for shards that fail over: an election, and the usual horizon.
+/// Maximum time that a limit change waits for shard failovers: an election plus the usual horizon.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(4);
 
-/// The longest that a node waits for the shards that it leads to commit a change of the limits; its lease is not renewed meanwhile. After a
-/// crash, a shard that has committed the change counts by it at once; any other refills by the old limits until its leader has found out.
+/// Maximum wait for locally led shards to commit a limit change. The lease is not renewed meanwhile.
+///
+/// After a crash, a shard that committed the change enforces it immediately. Other shards refill at the old rate until
+/// their leader sees the change.
 const RESHAPE_DEADLINE: Duration = Duration::from_millis(500);
 
-/// Interval at which the actor looks after the lease and the log.
+/// Interval of lease and log maintenance.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Interval at which shards that should be elsewhere are looked for, and the log's length is looked at, in ticks.
+/// Intervals, in ticks, between checks for misplaced shards and for log compaction.
 const MOVE_TICKS: u64 = 3;
 const COMPACT_TICKS: u64 = 10;
 
@@ -63,18 +65,18 @@ pub(crate) struct MetaArgs {
     pub(crate) environment: Environment,
 }
 
-/// Where the limits and the nodes are told of.
+/// Publishes metadata to the node's components.
 #[derive(Clone)]
 pub(crate) struct LimitPublisher {
-    /// Limits, to the bucket actors, first.
+    /// The bucket actors' limits, which are updated first.
     pub(crate) shards: watch::Sender<Arc<Limits>>,
-    /// Limits, to the router, once the shards that are led here count by them, or could not commit them in time and decide nothing.
+    /// The router's limits. Updated once each locally led shard has committed them, or timed out and stopped deciding.
     pub(crate) router: Arc<ArcSwap<Limits>>,
-    /// Forgotten with every change of the limits.
+    /// Cleared on every limit change.
     pub(crate) denials: Arc<DenialCache>,
-    /// The nodes and where they keep the shards.
+    /// Membership and shard placement.
     pub(crate) view: Arc<ArcSwap<View>>,
-    /// The tokens that let clients in.
+    /// API tokens.
     pub(crate) tokens: Arc<ArcSwap<Tokens>>,
     /// The providers of AI models, and the routes to them.
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
@@ -91,16 +93,16 @@ pub(crate) struct MetaState {
     attempts: Attempts,
     environment: Environment,
     myself: ActorRef<MetaMsg>,
-    /// The version of the limits and tokens that this node decides by, and whether it is about to decide by another.
+    /// The enforced version of the limits and tokens, and whether a newer one is being published.
     in_force: u64,
     publishing: bool,
     /// The leases given by this node.
     given: Arc<GivenLeases>,
     suspends: SuspendWatch,
-    /// When the lease was renewed last, and whether it is being asked for.
+    /// The time of the last lease renewal, and whether a lease request is in flight.
     renewed: Option<Instant>,
     asking: bool,
-    /// A change is under way; the others wait, so that they take effect in the order in which they came.
+    /// Whether a change is in progress. Others queue behind it, so they take effect in arrival order.
     changing: bool,
     waiting: VecDeque<(u128, Change, ChangeReply)>,
     /// A shard is being moved.
@@ -112,7 +114,7 @@ pub(crate) struct MetaState {
 pub(crate) struct MetaActor;
 
 impl MetaActor {
-    /// The actor, and its end.
+    /// Spawns the actor and returns it with its join handle.
     pub(crate) async fn spawn(args: MetaArgs) -> Result<(ActorRef<MetaMsg>, JoinHandle<()>), ractor::SpawnErr> {
         Actor::spawn(None, Self, args).await
     }
@@ -186,7 +188,7 @@ impl MetaState {
         }
     }
 
-    /// Has group 0 tell of what is applied to it, and the lease of who waits for it.
+    /// Subscribes to metadata changes and to demands for a lease.
     fn watch(&self) {
         let (mut changes, myself) = (self.group.state().changes(), self.myself.clone());
         tokio::spawn(async move { while changes.changed().await.is_ok() && myself.cast(MetaMsg::Applied).is_ok() {} });
@@ -218,9 +220,9 @@ impl MetaState {
     }
 }
 
-/// Following group 0.
+/// Publishing metadata.
 impl MetaState {
-    /// Tells the node's parts what has changed.
+    /// Publishes the applied state to the node's components.
     fn applied(&mut self) {
         let view = self.group.state().read(|state| View::of(state));
         if **self.publisher.view.load() != view {
@@ -232,7 +234,7 @@ impl MetaState {
         self.publish_limits();
     }
 
-    /// Has the node call by the newest providers and routes.
+    /// Publishes the latest providers and routes.
     fn publish_catalog(&self) {
         let known = self.publisher.catalog.load().version();
         let newer = self.group.state().read(|state| {
@@ -244,7 +246,7 @@ impl MetaState {
         }
     }
 
-    /// Has the node judge clients by the newest tokens.
+    /// Publishes the latest API tokens.
     fn publish_tokens(&self) {
         let known = self.publisher.tokens.load().revision();
         let newer = self.group.state().read(|state| {
@@ -256,7 +258,7 @@ impl MetaState {
         }
     }
 
-    /// Has the node count by the newest limits: first the shards that it leads, then the router.
+    /// Publishes the latest limits: first to locally led shards, then to the router.
     fn publish_limits(&mut self) {
         let known = self.publisher.router.load().version();
         let (version, limits) = self.group.state().read(|state| {
@@ -267,7 +269,7 @@ impl MetaState {
             return;
         }
 
-        // After the version was read, so that no token or invalidation is missing that it counts. They are in force at once.
+        // Publish after reading the version, so that every token and invalidation that it covers is in effect.
         self.publish_tokens();
         self.publish_catalog();
         let Some(limits) = limits else {
@@ -295,7 +297,7 @@ impl MetaState {
     }
 
     fn took_effect(&mut self, version: u64) {
-        debug_assert!(self.publishing, "limits hold that were not published");
+        debug_assert!(self.publishing, "limits took effect without being published");
         debug_assert!(version >= self.in_force, "the limits go back from version {} to {version}", self.in_force);
         self.publishing = false;
         self.in_force = version;
@@ -314,7 +316,7 @@ impl MetaState {
 
         self.given.given().lead(leadership, Instant::now());
         if !change.is_of_rules() {
-            // Nodes wait for nothing, least of all for a change of the limits that waits for them.
+            // Do not queue membership changes: a limit change ahead of them may be waiting for those nodes.
             let group = Arc::clone(&self.group);
             tokio::spawn(async move { drop(reply.send(propose(&group, Command::Change(id, change)).await)) });
         } else if self.waiting.len() >= MAX_WAITING {
@@ -352,7 +354,7 @@ impl MetaState {
     }
 }
 
-/// Fits a change to the limits that hold, and waits until it may be proposed.
+/// Adapts a change to the current limits, and waits until it can be proposed.
 async fn prepare(
     group: &MetaGroup,
     routes: &Routes,
@@ -364,15 +366,15 @@ async fn prepare(
     tokio::time::timeout(CHANGE_DEADLINE, caught_up).await.map_err(|_| ChangeFailure::NotLeader)?;
     group.state().read(|state| state.keep_label_order(&mut change));
 
-    // A limit that counts otherwise is changed when no shard recovers: it would lose what its buckets know, and a slower pace would make
-    // much of the units that count as spent after a failover. A shard that nobody leads for long does not keep limits from being changed.
+    // Delay an algorithm change until shards have recovered from failover. Otherwise bucket state would be lost, and a
+    // slower rate would magnify the failover loss. The timeout keeps a leaderless shard from blocking changes.
     if group.state().read(|state| state.reshapes(&change)) {
         drop(tokio::time::timeout(RECOVERY_DEADLINE, routes.until_recovered(|node| peers.is_alive(node))).await);
     }
     Ok(change)
 }
 
-/// Commits a change of the limits or the tokens to group 0, and waits until no node decides by what was before.
+/// Commits a limit or token change, and waits until no node enforces an older version.
 async fn make(group: &MetaGroup, given: &GivenLeases, change: Command) -> Result<Applied, ChangeFailure> {
     let applied = propose(group, change).await?;
     let version = group.state().read(|state| state.version());
@@ -380,7 +382,7 @@ async fn make(group: &MetaGroup, given: &GivenLeases, change: Command) -> Result
     Ok(applied)
 }
 
-/// Moving shards to where they should be, one after the other.
+/// Rebalancing shards, one at a time.
 impl MetaState {
     fn move_on(&mut self) {
         if self.moving || self.group.leadership().is_none() {
@@ -395,12 +397,12 @@ impl MetaState {
             return;
         };
 
-        // One step at a time: the next follows from what this one leaves.
+        // One step at a time: the next is planned from this one's result.
         self.moving = true;
         let (group, peers, supervisor) = (Arc::clone(&self.group), Arc::clone(&self.peers), self.supervisor.clone());
         let (attempts, myself) = (self.attempts.clone(), self.myself.clone());
         tokio::spawn(async move {
-            tracing::info!(%step, "the cluster changes");
+            tracing::info!(%step, "rebalancing cluster");
             let is_done = mover::take(step.clone(), &group, &peers, &supervisor, &attempts).await;
             drop(myself.cast(MetaMsg::Moved { failed: (!is_done).then_some(step) }));
         });

@@ -1,4 +1,4 @@
-//! The leases that this node gives while it leads group 0.
+//! Tracks the leases that this node grants as metadata leader.
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::lease::LeaseTable;
 
-/// The leases given by the leader of group 0.
+/// The leases granted by the metadata leader.
 #[derive(Default)]
 pub(crate) struct GivenLeases {
     given: Mutex<LeaseTable>,
@@ -18,7 +18,7 @@ impl GivenLeases {
         self.given.lock()
     }
 
-    /// Waits until no node counts by an earlier version of the limits.
+    /// Waits until no node enforces limits older than `version`.
     pub(crate) async fn wait_until_all_count_by(&self, group: &MetaGroup, version: u64) {
         let mut changes = self.changed.subscribe();
         loop {

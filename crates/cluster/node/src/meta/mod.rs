@@ -1,4 +1,4 @@
-//! Group 0: changes of the cluster's own state, leases, and moving shards.
+//! The metadata group: cluster state changes, leases and shard rebalancing.
 
 pub(crate) mod actor;
 pub(crate) mod given_leases;

@@ -1,4 +1,4 @@
-//! Moves shards to the nodes that should keep them: one step at a time, told by the leader of group 0.
+//! Moves shards to their assigned nodes. The metadata leader runs one step at a time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,14 +22,14 @@ use crate::node::msg::SupervisorMsg;
 /// Deadline of a step: a new replica of a large shard has to be sent its state.
 const STEP_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Deadline of the leader of a shard to answer before it is looked anew what is to be done: its answer may be lost. Asked again
-/// while it is at it, it answers when it is done.
+/// Timeout for the shard leader's response, which may be lost. The step is then planned again. A retry during a move
+/// returns when that move completes.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// Interval at which it is looked whether the node that takes a step is alive.
+/// Interval between liveness checks of the node that runs a step.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The steps that can be taken now, as this node sees it while it leads group 0.
+/// Returns the steps that the metadata leader can run now.
 pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: &Peers) -> Vec<Step> {
     let meta = MetaMembers {
         leader: group.leader().unwrap_or_default(),
@@ -56,7 +56,7 @@ enum StepFailure {
     Move(#[from] MoveFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("node {0}, which was to take it, has died")]
+    #[error("node {0}, which leads the shard, is down")]
     LeaderDown(NodeId),
 }
 
@@ -87,8 +87,8 @@ pub(crate) async fn take(
     // Whatever was not done is planned again.
     match taken.await {
         Ok(Ok(())) => return true,
-        Ok(Err(error)) => tracing::warn!(%error, "a step of a change of the cluster was not taken"),
-        Err(_) => tracing::warn!("a step of a change of the cluster takes longer than {STEP_DEADLINE:?}"),
+        Ok(Err(error)) => tracing::warn!(%error, "rebalancing step failed"),
+        Err(_) => tracing::warn!("rebalancing step timed out after {STEP_DEADLINE:?}"),
     }
     false
 }
@@ -114,7 +114,7 @@ async fn move_shard(
     }
 }
 
-/// Waits until nothing is heard of a node.
+/// Waits until a node is considered down.
 async fn wait_until_down(peers: &Peers, node: NodeId) {
     while peers.is_alive(node) {
         tokio::time::sleep(LOOK).await;

@@ -7,25 +7,24 @@ use tollgate_metadata::state::{Applied, Change};
 use tollgate_peers::peers::wire::LeaseGrant;
 use tollgate_raft::NodeId;
 
-/// Where the answer to a change goes.
+/// The reply channel of a change.
 pub(crate) type ChangeReply = oneshot::Sender<Result<Applied, ChangeFailure>>;
 
 #[derive(Debug)]
 pub(crate) enum MetaMsg {
-    /// From this node or another: make a change, known by its number. Answered when it holds on every node; only the leader of group 0
-    /// makes it.
+    /// From any node to the metadata leader: apply the change with this ID. Replies once it is in effect on every node.
     Change(u128, Box<Change>, ChangeReply),
     /// From a task of this actor: the change is over, one way or the other.
     Changed,
-    /// From a task of this actor: group 0's state has changed here.
+    /// From a task of this actor: the local metadata replica has changed.
     Applied,
-    /// From a task of this actor: the shards that are led here count by this version of the limits, but for those that could not commit it in time, which decide nothing.
+    /// From a task of this actor: each locally led shard enforces this version, or timed out and stopped deciding.
     InForce(u64),
-    /// From a node that joins: who leads group 0, and where that is.
+    /// From a joining node: return the metadata leader's ID and address.
     Leader(oneshot::Sender<Option<(NodeId, String)>>),
-    /// From any node: it counts by this version of the limits and asks for a lease.
+    /// From any node: request a lease for the version that it enforces.
     Lease(NodeId, u64, oneshot::Sender<Option<LeaseGrant>>),
-    /// From a task of this actor: somebody waits for a lease.
+    /// From a task of this actor: a request is waiting for a lease.
     LeaseWanted,
     /// From a task of this actor: the lease was granted or not.
     LeaseAsked,

@@ -1,4 +1,4 @@
-//! Proposals to group 0.
+//! Proposes commands to the metadata group.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use tollgate_raft::{LeaderId, ProposeError};
 /// Deadline for a change to be committed and to hold on every node: as long as the leases of two failovers.
 pub(crate) const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Proposes a change of the cluster's own state, if this node leads group 0.
+/// Proposes a command. Fails unless this node is the metadata leader.
 pub(crate) async fn propose(group: &MetaGroup, command: Command) -> Result<Applied, ChangeFailure> {
     let leadership: LeaderId = group.leadership().ok_or(ChangeFailure::NotLeader)?;
     match group.propose(leadership, &command).await {
         Ok(applied) => Ok(applied),
         Err(ProposeError::NotLeader) => Err(ChangeFailure::NotLeader),
         Err(ProposeError::Stopped(reason)) => {
-            tracing::error!(reason, "group 0 has stopped");
+            tracing::error!(reason, "metadata group stopped");
             Err(ChangeFailure::GroupStopped)
         }
     }

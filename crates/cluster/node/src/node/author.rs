@@ -1,4 +1,4 @@
-//! On whose behalf a task changes the cluster.
+//! Attributes cluster changes to their author, for the audit trail.
 
 use tollgate_metadata::audit::Author;
 
@@ -6,12 +6,12 @@ tokio::task_local! {
     static AUTHOR: Author;
 }
 
-/// Has all changes that `task` asks for be written down with their author, in the entry that makes each.
+/// Runs `task`, recording `author` in the log entry of each change that it makes.
 pub async fn acting_for<T>(author: Author, task: impl Future<Output = T>) -> T {
     AUTHOR.scope(author, task).await
 }
 
-/// The author of what this task changes; `None` for what the cluster does by itself.
+/// Returns the current task's author, or `None` for the cluster's internal changes.
 pub(crate) fn author() -> Option<Author> {
     AUTHOR.try_with(Clone::clone).ok()
 }

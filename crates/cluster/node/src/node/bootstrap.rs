@@ -1,4 +1,4 @@
-//! Ways into a cluster: alone, with the others that found it, or by joining.
+//! Bootstraps a node: standalone, as a founder of a new cluster, or by joining an existing one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,20 +22,20 @@ use crate::node::identity::NodeIdentity;
 use crate::node::migration;
 use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
 
-/// Deadline of another node to answer while the cluster forms, and the pause between two questions.
+/// Timeout of a peer request during bootstrap.
 const ANSWER: Duration = Duration::from_millis(200);
 
-/// Deadline for the answer to an introduction. Then somebody else may lead, and is asked for the same.
+/// Timeout of an introduction. It is then retried, possibly with a new leader.
 const INTRODUCTION: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Time for the number of a removed node to become free: its shards move, and the others go on talking to it for five seconds.
+/// Time for a removed node's number to become free: its shards move, and peers stay connected for five more seconds.
 const NUMBER_FREED: Duration = Duration::from_secs(20);
 
 /// Interval of the log lines that say what the node waits for.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// Step of the node concerning group 0, once it is clear that it may.
+/// Determines how to open the metadata group. A founder first waits for a quorum.
 async fn begin(me: NodeId, forming: &Bootstrap, peers: &Peers) -> Result<Founding, StartError> {
     match forming {
         Bootstrap::Alone => Ok(Founding::Voters { voters: BTreeSet::from([me]), after: Duration::ZERO }),
@@ -54,7 +54,7 @@ fn connect(peers: &Peers, node: NodeId, address: &str) {
     peers.connect(node, PeerAddress { address: address.to_owned(), instance: None });
 }
 
-/// Waits until as many founders talk to each other as make a quorum.
+/// Waits until a quorum of founders is reachable.
 async fn wait_for_quorum(
     me: NodeId,
     founders: &BTreeMap<NodeId, String>,
@@ -86,7 +86,7 @@ async fn wait_for_quorum(
         if told.elapsed() >= TELL_EVERY {
             told = Instant::now();
             let silent: Vec<_> = others.iter().filter(|node| !answers.contains_key(node)).collect();
-            tracing::warn!(?silent, ?refusals, "waiting for the other nodes of the cluster");
+            tracing::warn!(?silent, ?refusals, "waiting for a quorum of founding nodes");
         }
 
         sleep(PAUSE).await;
@@ -107,7 +107,7 @@ async fn late_or_replaced(members: Vec<NodeId>, peers: &Peers) -> Option<Foundin
     founding
 }
 
-/// Opens group 0: founds it, joins it, or goes on in it.
+/// Opens the metadata group by founding, joining or resuming it.
 pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Result<Arc<MetaGroup>, StartError> {
     let GroupHost { me, peers, .. } = hosting;
     if options.identity.cluster.is_none() {
@@ -122,7 +122,7 @@ pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Res
     Ok(meta)
 }
 
-/// Takes part in the cluster: waits until it has an identity, and has it know this node.
+/// Waits until the cluster has an identity, and registers this node.
 pub(crate) async fn take_part(
     options: &NodeOptions,
     meta: &MetaGroup,
@@ -131,7 +131,7 @@ pub(crate) async fn take_part(
     Joiner { options, meta, hosting }.take_part().await
 }
 
-/// A node on its way into its cluster, for the first time or again.
+/// A node that is joining or rejoining its cluster.
 struct Joiner<'a> {
     options: &'a NodeOptions,
     meta: &'a MetaGroup,
@@ -143,7 +143,7 @@ impl Joiner<'_> {
         let NodeOptions { identity: known, forming, shards, .. } = self.options;
         let joins = matches!(forming, Bootstrap::Join { .. });
 
-        // A node that joins has to be known before it hears what the cluster is.
+        // A joining node must register before it can receive the cluster's identity.
         if joins && known.cluster.is_none() {
             self.introduce().await?;
         }
@@ -163,7 +163,7 @@ impl Joiner<'_> {
         Ok(migration::finish(self.meta, identity).await)
     }
 
-    /// Waits until the cluster has an identity; whoever leads group 0 of a new one gives it.
+    /// Waits until the cluster has an identity. In a new cluster, the metadata leader creates it.
     async fn identity(&self) -> Result<Identity, StartError> {
         let late = Instant::now() + START_DEADLINE;
         let mut told = Instant::now();
@@ -182,14 +182,14 @@ impl Joiner<'_> {
             }
 
             if self.options.forming == Bootstrap::Alone && Instant::now() > late {
-                return Err(StartError::NoLeader("group 0"));
+                return Err(StartError::NoLeader("the metadata group"));
             }
 
             if told.elapsed() >= TELL_EVERY {
                 told = Instant::now();
                 tracing::warn!(
                     leader = self.meta.leader(),
-                    "waiting to hear from the cluster: if this node was removed from it, start it with --join or cluster.founded"
+                    "waiting for cluster metadata; if this node was removed from the cluster, start it with --join or cluster.founded"
                 );
             }
 
@@ -206,14 +206,14 @@ impl Joiner<'_> {
         Identity { cluster, secret, shards, job_groups, replication, founders }
     }
 
-    /// Report of the node on itself.
+    /// Returns the change that registers this node.
     fn introduction(&self) -> Change {
         let NodeOptions { identity, peer, http, .. } = self.options;
         let (peer, http) = (peer.clone(), http.clone());
         Change::Introduce { node: identity.node, peer, http, instance: identity.instance }
     }
 
-    /// True if the cluster knows the node as it is.
+    /// Returns whether this node's registration is up to date.
     fn is_introduced(&self) -> bool {
         let NodeOptions { identity, peer, http, .. } = self.options;
         self.meta.state().read(|state| {
@@ -224,19 +224,20 @@ impl Joiner<'_> {
         })
     }
 
-    /// Has the node known in the cluster, with where it is and which data it has.
+    /// Registers this node's addresses and data directory with the cluster.
     async fn introduce(&self) -> Result<(), StartError> {
         let id = self.hosting.environment.entropy.bits();
         let begun = Instant::now();
         let mut told = begun;
 
-        // Of a leader that was deposed while it took this node in, this node may never hear that: then the one it knows knows.
+        // This node may never learn that the leader was deposed during registration, so retries alternate between the
+        // known leader and a lookup through the contact node.
         let mut believes = true;
         loop {
             let leader = self.meta.leader().filter(|_| believes);
             let asked = timeout(INTRODUCTION, self.ask_leader(leader, id, self.introduction())).await;
             let mut problem = match asked.unwrap_or(Err(IntroductionFailure::Late)) {
-                // Known there, and soon here: before that the node would take itself for removed.
+                // Wait until the registration is applied locally, or the node would consider itself removed.
                 Ok(Applied::Done | Applied::Created) if self.is_introduced() => return Ok(()),
                 Ok(Applied::Done | Applied::Created) => {
                     sleep(PAUSE).await;
@@ -263,14 +264,14 @@ impl Joiner<'_> {
 
             if told.elapsed() >= TELL_EVERY {
                 told = Instant::now();
-                tracing::warn!(%problem, "waiting for the cluster to take this node");
+                tracing::warn!(%problem, "waiting for the cluster to register this node");
             }
 
             sleep(PAUSE).await;
         }
     }
 
-    /// Asks the leader of group 0 for a change. A node that joins first has to find it, unless it is told who that is.
+    /// Sends a change to the metadata leader. If `leader` is `None`, a joining node looks it up through its contact.
     async fn ask_leader(
         &self,
         leader: Option<NodeId>,
@@ -292,7 +293,7 @@ impl Joiner<'_> {
             (None, _) => return Err(ChangeFailure::NoLeader.into()),
         };
 
-        // This node may lead group 0 itself.
+        // This node may be the metadata leader itself.
         if leader == self.hosting.me {
             return Ok(propose(self.meta, Command::Change(id, change)).await?);
         }
@@ -302,16 +303,16 @@ impl Joiner<'_> {
     }
 }
 
-/// Why the cluster has not taken a node yet.
+/// The reason why a registration attempt failed.
 #[derive(Debug, thiserror::Error)]
 enum IntroductionFailure {
     #[error(transparent)]
     Change(#[from] ChangeFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("no answer within {INTRODUCTION:?}")]
+    #[error("no response within {INTRODUCTION:?}")]
     Late,
-    #[error("its number is known with other data; if that node was just removed, this passes within seconds")]
+    #[error("node number belongs to another data directory; a removed node's number becomes free within seconds")]
     NumberInUse,
 }
 
@@ -324,7 +325,7 @@ fn connect_known(meta: &MetaGroup, peers: &Peers) {
     });
 }
 
-/// Those who found the cluster, if this node is one of them.
+/// Returns the cluster's founders, if this node is one of them.
 fn founders(options: &NodeOptions) -> Option<BTreeMap<NodeId, String>> {
     match &options.forming {
         Bootstrap::Alone => Some(BTreeMap::from([(options.identity.node, options.peer.clone())])),

@@ -1,4 +1,4 @@
-//! Changes of the cluster's own state, made by whichever node leads group 0.
+//! Submits cluster state changes to the metadata leader, with retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,18 +20,18 @@ use crate::meta::msg::MetaMsg;
 use crate::meta::propose::CHANGE_DEADLINE;
 use crate::node::author::author;
 
-/// Longest search of a change for the leader of group 0, and the pause before it looks again.
+/// Maximum wait for a metadata leader, and the polling interval.
 pub(crate) const LEADER_DEADLINE: Duration = Duration::from_secs(5);
 const LEADER_PAUSE: Duration = Duration::from_millis(10);
 
-/// Deadline for the answer to a change before it is asked for again: the request, or the answer, may be lost.
+/// Timeout after which a change is retried, because the request or response may be lost.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
-/// Deadline of a change that is made to be known here, and the pause between two looks.
+/// Maximum wait for a committed change to be applied locally, and the polling interval.
 const KNOWN_DEADLINE: Duration = Duration::from_millis(500);
 const KNOWN_PAUSE: Duration = Duration::from_millis(2);
 
-/// Has the leader of group 0, wherever it is, make changes.
+/// Submits changes to the local or remote metadata leader.
 pub(crate) struct ChangeClient {
     pub(crate) meta: Arc<MetaGroup>,
     /// The meta actor of this node.
@@ -41,8 +41,8 @@ pub(crate) struct ChangeClient {
 }
 
 impl ChangeClient {
-    /// Makes a change; returns when it holds on every node. When another node leads before it is answered, or the answer is lost, it is
-    /// asked for again by the same number: it is made once.
+    /// Applies a change and returns once it is in effect on every node. Retries after a leader change or a lost
+    /// response reuse the change ID, so it is applied once.
     pub(crate) fn change(&self, change: Change) -> BoxFuture<'_, Result<Applied, ChangeError>> {
         Box::pin(async move {
             let at_ms = self.environment.clock.wall_ms();
@@ -63,7 +63,7 @@ impl ChangeClient {
                             Ok(made) => made,
                             Err(_) if Instant::now() >= given_up => return Err(ChangeError::Unavailable(ChangeFailure::NoAnswer)),
                             Err(error) => {
-                                tracing::debug!(leader = there, %error, "a change is asked for again");
+                                tracing::debug!(leader = there, %error, "retrying metadata change");
                                 sleep(LEADER_PAUSE).await;
                                 continue;
                             }
@@ -107,14 +107,14 @@ impl ChangeClient {
         self.peers.call(leader, &Request::Change(id, change), ASK_AGAIN).await
     }
 
-    /// Waits until group 0 is led again in a later term, perhaps by the same node, which has forgotten by then what it was asked for.
+    /// Waits until the metadata group has a leader in a later term. Even a re-elected leader has dropped the request.
     async fn other_leadership(&self, term: u64) {
         while self.meta.leader().is_none() || self.meta.term() == term {
             sleep(LEADER_PAUSE).await;
         }
     }
 
-    /// Waits a moment until a change that is made is known here, too.
+    /// Waits briefly until a committed change is applied locally.
     async fn await_local_apply(&self, id: u128) {
         let known = async {
             while !self.meta.state().read(|state| state.has_made(id)) {
@@ -122,7 +122,7 @@ impl ChangeClient {
             }
         };
 
-        // Without it the next answer of this node is of before, which is no error.
+        // A timeout is not an error: the next local read is merely stale.
         drop(timeout(KNOWN_DEADLINE, known).await);
     }
 }

@@ -1,4 +1,4 @@
-//! The parts of a node that its actors and its router share.
+//! Builds the components that a node's actors and router share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -59,7 +59,8 @@ impl Components {
         let limits = Arc::new(Limits::default());
         let view = Arc::new(ArcSwap::from_pointee(meta.state().read(|state| View::of(state))));
 
-        // Not before a leader that was cut off has spent its horizon, which what is left does not count.
+        // Wait at least until a partitioned leader's horizon has passed: the remaining capacity does not account for
+        // it.
         let timeout = options.quorum_timeout.max(options.horizon_lead);
         let quorums = QuorumWatch::new(identity.shards + identity.job_groups, timeout, Arc::clone(&view));
         let budget = Budget::with_bytes(options.max_buckets, options.max_memory);
@@ -92,7 +93,7 @@ impl Components {
         }
     }
 
-    /// Reports how the node and its cluster are.
+    /// Builds the reporter of node and cluster status.
     pub(crate) fn reporter(&self, meta: &Arc<MetaGroup>, hosting: &GroupHost, open: &OpenGroups) -> Reporter {
         Reporter {
             meta: Arc::clone(meta),

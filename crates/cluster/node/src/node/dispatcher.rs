@@ -1,4 +1,4 @@
-//! Takes what other nodes say and hands it to whom it concerns.
+//! Dispatches requests and notices from peers to local components.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -40,20 +40,20 @@ use crate::jobs::leader::JobLeaders;
 use crate::meta::msg::MetaMsg;
 use crate::node::msg::SupervisorMsg;
 
-/// A part above the cluster that talks to the same part of other nodes.
+/// A higher-level service that exchanges messages with its counterpart on other nodes.
 pub trait PeerService: Send + Sync + 'static {
-    /// Takes a message. Called for each once, one after the other; must not block.
+    /// Handles a message. Called sequentially, once per message. Must not block.
     fn hear(&self, from: NodeId, message: &[u8]);
 }
 
-/// Where everything is that other nodes may ask for. It fills up while the node starts.
+/// The registry of components that peers can call. It is populated during startup.
 pub(crate) struct RpcDispatcher {
-    /// The node took part in a cluster before it was started.
+    /// Whether the node was a cluster member before this start.
     is_known: bool,
     clock: Arc<dyn Clock>,
     census: Arc<Census>,
     groups: Arc<HostedGroups>,
-    /// Shards whose clocks may have been seen running here.
+    /// The hosted shards, whose clocks peers can query.
     shards: Mutex<BTreeMap<ShardId, Arc<ShardGroup>>>,
     outboxes: Arc<Outboxes>,
     seen: Mutex<BTreeMap<NodeId, DedupWindow>>,
@@ -61,15 +61,15 @@ pub(crate) struct RpcDispatcher {
     services: OnceLock<LocalServices>,
     meta: OnceLock<ActorRef<MetaMsg>>,
     supervisor: OnceLock<ActorRef<SupervisorMsg>>,
-    /// By the numbers of their parts.
+    /// Indexed by `PeerPart`.
     parts: [OnceLock<Arc<dyn PeerService>>; PeerPart::COUNT],
     seen_messages: Mutex<BTreeMap<NodeId, DedupWindow>>,
 }
 
-/// Services of a node, once it knows its cluster.
+/// The services that become available once the node has joined its cluster.
 pub(crate) struct LocalServices {
     pub(crate) me: NodeId,
-    /// By shard, of all shards; those that are led here are served.
+    /// One inbox per shard. Only those of locally led shards have an actor.
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) slots: Arc<[Arc<ShardSlot>]>,
     pub(crate) routes: Arc<Routes>,
@@ -81,7 +81,7 @@ pub(crate) struct LocalServices {
 }
 
 impl RpcDispatcher {
-    /// `incarnation` tells this run of the node from all others; `is_known`: the node took part in a cluster before it was started.
+    /// `incarnation` uniquely identifies this run of the node. `is_known` is set if it was already a cluster member.
     pub(crate) fn new(incarnation: u64, is_known: bool, clock: Arc<dyn Clock>, census: Arc<Census>) -> Self {
         Self {
             is_known,
@@ -105,30 +105,30 @@ impl RpcDispatcher {
         &self.groups
     }
 
-    /// Other nodes may ask for the time of a shard from here on.
+    /// Registers a shard, so that peers can query its clock.
     pub(crate) fn open_shard(&self, shard: ShardId, group: Arc<ShardGroup>) {
         let other = self.shards.lock().insert(shard, group);
         debug_assert!(other.is_none(), "shard {shard} is open twice");
     }
 
-    /// The shard is no longer kept here.
+    /// Unregisters a shard that has moved away.
     pub(crate) fn close_shard(&self, shard: ShardId) {
         self.shards.lock().remove(&shard);
     }
 
-    /// The node knows its cluster. Told once.
+    /// Registers the local services. Call once, after joining the cluster.
     pub(crate) fn open_services(&self, services: LocalServices) {
         let is_first = self.services.set(services).is_ok();
         debug_assert!(is_first, "the services are open already");
     }
 
-    /// The node has an actor for the cluster's own state and one for its shards. Told once.
+    /// Registers the metadata actor and the supervisor. Call once.
     pub(crate) fn open_actors(&self, meta: ActorRef<MetaMsg>, supervisor: ActorRef<SupervisorMsg>) {
         let is_first = self.meta.set(meta).is_ok() && self.supervisor.set(supervisor).is_ok();
         debug_assert!(is_first, "the actors are known already");
     }
 
-    /// A part above the cluster hears other nodes from here on. Told once.
+    /// Registers the handler for a service's peer messages. Call once per service.
     pub(crate) fn open_service(&self, part: PeerPart, service: Arc<dyn PeerService>) {
         let is_first = self.parts[part as usize].set(service).is_ok();
         debug_assert!(is_first, "{part:?} has one service for its peers");
@@ -139,11 +139,11 @@ impl RpcDispatcher {
         &self.outboxes
     }
 
-    /// Answers a request of another node, encoded.
+    /// Handles a peer's request and returns the encoded response.
     fn request(&self, from: NodeId, request: Request) -> BoxFuture<'static, Vec<u8>> {
         match request {
             Request::Raft(call) if self.census.may_replicate_with(from) => self.groups.answer(from, call),
-            // As if no group were open yet.
+            // The peer has not checked in: respond as if no group were open yet.
             Request::Raft(call) => HostedGroups::default().answer(from, call),
             Request::CheckIn(check_in) => ready(&self.census.answer(from, &check_in)),
             Request::CheckInAt(check_in, revision) => {
@@ -161,7 +161,7 @@ impl RpcDispatcher {
                 || Err(ChangeFailure::NotRunning),
             ),
 
-            // Answered by any replica that has seen the clock run.
+            // Any replica that has observed the shard's clock can respond.
             Request::ShardTime(shard) => {
                 let shards = self.shards.lock();
                 ready(&shards.get(&shard).map(|group| seen_time(group, &*self.clock)))
@@ -191,14 +191,14 @@ impl RpcDispatcher {
         ask_actor(&self.meta, |reply| MetaMsg::Lease(from, version, reply), || None::<LeaseGrant>)
     }
 
-    /// The leader of a shard has invalidated one denial. If others before it were lost, all of the shard are forgotten.
+    /// Records an invalidation's sequence number. A gap clears all cached denials of the shard.
     fn invalidated(&self, from: NodeId, shard: ShardId, number: u64) {
         if self.invalidations.lock().is_gap_before(from, shard, number) {
             self.forget_denials_of(shard);
         }
     }
 
-    /// The leaders of shards tell how many invalidations they have sent.
+    /// Compares a leader's invalidation counts with those received, and clears the cached denials of shards with gaps.
     fn count_invalidations(&self, from: NodeId, invalidations: &[Invalidations]) {
         let gaps: Vec<ShardId> = {
             let mut heard = self.invalidations.lock();
@@ -220,7 +220,8 @@ impl RpcDispatcher {
         }
     }
 
-    /// Takes what a node says of itself. Its quorums are of use here only if it hears this node: else a request would not reach them.
+    /// Records a peer's status. Its quorums count only if this node can reach it, because requests would fail
+    /// otherwise.
     fn status(&self, from: NodeId, status: Status, quorums: &[QuorumAge]) {
         let Some(services) = self.services.get() else { return };
         if status.reachable.contains(&services.me) {
@@ -233,8 +234,8 @@ impl RpcDispatcher {
         services.routes.heard(from, status);
     }
 
-    /// Gives back to a node what it gave to a request that has departed, or was given up. Units count as spent should it lead the shard no
-    /// more; a permit is given back to whoever does.
+    /// Refunds the units of a cancelled or timed-out request. If the peer has lost leadership, the units stay spent,
+    /// but a permit is released to the new leader.
     fn give_back(&self, outbox: &Outbox, unwanted: &Answer) {
         let (Some(services), Some(receipt), Some(undo)) = (self.services.get(), unwanted.receipt(), unwanted.undo())
         else {
@@ -264,7 +265,7 @@ impl RpcDispatcher {
     }
 }
 
-/// The dispatcher as the transport knows it.
+/// Adapts the dispatcher to the transport's handler interface.
 pub(crate) struct RpcHandler(pub(crate) Arc<RpcDispatcher>);
 
 impl Handler for RpcHandler {
@@ -276,7 +277,7 @@ impl Handler for RpcHandler {
         let answer = match decode_request(&request) {
             Ok(request) => self.0.request(from.0, request),
             Err(error) => {
-                tracing::warn!(%from, %error, "cannot decode a request from another node");
+                tracing::warn!(%from, %error, "failed to decode peer request");
                 ready(&())
             }
         };
@@ -307,12 +308,12 @@ impl Handler for RpcHandler {
                     services.samples.add(from.0, *sample, age_ms);
                 }
             }
-            Err(error) => tracing::warn!(%from, %error, "cannot decode a notice from another node"),
+            Err(error) => tracing::warn!(%from, %error, "failed to decode peer notice"),
         }
     }
 }
 
-/// Asks an actor; `otherwise` is the answer where there is none.
+/// Calls an actor, and responds with `otherwise` if it is not running.
 fn ask_actor<M: ractor::Message, T: Serialize + Send + 'static>(
     actor: &OnceLock<ActorRef<M>>,
     message: impl FnOnce(oneshot::Sender<T>) -> M,

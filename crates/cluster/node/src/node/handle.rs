@@ -1,4 +1,4 @@
-//! A node: its groups, its actors, and what can be asked of it.
+//! The public handle of a running node: startup, decisions and status.
 
 mod alerts;
 mod buckets;
@@ -73,7 +73,7 @@ use crate::node::supervisor::{SupervisorActor, SupervisorArgs};
 use crate::node::{bootstrap, hosting};
 use crate::{Link, NodeOptions, NotReady, StartError};
 
-/// The pause between two looks at whether something has come about.
+/// Polling interval during startup and shutdown.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// A running node.
@@ -114,11 +114,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node on what its storage holds; returns when it takes part in its cluster. One that is alone answers then; one of
-    /// several waits for as many others as make a quorum, and answers when [`Node::is_ready`].
+    /// Starts a node from its storage, and returns once it has joined its cluster.
+    ///
+    /// A standalone node can then serve requests. A node in a larger cluster needs a quorum: see [`Node::is_ready`].
     ///
     /// # Errors
-    /// Data that cannot be read, settings that do not fit the data or the other nodes, a disk that takes no writes.
+    /// Fails if the data is unreadable, the disk is not writable, or the options conflict with the data or the peers.
     pub fn start(
         options: NodeOptions,
         environment: Environment,
@@ -140,7 +141,7 @@ impl Node {
         let meta = bootstrap::open_meta(&options, &hosting).await?;
         let heartbeat = Heartbeat::start(Arc::clone(&meta), Arc::clone(&open), &hosting);
         let identity = bootstrap::take_part(&options, &meta, &hosting).await?;
-        tracing::info!(node = hosting.me, shards = identity.shards, "takes part in its cluster");
+        tracing::info!(node = hosting.me, shards = identity.shards, "joined cluster");
         let hosted = hosting::open_groups(&options, &identity, &meta, &hosting).await?;
         let node = Arc::new(Self::with_actors(&options, identity, meta, hosted, hosting, (open, heartbeat)).await?);
         let forming_alone = options.forming == Bootstrap::Alone && node.view.load().nodes.len() == 1;
@@ -164,7 +165,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let GroupHost { me, peers, dispatcher, environment, census, .. } = hosting.clone();
 
-        // The router comes first: other nodes may ask as soon as the services are open.
+        // Build the router first: peers may send requests as soon as the services are registered.
         let parts = Components::new(options, &identity, &meta);
         let router = Arc::new(parts.router(options, &meta, &hosting, &open).await?);
         let charging = Charging::start(router.charges());
@@ -178,7 +179,7 @@ impl Node {
         let quorums = Arc::clone(&parts.quorums);
         let quorum_ticker = QuorumTicker::start(Arc::clone(&quorums), Arc::clone(&meta), Arc::clone(&open));
 
-        // The supervisor starts the actors of the shards, and meta tells it of changes.
+        // The supervisor starts the shard actors, and the metadata actor notifies it of changes.
         open.store(Arc::new(hosted));
         let (left_sender, left) = watch::channel(false);
         let args = SupervisorArgs { leaderships, quorums, alerts: alert_args, left: left_sender };
@@ -230,35 +231,36 @@ impl Node {
         })
     }
 
-    /// Decides a request.
+    /// Decides whether to allow a request.
     ///
     /// # Errors
-    /// A cost that never fits, too many buckets or requests, a shard without a leader.
+    /// Fails if the cost exceeds a limit's capacity, there are too many buckets or requests, or a shard has no leader.
     pub async fn acquire(&self, request: &Request<'_>) -> Result<Verdict, AcquireError> {
         self.router.acquire(request).await
     }
 
-    /// Decides requests that are independent of each other, and answers in their order.
+    /// Decides independent requests, and returns the results in request order.
     pub async fn acquire_many(&self, requests: &[Request<'_>]) -> Vec<Result<Verdict, AcquireError>> {
         self.router.acquire_many(requests).await
     }
 
-    /// The router, for callers that take the steps of a decision themselves.
+    /// Returns the router, for callers that run the steps of a decision themselves.
     pub fn router(&self) -> &Router {
         &self.router
     }
 
-    /// The token by which what a request of these costs took can be settled.
+    /// Returns the signed token with which the client settles a request's reservation.
     #[inline]
     pub fn reservation(&self, verdict: &Verdict, costs: Costs<'_>) -> String {
         self.sign(&verdict.reservation(self.environment.entropy.bits(), costs))
     }
 
-    /// Gives back or charges the difference between what was reserved and `actuals`, once; tells of each unit, requests first. Of units that
-    /// `actuals` does not name, all that was reserved is spent.
+    /// Settles a reservation once, refunding or charging the difference from `actuals`.
+    ///
+    /// Returns one result per unit, requests first. A unit that `actuals` omits is spent as reserved.
     ///
     /// # Errors
-    /// A token that this cluster never gave, that was settled before or has expired, or a shard that cannot commit.
+    /// Fails if the token is unknown, already settled or expired, or if a shard cannot commit.
     pub async fn settle(&self, token: &str, actuals: Costs<'_>) -> Result<Vec<Settled>, SettleReservationError> {
         let reservation = self.verify::<Reservation>(token).or_else(|| {
             let converted = tollgate_migration::convert_reservation(token, &self.identity.secret)?;
@@ -266,7 +268,7 @@ impl Node {
         });
         let reservation = reservation.ok_or(SettleReservationError::Unknown)?;
 
-        // In a task of its own: a client that departs leaves no part unsettled.
+        // A separate task, so that a client disconnect cannot leave the reservation partly settled.
         let (router, spent) = (Arc::clone(&self.router), reservation.spent(actuals));
         let settling = tokio::spawn(async move { router.settle(&reservation, &spent).await });
         settling.await.unwrap_or(Err(SettleReservationError::Unavailable))
@@ -300,37 +302,36 @@ impl Node {
         &self.jobs
     }
 
-    /// Its number.
+    /// Returns this node's ID.
     pub fn number(&self) -> NodeId {
         self.me
     }
 
-    /// Leader of group 0, as far as this node knows.
+    /// Returns the metadata leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.meta.leader()
     }
 
-    /// Tells its cluster from all others.
+    /// Returns the cluster's unique ID.
     pub fn cluster(&self) -> u128 {
         self.identity.cluster
     }
 
-    /// The limits that hold.
+    /// Returns the limits in effect.
     #[inline]
     pub fn limits(&self) -> Arc<Limits> {
         self.router.limits()
     }
 
-    /// True if the node answers by its cluster's limits: its disk has not failed, every shard that it keeps has a leader, and the
-    /// limits are loaded.
+    /// Returns whether the node is ready: its disk works, every hosted shard has a leader, and the limits are loaded.
     pub fn is_ready(&self) -> bool {
         self.readiness().is_ok()
     }
 
-    /// Like [`Node::is_ready`], with the reason.
+    /// Like [`Node::is_ready`], but with the reason.
     ///
     /// # Errors
-    /// The first reason why it is not.
+    /// Returns the first reason why the node is not ready.
     pub fn readiness(&self) -> Result<(), NotReady> {
         if matches!(self.storage_health(), StorageHealth::Failed { .. }) {
             return Err(NotReady::DiskFailed);
@@ -342,62 +343,63 @@ impl Node {
         if self.file_applied.load(Ordering::Relaxed) { Ok(()) } else { Err(NotReady::NotApplied) }
     }
 
-    /// True if the node may count by the limits that it has. One that is cut off from group 0 may not, and answers as each limit's
-    /// `on_unavailable` says.
+    /// Returns whether the node holds a metadata lease. A node that is partitioned from the metadata group loses its
+    /// lease, and follows each limit's `on_unavailable`.
     pub fn has_lease(&self) -> bool {
         self.reporter.has_lease()
     }
 
-    /// State of each shard that is kept here.
+    /// Returns the status of each hosted shard.
     pub fn shard_status(&self) -> Vec<ShardStatus> {
         let shards = self.reporter.kept_groups().into_iter();
         shards.filter(|group| group.id < self.identity.shards).collect()
     }
 
-    /// Groups of jobs that are kept here.
+    /// Returns the status of each hosted job group.
     pub fn job_status(&self) -> Vec<ShardStatus> {
         let groups = self.reporter.kept_groups().into_iter();
         groups.filter(|group| group.id >= self.identity.shards).collect()
     }
 
-    /// State of the cluster, as far as this node knows.
+    /// Returns this node's view of the cluster.
     pub fn cluster_status(&self) -> ClusterStatus {
         self.reporter.cluster(self.is_ready())
     }
 
-    /// Fingerprints of the states of the groups that are kept here, of those groups and positions in their logs that are
-    /// wanted. Reads all of each state: to compare replicas, not to watch them.
+    /// Hashes the state of each hosted group for which `is_wanted(group, log_index)` is true.
+    ///
+    /// This reads each state in full. Use it to compare replicas, not for monitoring.
     pub fn fingerprints(&self, is_wanted: impl FnMut(u32, u64) -> bool) -> Vec<Fingerprint> {
         self.reporter.fingerprints(is_wanted)
     }
 
-    /// Checks the groups of jobs that are kept here: that numbers are what they count, and that every open message can be run. Reads all of each
-    /// state, as [`Node::fingerprints`] does.
+    /// Verifies that the hosted job groups have correct counters and that every open message can run. Like
+    /// [`Node::fingerprints`], this reads each state in full.
     ///
     /// # Errors
-    /// The first contradiction.
+    /// Returns the first inconsistency.
     pub fn audit_jobs(&self) -> Result<(), String> {
         self.reporter.audit_jobs()
     }
 
-    /// True if group 0, which holds the limits, runs.
+    /// Returns whether the local replica of the metadata group is running.
     pub fn holds_limits(&self) -> bool {
         self.meta.is_running()
     }
 
-    /// State of the disk.
+    /// Returns the health of the disk.
     pub fn storage_health(&self) -> StorageHealth {
         self.environment.storage.health()
     }
 
-    /// Fill level of the fullest of the node's queues of requests: those of its shards, at a bucket, and to other nodes. Of waits at buckets
-    /// it tells since it was called last.
+    /// Returns the fill level of the fullest shard, bucket or peer queue. Bucket queues report their peak since the
+    /// last call.
     pub fn fullest_queue(&self) -> QueueFill {
         let shards = self.inboxes.iter().flat_map(|inbox| inbox.fills());
         QueueFill::fullest(shards.chain(self.dispatcher.outboxes().fills()))
     }
 
-    /// Buckets held now.
+    /// Returns the number of buckets in memory.
     pub fn buckets_held(&self) -> u64 {
         self.budget.held()
     }
@@ -413,15 +415,15 @@ impl Node {
     }
 }
 
-/// Turns to `true` when the first of these actors ends.
+/// Returns a flag that is set when any of these actors exits.
 fn failure_of<const N: usize>(ends: [JoinHandle<()>; N]) -> watch::Receiver<bool> {
     let (sender, failed) = watch::channel(false);
     tokio::spawn(async move {
-        // However it ended.
+        // Any exit counts, clean or not.
         drop(select_all(ends).await);
         sender.send_replace(true);
 
-        // Kept until nobody listens, who otherwise would take the end of this task for that of the node.
+        // Keep the sender alive, or receivers would mistake the end of this task for the end of the node.
         sender.closed().await;
     });
     failed

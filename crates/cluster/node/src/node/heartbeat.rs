@@ -1,7 +1,7 @@
-//! The heartbeats of all groups that are led here, at one beat.
+//! Sends the heartbeats of all locally led groups from one timer.
 //!
-//! Openraft has a timer for each group. Seventeen timers wake a node seventeen times for what one could do, and send seventeen
-//! packets to each peer where one would hold them all. So they are off, and all groups beat together.
+//! Openraft's per-group timers are disabled. With 17 groups, they would cause 17 wakeups and 17 packets per peer where
+//! one suffices.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use tollgate_peers::groups::{MetaGroup, OpenGroups};
 
 use crate::node::hosting::GroupHost;
 
-/// Interval at which leaders tell their followers that they live: several times in the shortest election timeout.
+/// Heartbeat interval. Several fit in the shortest election timeout.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// Beats as long as it lives.
+/// Sends heartbeats until dropped.
 pub(crate) struct Heartbeat([AbortHandle; 2]);
 
 impl Heartbeat {
-    /// Begins to beat for group 0 and for the shards' groups that are `open`, and to check in with the other nodes.
+    /// Starts heartbeats for the metadata group and the `open` groups, and check-ins with peers.
     pub(crate) fn start(meta: Arc<MetaGroup>, open: OpenGroups, hosting: &GroupHost) -> Self {
         let checking_in = tokio::spawn(Arc::clone(&hosting.census).run(Arc::clone(&hosting.peers), Arc::clone(&meta)));
         let beating = tokio::spawn(async move {

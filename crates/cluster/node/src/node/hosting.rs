@@ -1,4 +1,4 @@
-//! Opens the groups that this node keeps.
+//! Opens and closes the Raft groups that this node hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(crate) struct GroupHost {
 }
 
 impl GroupHost {
-    /// Begins to talk with the other nodes. No group is open yet.
+    /// Starts peer communication. No group is open yet.
     pub(crate) async fn start(options: &NodeOptions, environment: Environment, link: Link) -> Result<Self, StartError> {
         migration::begin(&options.identity, &*environment.storage).await?;
         let (me, instance) = (options.identity.node, options.identity.instance);
@@ -61,7 +61,7 @@ impl GroupHost {
         Ok(Self { me, peers, dispatcher, raft, census, environment })
     }
 
-    /// Opens group 0.
+    /// Opens the metadata group.
     pub(crate) async fn open_meta(&self, founding: Founding) -> Result<Arc<MetaGroup>, GroupStartError> {
         self.raft.open_migrating(GroupId(0), founding, Arc::new(|| ()), Some(metadata_state)).await
     }
@@ -75,7 +75,7 @@ impl GroupHost {
         Ok(group)
     }
 
-    /// Opens a group of jobs, whose number is behind those of the shards.
+    /// Opens a job group. Job groups are numbered after the shards.
     async fn open_jobs(&self, number: ShardId, founding: Founding) -> Result<Arc<JobGroup>, GroupStartError> {
         let (id, clock) = (group_of(number), Arc::clone(&self.environment.clock));
         let records = self.environment.records.open_records(id).await;
@@ -84,7 +84,7 @@ impl GroupHost {
         self.raft.open_stored(id, founding, Arc::new(move || clock.read()), records).await
     }
 
-    /// Opens a group of a cluster that has so many shards.
+    /// Opens a shard if `number` is below `shards`, and a job group otherwise.
     pub(crate) async fn open_group(
         &self,
         number: ShardId,
@@ -98,14 +98,14 @@ impl GroupHost {
         }
     }
 
-    /// Closes a group that this node keeps no longer.
+    /// Closes a group that has moved to other nodes.
     pub(crate) async fn close_group(&self, shard: ShardId, group: &KeptGroup) {
         self.dispatcher.close_shard(shard);
         self.raft.close(group).await;
     }
 }
 
-/// The peers that this node may take part in Raft with.
+/// Restricts Raft calls to peers that have checked in.
 struct CheckedPeers(Arc<Peers>, Arc<Census>);
 
 impl Calls for CheckedPeers {
@@ -122,7 +122,7 @@ impl Calls for CheckedPeers {
     }
 }
 
-/// Reports what happens in groups as events of the node.
+/// Reports Raft group events as node events.
 struct GroupEvents(Arc<dyn Events>);
 
 impl tollgate_raft::Events for GroupEvents {
@@ -137,7 +137,7 @@ impl tollgate_raft::Events for GroupEvents {
     }
 }
 
-/// Opens the groups that this node keeps, or has kept and may still be asked for.
+/// Opens the groups that are assigned to this node or still have data on it.
 pub(crate) async fn open_groups(
     options: &NodeOptions,
     identity: &Identity,

@@ -1,4 +1,4 @@
-//! Identity of a node, kept with its data: its number, its cluster, and the number of its data.
+//! The identity that a node stores in its data directory: its node, cluster and instance IDs.
 
 use std::collections::BTreeMap;
 
@@ -11,47 +11,47 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 /// Identity of a node.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NodeIdentity {
-    /// The node's number.
+    /// The node ID.
     pub node: NodeId,
-    /// Tells this data from any other's: a node whose disk was replaced is another node, whatever its number.
+    /// The unique ID of the data directory. A node with a replaced disk is a new node, even under the same node ID.
     pub instance: u128,
-    /// The cluster that it takes part in; `None` until it does.
+    /// The cluster ID, or `None` until the node has joined.
     pub cluster: Option<u128>,
-    /// It was removed from that cluster.
+    /// Whether the node was removed from that cluster.
     pub left: bool,
 }
 
-/// Why a node does not know who it is.
+/// An error from loading or saving a node's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The data is another node's.
+    /// The data directory belongs to another node.
     #[error(
-        "this data is of node {found}, and cluster.node is {asked}: give the node its own number, or another directory"
+        "data directory belongs to node {found}, but cluster.node is {asked}; correct it or use another directory"
     )]
     OtherNode {
-        /// Owner of the data.
+        /// The stored node ID.
         found: NodeId,
-        /// The node that asks.
+        /// The configured node ID.
         asked: NodeId,
     },
     /// The node was removed from its cluster.
-    #[error("node {0} was removed from its cluster: start it with an empty directory and --join to add it anew")]
+    #[error("node {0} was removed from its cluster: start it with an empty directory and --join to rejoin")]
     Left(NodeId),
-    /// It cannot be read or written.
-    #[error("the identity of this node cannot be written: {0}")]
+    /// The identity cannot be written.
+    #[error("failed to write node identity: {0}")]
     Storage(#[from] StorageError),
-    /// It was written by another version of Tollgate, or is damaged.
-    #[error("the identity of this node cannot be read: {0}")]
+    /// The identity is corrupt, or was written by another version of Tollgate.
+    #[error("failed to read node identity: {0}")]
     Unreadable(#[from] DecodeError),
 }
 
 const KEY: (GroupId, MetadataKey) = (GroupId(0), MetadataKey::Identity);
 
 impl NodeIdentity {
-    /// Identity of the node by its data. New data becomes that of `node`.
+    /// Loads the stored identity, or creates one for `node` if there is none.
     ///
     /// # Errors
-    /// Data of another node, or of one that was removed from its cluster; a disk that fails.
+    /// Fails if the data belongs to another node or a removed node, or on a storage error.
     pub async fn of_data(storage: &dyn Storage, node: NodeId, entropy: &dyn Entropy) -> Result<Self, IdentityError> {
         let Some(bytes) = storage.metadata(KEY.0, KEY.1) else {
             let identity = Self { node, instance: entropy.bits(), cluster: None, left: false };
@@ -74,7 +74,7 @@ impl NodeIdentity {
     pub(crate) async fn save(&self, storage: &dyn Storage) -> Result<(), IdentityError> {
         debug_assert!(
             !self.left || self.cluster.is_some(),
-            "node {} has left a cluster that it was in none of",
+            "node {} is marked as removed but has no cluster",
             self.node
         );
         let mut batch = LogBatch::new();
@@ -85,7 +85,7 @@ impl NodeIdentity {
     }
 }
 
-/// Identity of a cluster that these nodes, each at its address, form together: those with another list form another.
+/// Derives a cluster ID from the founders' IDs and addresses. A different list gives a different cluster.
 pub fn cluster_of(founders: &BTreeMap<NodeId, String>) -> u128 {
     let mut hasher = blake3::Hasher::new();
     for (node, address) in founders {

@@ -1,4 +1,4 @@
-//! Conditions that hold without a break, and for how long.
+//! Tracks how long a condition has been continuously true for each key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl<K> Default for Lasting<K> {
 }
 
 impl<K: Copy + Ord> Lasting<K> {
-    /// The condition holds of these keys now, and of no others.
+    /// Records that the condition is now true for exactly these keys.
     pub(crate) fn note(&mut self, keys: &BTreeSet<K>, now: Instant) {
         self.since.retain(|key, _| keys.contains(key));
         for key in keys {
@@ -27,12 +27,12 @@ impl<K: Copy + Ord> Lasting<K> {
         debug_assert_eq!(self.since.len(), keys.len(), "each key has an instant, and no other");
     }
 
-    /// Returns whether the condition has held of a key for so long.
+    /// Returns whether the condition has been true for `key` for at least `span`.
     pub(crate) fn has_lasted(&self, key: K, span: Duration, now: Instant) -> bool {
         self.since.get(&key).is_some_and(|since| now.saturating_duration_since(*since) >= span)
     }
 
-    /// [`Lasting::note`], and takes the keys of which it has held for so long. Each is taken again when as much time has passed.
+    /// Calls [`Lasting::note`], then returns the keys that have lasted for `span` and restarts their timers.
     pub(crate) fn take_due(&mut self, keys: &BTreeSet<K>, span: Duration, now: Instant) -> Vec<K> {
         self.note(keys, now);
         let due: Vec<K> = keys.iter().copied().filter(|key| self.has_lasted(*key, span, now)).collect();

@@ -1,4 +1,4 @@
-//! The groups that this node leads: an actor for each, as long as its leadership lasts.
+//! Runs one actor for each group that this node leads, until the leadership ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::jobs::leader::JobLeaders;
 use crate::jobs::msg::JobMsg;
 use crate::node::hosting::GroupHost;
 
-/// After how long a leadership that was handed over and is still held is taken up again: its successor did not take it.
+/// Delay before this node resumes a leadership that its successor failed to take over.
 const RESUME_AFTER: Duration = Duration::from_millis(500);
 
 /// Dependencies of the actors of the shards.
@@ -53,9 +53,9 @@ enum LeaderActor {
 /// A request to the actors of leaderships.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LeaderRequest {
-    /// Count by the newest limits.
+    /// Apply the latest limits.
     Reshape,
-    /// End the leadership without a loss, in favour of a node if one is named.
+    /// Step down without losing units, transferring leadership to the given node if any.
     HandOver(Option<NodeId>),
 }
 
@@ -71,14 +71,14 @@ impl LeaderActor {
         self.cell().stop(Some(reason.to_owned()));
     }
 
-    /// Asks the actor. One that ends drops its answer.
+    /// Sends the actor a request. The reply channel closes if the actor exits.
     fn ask(&self, request: LeaderRequest) -> oneshot::Receiver<()> {
         let (reply, answer) = oneshot::channel();
         match (self, request) {
             (Self::Shard(actor), LeaderRequest::Reshape) => drop(actor.cast(BucketMsg::Reshape(reply))),
             (Self::Shard(actor), LeaderRequest::HandOver(to)) => drop(actor.cast(BucketMsg::HandOver(to, reply))),
             (Self::Jobs(actor), LeaderRequest::HandOver(to)) => drop(actor.cast(JobMsg::HandOver(to, reply))),
-            // Jobs count by no limits of their own.
+            // Job groups enforce no limits.
             (Self::Jobs(_), LeaderRequest::Reshape) => drop(reply.send(())),
         }
         answer
@@ -90,11 +90,11 @@ pub(crate) struct Leaderships {
     args: LeadershipArgs,
     supervisor: ActorCell,
     actors: BTreeMap<ShardId, Leading>,
-    /// Leaderships to be taken up once the actor of the one before has ended.
+    /// Leaderships that start once the previous actor has exited.
     next: BTreeMap<ShardId, LeaderId>,
     /// Leaderships that were handed over, and when.
     handed_over: BTreeMap<ShardId, (LeaderId, Instant)>,
-    /// The node is stopping: no leadership is taken up any more.
+    /// Set during shutdown, when no new leadership starts.
     is_stopping: bool,
 }
 
@@ -112,7 +112,7 @@ impl Leaderships {
         Self { args, supervisor, actors, next, handed_over, is_stopping: false }
     }
 
-    /// Takes up a leadership, after the actor of the one before has ended.
+    /// Starts the actor for a leadership, once the previous actor has exited.
     pub(crate) async fn lead(&mut self, shard: ShardId, leadership: LeaderId) -> Result<(), ActorProcessingErr> {
         match self.actors.get(&shard) {
             _ if self.is_stopping => Ok(()),
@@ -190,11 +190,11 @@ impl Leaderships {
         Ok(Some(LeaderActor::Shard(actor)))
     }
 
-    /// Checks what holds between two messages.
+    /// Asserts the invariants that hold between messages.
     fn assert_consistent(&self) {
         debug_assert!(
             self.next.keys().all(|shard| self.actors.contains_key(shard)),
-            "a leadership waits for the end of an actor that there is not: {:?}",
+            "a pending leadership has no preceding actor: {:?}",
             self.next
         );
         debug_assert!(
@@ -207,11 +207,11 @@ impl Leaderships {
         self.args.open.load().get(&shard).cloned()
     }
 
-    /// Ends the actors of leaderships that are over, although this node's replica holds them still: it hears of no later term while its
-    /// disk takes no writes, and until then would answer beside its successor.
+    /// Stops the actors of superseded leaderships. A replica with an unwritable disk misses later terms, and would
+    /// otherwise keep serving alongside its successor.
     pub(crate) fn end_superseded(&self) {
         let superseded = self.actors.iter().filter(|(shard, leading)| self.is_superseded(**shard, leading.leadership));
-        superseded.for_each(|(_, leading)| leading.actor.stop("another node leads the group since"));
+        superseded.for_each(|(_, leading)| leading.actor.stop("superseded by another leader"));
     }
 
     /// Returns whether another node has led the shard since this leadership began.
@@ -219,7 +219,7 @@ impl Leaderships {
         self.args.routes.is_superseded(shard, (term_of(leadership), self.args.hosting.me))
     }
 
-    /// Takes up what is led here and has no actor: a leadership that its successor did not take, or whose actor gave it up too soon.
+    /// Starts an actor for each leadership without one, such as after a failed transfer or an early exit.
     pub(crate) async fn adopt(&mut self, now: Instant) -> Result<(), ActorProcessingErr> {
         self.handed_over.retain(|_, (_, at)| *at + RESUME_AFTER > now);
         if self.is_stopping {
@@ -233,7 +233,7 @@ impl Leaderships {
             let is_leaving = self.handed_over.get(&shard).is_some_and(|(handed_over, _)| *handed_over == leadership);
             let is_over = is_leaving || self.is_superseded(shard, leadership);
             if !is_over && !self.actors.contains_key(&shard) {
-                tracing::debug!(shard, "a leadership without an actor is taken up");
+                tracing::debug!(shard, "resuming leadership that has no actor");
                 self.start(shard, leadership).await?;
             }
         }
@@ -241,7 +241,7 @@ impl Leaderships {
         Ok(())
     }
 
-    /// An actor has ended, because its leadership did or because it failed; `false` if it was none of these.
+    /// Handles an actor's exit or failure. Returns `false` if it was not a leader actor.
     pub(crate) async fn ended(&mut self, actor: ActorId, failed: bool) -> Result<bool, ActorProcessingErr> {
         let ended = self.actors.iter().find(|(_, leading)| leading.actor.cell().get_id() == actor);
         let ended = ended.filter(|_| !failed || !Planted::FailedActorStays.is_made());
@@ -262,14 +262,14 @@ impl Leaderships {
         let same = held.filter(|held| failed && *held == leadership);
         match self.next.remove(&shard).or(same) {
             Some(leadership) if !self.is_stopping => self.start(shard, leadership).await?,
-            // What came after the actor had drained its inbox.
+            // Reject requests that arrived after the actor drained its inbox.
             _ => inbox.iter().for_each(|inbox| inbox.refuse()),
         }
 
         Ok(true)
     }
 
-    /// The shards that are led here and not being handed over, as other nodes are told.
+    /// Returns the leaderships to announce to peers, excluding those being handed over.
     pub(crate) fn announced(&self) -> (Vec<LeadershipInfo>, Vec<Invalidations>) {
         self.assert_consistent();
         let clock = &*self.args.hosting.environment.clock;
@@ -303,7 +303,7 @@ impl Leaderships {
             .collect()
     }
 
-    /// Hands leaderships over, each to the node that is to lead next. The receivers answer when that is done.
+    /// Starts the handovers. Each receiver resolves when its handover completes.
     pub(crate) fn hand_over(&mut self, handovers: Vec<(ShardId, NodeId)>) -> Vec<oneshot::Receiver<()>> {
         let hand_over = |(shard, to): (ShardId, NodeId)| {
             let leading = self.actors.get_mut(&shard)?;
@@ -315,13 +315,13 @@ impl Leaderships {
         handovers.into_iter().filter_map(hand_over).collect()
     }
 
-    /// Ends all leaderships, whether or not another node can take them up, and takes up none any more.
+    /// Ends all leaderships, with or without a successor, and accepts no new ones.
     pub(crate) fn stop(&mut self) -> Vec<oneshot::Receiver<()>> {
         self.is_stopping = true;
         self.ask_all(LeaderRequest::HandOver(None))
     }
 
-    /// Asks every actor. One that ends drops its answer.
+    /// Sends every actor a request. A reply channel closes if its actor exits.
     pub(crate) fn ask_all(&self, request: LeaderRequest) -> Vec<oneshot::Receiver<()>> {
         self.actors.values().map(|leading| leading.actor.ask(request)).collect()
     }

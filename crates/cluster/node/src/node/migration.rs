@@ -1,4 +1,4 @@
-//! The steps of a node's start that migrate data in encoding 3. See [`tollgate_raft::encoding_3`] for the groups themselves.
+//! Migrates data from encoding 3 at startup. See [`tollgate_raft::encoding_3`] for the groups themselves.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node: how it starts, what it keeps, and what can be asked of it.
+//! Node startup, group hosting, supervision and the public handle.
 
 pub(crate) mod author;
 pub(crate) mod bootstrap;

@@ -12,21 +12,21 @@ use tollgate_raft::{GroupStartError, LeaderId, NodeId};
 pub(crate) enum SupervisorMsg {
     /// From a replica: this node leads the shard.
     Lead(ShardId, LeaderId),
-    /// From a replica: it leads it no longer.
+    /// From a replica: this node has lost leadership of the shard.
     Follow(ShardId),
-    /// From the meta actor: the limits have changed. Answered when every shard that is led here counts by them.
+    /// From the meta actor: the limits have changed. Replies once every locally led shard enforces them.
     Reshape(oneshot::Sender<()>),
-    /// From the meta actor: nodes have come, gone, or changed what they do.
+    /// From the meta actor: the membership or a node's duty has changed.
     PlacementChanged,
-    /// From a task of this actor: the group of a shard that is to be kept here is open, or cannot be.
+    /// From a task of this actor: the result of opening a newly assigned group.
     Opened(ShardId, Result<KeptGroup, GroupStartError>),
     /// From a task of this actor: the group of a shard that is kept elsewhere is closed.
     Closed(ShardId),
-    /// From the meta actor here or elsewhere: these nodes are to keep a shard that is led here. Answered when they do.
+    /// From any node's meta actor: move a locally led shard to these replicas. Replies when done.
     Move(ShardId, BTreeSet<NodeId>, oneshot::Sender<Result<(), MoveFailure>>),
-    /// From the node: lead nothing that another can lead. Answered when that is so.
+    /// From the node: transfer every leadership that has a successor. Replies when done.
     Drain(oneshot::Sender<()>),
-    /// From the node: end every leadership without a loss. Answered when that is done.
+    /// From the node: end every leadership without losing units. Replies when done.
     HandOver(oneshot::Sender<()>),
     /// From a timer of this actor.
     Tick,

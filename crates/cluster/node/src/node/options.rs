@@ -1,4 +1,4 @@
-//! Settings of a node, and why it does not start.
+//! Node options, and startup and readiness errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,141 +14,141 @@ use tollgate_transport::{Inbound, Transport};
 
 use crate::node::identity::{IdentityError, NodeIdentity};
 
-/// The most groups of jobs.
+/// Maximum number of job groups.
 pub const MAX_JOB_GROUPS: u32 = 64;
 
-/// Deadline for the groups of a node that is alone to lead.
+/// Timeout for a standalone node to become leader of its groups.
 pub(crate) const START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Why a node is not ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum NotReady {
-    /// Its disk refuses every write. Its leaderships take seconds to end, and decide nothing new meanwhile.
-    #[error("the disk has failed; /health says how")]
+    /// The disk rejects all writes. The node's leaderships take seconds to end, and make no new decisions meanwhile.
+    #[error("the disk has failed; see /health for details")]
     DiskFailed,
-    /// It may not count by the limits that it has: they may have changed.
-    #[error("the leader of group 0 is not heard, so the limits may have changed")]
+    /// The node has no metadata lease, so its limits may be stale.
+    #[error("no lease from the metadata leader, so limits may be stale")]
     NoLease,
-    /// A shard that is kept here has no leader.
-    #[error("shard {0} has no leader that answers")]
+    /// A hosted shard has no leader.
+    #[error("shard {0} has no reachable leader")]
     NoLeader(ShardId),
-    /// The limits of its configuration file do not hold yet.
-    #[error("the limits of the configuration are not applied yet")]
+    /// The limits in the configuration file are not in effect yet.
+    #[error("configured limits are not applied yet")]
     NotApplied,
-    /// The quorum has just returned.
-    #[error("it waits for its peers to charge what they admitted without a quorum")]
+    /// The quorum has just returned, and peers have yet to charge their local fallback usage.
+    #[error("waiting for peers to charge the usage that they admitted without a quorum")]
     Charging,
 }
 
 /// Settings of a node.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// Identity, kept across restarts.
+    /// The node's persistent identity.
     pub identity: NodeIdentity,
-    /// Way into a cluster, for a node that takes part in none yet.
+    /// How the node enters a cluster, if it is not yet a member.
     pub forming: Bootstrap,
-    /// Identity of that cluster, if it is new: see [`cluster_of`](crate::cluster_of).
+    /// The ID for a new cluster: see [`cluster_of`](crate::cluster_of).
     pub cluster: u128,
-    /// Where the other nodes reach it.
+    /// The address advertised to peers.
     pub peer: String,
     /// Configured addresses of nodes. A node that restarts tries them instead of those that it has stored.
     pub addresses: BTreeMap<NodeId, String>,
-    /// Where its HTTP API is.
+    /// The address of the HTTP API.
     pub http: String,
-    /// Number of shards of a new cluster, 1 to [`MAX_SHARDS`](tollgate_limiter::MAX_SHARDS). An existing one keeps what it has.
+    /// Number of shards, 1 to [`MAX_SHARDS`](tollgate_limiter::MAX_SHARDS). Fixed at cluster creation.
     pub shards: u32,
-    /// Number of groups over which a new cluster spreads the queues of jobs, at most [`MAX_JOB_GROUPS`]; 0 for a cluster without jobs. An existing
-    /// one keeps what it has.
+    /// Number of job groups, at most [`MAX_JOB_GROUPS`]; 0 disables batch jobs. Fixed at cluster creation.
     pub job_groups: u32,
-    /// On how many nodes a new cluster keeps each shard, at least 1. An existing one keeps what it has.
+    /// Number of replicas per shard, at least 1. Fixed at cluster creation.
     pub replication: u32,
-    /// Period ahead of now for which buckets may be spent without asking the group: what each may lose in a failover.
+    /// How far ahead a leader may spend without a commit. Each bucket can lose this much refill in a failover.
     pub horizon_lead: Duration,
-    /// Time that a request waits for its shard. One that is not decided by then is refused, or, where the shard's quorum is absent,
-    /// decided as the limit's `on_unavailable` says.
+    /// Maximum time that a request waits for its shard. It is then rejected, or follows the limit's `on_unavailable` if
+    /// the shard has lost its quorum.
     pub deadline: Duration,
-    /// For how long no quorum of a group may be heard until it counts as absent; five times as long while a majority of its members talk with
-    /// this node, which then are overloaded or elect a leader.
+    /// Time without contact after which a group's quorum counts as lost. It is five times longer while a majority of
+    /// the members is reachable, which indicates overload or an election.
     pub quorum_timeout: Duration,
-    /// The most buckets that the node holds.
+    /// Maximum number of buckets on this node.
     pub max_buckets: u64,
-    /// The most bytes that they take.
+    /// Maximum memory for buckets, in bytes.
     pub max_memory: u64,
-    /// By how many bytes a group's log grows, at least, before a snapshot lets its beginning be purged: see [`SNAPSHOT_LOG_BYTES`](crate::SNAPSHOT_LOG_BYTES).
+    /// Minimum log growth, in bytes, before a group takes a snapshot and truncates its log: see
+    /// [`SNAPSHOT_LOG_BYTES`](crate::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     /// The limits of the configuration file.
     pub limits: LimitFile,
-    /// By which rules it raises alarms, and whom it tells.
+    /// Alert rules and notification policy.
     pub alerts: AlertOptions,
 }
 
-/// The way to other nodes.
+/// A node's network connection to its peers.
 pub struct Link {
-    /// Sends.
+    /// Sends messages to peers.
     pub transport: Arc<dyn Transport>,
-    /// Calls of other nodes.
+    /// Receives messages from peers.
     pub inbound: Inbound,
 }
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Data cannot be read, or a group could not begin.
+    /// A group failed to start or to read its data.
     #[error(transparent)]
     Group(#[from] GroupStartError),
-    /// Group 0 could not give the cluster its identity.
-    #[error("the cluster cannot be founded: {0}")]
+    /// The metadata group failed to commit the cluster's identity.
+    #[error("failed to create cluster: {0}")]
     Founding(ChangeFailure),
-    /// A group has no leader in time.
-    #[error("{0} does not lead within {START_DEADLINE:?}")]
+    /// A group did not elect a leader in time.
+    #[error("timed out after {START_DEADLINE:?} waiting for {0} to elect a leader")]
     NoLeader(&'static str),
-    /// The configuration asks for another number of shards than the cluster has.
+    /// The configured shard count differs from the cluster's.
     #[error("cluster.shards is {asked}, but this cluster was created with {created}, which cannot be changed")]
     OtherShards {
-        /// Number that the options ask for.
+        /// The configured count.
         asked: u32,
-        /// Number that the cluster has.
+        /// The cluster's count.
         created: u32,
     },
-    /// No cluster can be formed with this node: too many others refuse it.
-    #[error("this node cannot be part of the cluster: {}", refusals(.0))]
+    /// The contact node, or too many founders, rejected this node.
+    #[error("failed to join cluster: {}", refusals(.0))]
     Refused(BTreeMap<NodeId, String>),
-    /// Its number is another node's.
+    /// The node number is registered with another data directory.
     #[error(
-        "node {0} is known in the cluster with other data: give this node a number of its own, or, if its directory was replaced, remove node {0} from the cluster first"
+        "node {0} is registered with another data directory; use a different node number or, if the directory was replaced, remove node {0} from the cluster first"
     )]
     OtherData(NodeId),
-    /// The cluster does not take the node, or the limits of its configuration file.
-    #[error("the cluster does not take this node or its limits: {0}")]
+    /// The cluster did not accept the node or its configured limits.
+    #[error("failed to register this node or apply its limits: {0}")]
     NotTaken(#[from] ChangeError),
-    /// The node's identity cannot be kept.
+    /// The node's identity cannot be persisted.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The data was put back from a copy.
+    /// The data directory was restored from an old copy.
     #[error(transparent)]
     Outdated(#[from] OutdatedData),
-    /// An actor could not begin.
-    #[error("an actor could not start: {0}")]
+    /// An actor failed to start.
+    #[error("failed to start actor: {0}")]
     Actor(#[from] ractor::SpawnErr),
 }
 
 fn refusals(refusals: &BTreeMap<NodeId, String>) -> String {
-    let each: Vec<String> = refusals.iter().map(|(node, refusal)| format!("node {node} says: {refusal}")).collect();
+    let each: Vec<String> = refusals.iter().map(|(node, refusal)| format!("rejected by node {node}: {refusal}")).collect();
     each.join("; ")
 }
 
-/// Way into a cluster, for a node that takes part in none yet.
+/// How a node enters a cluster on its first start.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Bootstrap {
-    /// It is a cluster of its own, which others may join.
+    /// Start a standalone cluster, which other nodes may join.
     Alone,
-    /// It forms one with these, itself among them, each at its address.
+    /// Found a cluster with these node IDs and addresses, which include this node's.
     Founders(BTreeMap<NodeId, String>),
-    /// It joins a running one.
+    /// Join a running cluster.
     Join {
-        /// A node of it.
+        /// The ID of an existing member.
         contact: NodeId,
-        /// Where that is.
+        /// That member's peer address.
         address: String,
     },
 }

@@ -1,14 +1,15 @@
-//! The clock of a node, whose monotonic readings compare only with its own.
+//! Makes a node's monotonic clock readings comparable only with its own.
 //!
-//! Virtual machines cloned from one memory snapshot have the same boot id and different uptimes. A node that compared another's reading with its
-//! own would move a shard's clock forward by the difference, and refill every bucket. So it asks the replicas, as for any other machine.
+//! Virtual machines cloned from one memory snapshot share a boot ID but differ in uptime. Comparing their readings
+//! would advance a shard's clock by the difference and refill every bucket. With distinct IDs, a new leader queries the
+//! replicas instead, as it does for any other machine.
 
 use std::sync::Arc;
 
 use tollgate_limiter::{ClockReading, Planted};
 use tollgate_peers::environment::Clock;
 
-/// The machine's clock, with the node's data as a part of its origin.
+/// The machine's clock, with the data directory's ID mixed into the boot ID.
 pub(crate) struct OwnClock {
     pub(crate) machine: Arc<dyn Clock>,
     pub(crate) instance: u128,
@@ -21,7 +22,7 @@ impl Clock for OwnClock {
             return reading;
         }
 
-        // Rotated, so that numbers that are counted rather than random do not cancel each other.
+        // Rotate, so that sequential IDs do not cancel each other.
         ClockReading { boot: reading.boot ^ self.instance.rotate_left(32), ..reading }
     }
 

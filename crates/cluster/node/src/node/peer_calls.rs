@@ -1,4 +1,4 @@
-//! Calls between the same parts of two nodes, above messages that may be lost.
+//! Request-response calls between a service and its counterparts on other nodes, over lossy messaging.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -16,36 +16,37 @@ use tollgate_raft::NodeId;
 
 use crate::Node;
 
-/// Message of a part to the same part of another node.
+/// A message from a service to its counterpart on another node.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum PeerMessage<Q, R> {
-    /// A question, by a number of its own.
+    /// A request and its ID.
     Ask(u64, Box<Q>),
-    /// The reply to the question of this number.
+    /// The response to the request with this ID.
     Answer(u64, Box<R>),
-    /// The question is over: nobody waits for its answer.
+    /// Cancels the request with this ID.
     Leave(u64),
 }
 
-/// Interval at which whoever waits for another node looks whether that still decides.
+/// Interval at which a caller checks that its target is still responsible for the request.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// The most questions that wait for other nodes; one more is not asked.
+/// Maximum outgoing requests in flight. Further requests are not sent.
 const MAX_WAITING: usize = 65_536;
 
-/// Questions of a part to other nodes, and those of others.
+/// Tracks a service's outgoing and incoming peer requests.
 pub struct PeerCalls<Q, R> {
     part: PeerPart,
-    /// Begins anywhere: an answer to an earlier run of this node may still be under way.
+    /// The next request ID. It starts at an arbitrary value, because responses to an earlier run may still be in
+    /// flight.
     next: AtomicU64,
-    /// By their numbers, each with the node that was asked.
+    /// Outgoing requests by ID, each with its target node.
     waiting: Mutex<BTreeMap<u64, (NodeId, oneshot::Sender<R>)>>,
-    /// Tasks that answer other nodes.
+    /// Tasks that handle incoming requests.
     answering: Mutex<BTreeMap<(NodeId, u64), AbortHandle>>,
     question: PhantomData<fn(Q)>,
 }
 
-/// A question that waits for its reply. Dropped before that, it is taken back.
+/// A request in flight. Dropping it cancels the request.
 struct Waiting<'a, Q: Serialize, R: Serialize> {
     calls: &'a PeerCalls<Q, R>,
     node: &'a Node,
@@ -62,13 +63,13 @@ impl<Q: Serialize, R: Serialize> Drop for Waiting<'_, Q, R> {
 }
 
 impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, R> {
-    /// Numbers of questions begin with this one, which must differ between runs of a node, as a random number does.
+    /// Creates a tracker whose request IDs start at `first`. Use a different value, such as a random one, for each run.
     pub fn new(part: PeerPart, first: u64) -> Self {
         let (next, question) = (AtomicU64::new(first), PhantomData);
         Self { part, next, waiting: Mutex::default(), answering: Mutex::default(), question }
     }
 
-    /// Asks another node; `None` if it does not answer in time, or if `is_asked` no longer says that it is the one to be asked.
+    /// Calls a peer. Returns `None` on timeout, if too many calls are in flight, or once `is_asked` returns `false`.
     pub async fn ask(
         &self,
         node: &Node,
@@ -99,7 +100,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         None
     }
 
-    /// Takes the reply of a node to a question.
+    /// Delivers a peer's response to the waiting caller.
     pub fn answered(&self, from: NodeId, number: u64, reply: R) {
         let mut waiting = self.waiting.lock();
         if waiting.get(&number).is_some_and(|(asked, _)| *asked == from)
@@ -109,7 +110,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         }
     }
 
-    /// Answers a question of another node in a task of its own, which ends if that takes the question back.
+    /// Handles a peer's request in a new task, which is aborted if the peer cancels.
     pub fn answer(
         self: &Arc<Self>,
         node: &Arc<Node>,
@@ -118,7 +119,7 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
     ) {
         let (calls, node) = (Arc::clone(self), Arc::clone(node));
 
-        // The entry is there before the task can end.
+        // Hold the lock, so that the entry is inserted before the task can remove it.
         let mut answering = self.answering.lock();
         let task = tokio::spawn(async move {
             let reply = reply.await;
@@ -128,12 +129,12 @@ impl<Q: Serialize + Send + 'static, R: Serialize + Send + 'static> PeerCalls<Q, 
         answering.insert((from, number), task.abort_handle());
     }
 
-    /// Another node has started anew: nobody waits for the answers to its questions.
+    /// Aborts the handlers of all requests from a peer that has restarted.
     pub fn forget(&self, from: NodeId) {
         self.answering.lock().extract_if((from, 0)..=(from, u64::MAX), |_, _| true).for_each(|(_, task)| task.abort());
     }
 
-    /// Another node has taken its question back.
+    /// Aborts the handler of a request that the peer has cancelled.
     pub fn left(&self, from: NodeId, number: u64) {
         if let Some(task) = self.answering.lock().remove(&(from, number)) {
             task.abort();

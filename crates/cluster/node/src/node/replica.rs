@@ -1,4 +1,4 @@
-//! Keeps the replica of one group on this node, and tells the supervisor when it begins and ends to lead.
+//! Compacts one replica's log, and notifies the supervisor when the replica gains or loses leadership.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tollgate_raft::LeadershipWatch;
 
 use crate::node::msg::SupervisorMsg;
 
-/// Interval at which the replica looks whether its log should be shortened.
+/// Interval between checks for log compaction.
 const TICK: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct ReplicaArgs {
 pub(crate) struct ReplicaState {
     group: KeptGroup,
     environment: Environment,
-    /// Leadership is told of as long as this lives.
+    /// Reports leadership changes until dropped.
     _watch: LeadershipWatch,
 }
 
@@ -85,7 +85,7 @@ impl Actor for ReplicaActor {
 }
 
 impl ReplicaState {
-    /// Shortens the log if it has grown, or if the storage asks for it.
+    /// Compacts the log if it has grown, or if the storage requests it.
     fn compact(&self) {
         let group = self.group.clone();
         let asked = self.environment.storage.groups_to_purge().contains(&group.id());

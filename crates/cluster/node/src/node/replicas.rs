@@ -1,4 +1,4 @@
-//! The replicas of groups that this node keeps.
+//! Opens, moves and closes this node's replicas as shard placement changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::node::replica::{ReplicaActor, ReplicaArgs, ReplicaMsg};
 /// Pause before a group that failed to open is tried again.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
 
-/// The replicas that this node keeps: a group for each, and the actor that looks after it.
+/// The hosted replicas, each with its group and actor.
 pub(crate) struct Replicas {
     hosting: GroupHost,
     supervisor: ActorRef<SupervisorMsg>,
-    /// The groups, for those who ask how they are. Only this changes them.
+    /// The open groups, shared with readers. This type is the only writer.
     open: OpenGroups,
     actors: BTreeMap<ActorId, (ShardId, ActorRef<ReplicaMsg>)>,
     /// Groups that are being opened, and those that are being closed: one is not opened before it is closed.
@@ -56,7 +56,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Opens the shards that are to be kept here; their members are changed later.
+    /// Opens newly assigned shards. Their Raft membership changes later.
     pub(crate) fn open_new(&mut self, view: &View) {
         let open = self.open.load();
         for shard in 0..view.placement.shards() {
@@ -67,7 +67,7 @@ impl Replicas {
                 tokio::spawn(async move {
                     let opened = hosting.open_group(shard, shards, Founding::Joined).await;
                     if let Err(error) = &opened {
-                        tracing::error!(shard, %error, "cannot open a shard; trying again in {REOPEN_AFTER:?}");
+                        tracing::error!(shard, %error, "failed to open shard; retrying in {REOPEN_AFTER:?}");
                         tokio::time::sleep(REOPEN_AFTER).await;
                     }
                     drop(supervisor.cast(SupervisorMsg::Opened(shard, opened)));
@@ -76,7 +76,7 @@ impl Replicas {
         }
     }
 
-    /// A group is open, or cannot be.
+    /// Handles the result of opening a group.
     pub(crate) async fn opened(
         &mut self,
         shard: ShardId,
@@ -84,7 +84,7 @@ impl Replicas {
         view: &View,
     ) -> Result<(), ActorProcessingErr> {
         let was_opening = self.opening.remove(&shard);
-        debug_assert!(was_opening, "shard {shard} was opened, and nobody wanted that");
+        debug_assert!(was_opening, "shard {shard} was opened unexpectedly");
         match opened {
             Ok(group) => {
                 self.change(|open| drop(open.insert(shard, group)));
@@ -104,7 +104,7 @@ impl Replicas {
         self.open.store(Arc::new(open));
     }
 
-    /// Closes the shards that are kept elsewhere, once every node that keeps one knows it.
+    /// Closes shards that have moved away, once all their replicas know the new membership.
     pub(crate) fn close_moved(&mut self, view: &View, routes: &Routes) {
         let me = self.hosting.me;
 
@@ -117,9 +117,9 @@ impl Replicas {
 
         let moved: Vec<_> = self.open.load().iter().filter(|(shard, _)| has_moved(shard)).map(clone_pair).collect();
         for (shard, group) in moved {
-            tracing::info!(shard, "the shard is kept elsewhere");
+            tracing::info!(shard, "shard moved to other nodes");
             for (_, actor) in self.actors.values().filter(|(of, _)| *of == shard) {
-                actor.stop(Some("the shard is kept elsewhere".to_owned()));
+                actor.stop(Some("shard moved to other nodes".to_owned()));
             }
 
             self.change(|open| drop(open.remove(&shard)));
@@ -141,10 +141,10 @@ impl Replicas {
     pub(crate) fn closed(&mut self, shard: ShardId) {
         debug_assert!(!self.open.load().contains_key(&shard), "shard {shard} was opened while it was closed");
         let was_closing = self.closing.remove(&shard);
-        debug_assert!(was_closing, "shard {shard} was closed, and nobody wanted that");
+        debug_assert!(was_closing, "shard {shard} was closed unexpectedly");
     }
 
-    /// An actor has ended, because it failed or because its shard is kept elsewhere; `false` if it was none of these.
+    /// Handles an actor's exit or failure. Returns `false` if it was not a replica actor.
     pub(crate) async fn ended(
         &mut self,
         actor: ActorId,
@@ -178,7 +178,7 @@ impl Replicas {
             return;
         };
 
-        // Whoever slept through a change of the cluster may ask for what was to be before it.
+        // A node that missed a membership change may request a stale placement.
         let kept = view.placement.replicas(shard).iter().copied();
         if replicas != kept.chain([me]).collect() {
             drop(reply.send(Err(MoveFailure::OtherPlacement)));
@@ -188,7 +188,7 @@ impl Replicas {
         tokio::spawn(async move {
             let moved = group.change_members(&replicas, &BTreeSet::new()).await;
             if let Err(error) = &moved {
-                tracing::warn!(shard, %error, "a shard was not moved");
+                tracing::warn!(shard, %error, "failed to move shard");
             }
 
             drop(reply.send(moved.map_err(|_| MoveFailure::NotChanged)));

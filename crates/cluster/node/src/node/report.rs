@@ -1,4 +1,4 @@
-//! The state of a node and of its cluster, for those who ask.
+//! Builds node and cluster status reports.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tollgate_raft::NodeId;
 use crate::node::options::NotReady;
 use crate::node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 
-/// Reports how a node and its cluster are, as far as the node knows.
+/// Reports this node's view of itself and its cluster.
 pub(crate) struct Reporter {
     pub(crate) meta: Arc<MetaGroup>,
     pub(crate) open: OpenGroups,
@@ -26,7 +26,7 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    /// Returns whether every shard that is kept here has a leader, and the node may count by its limits.
+    /// Checks that the node holds a lease and that every hosted shard has a leader.
     pub(crate) fn serves(&self) -> Result<(), NotReady> {
         if !self.has_lease() {
             return Err(NotReady::NoLease);
@@ -37,12 +37,12 @@ impl Reporter {
         open.iter().find(|shard| !has_leader(*shard)).map_or(Ok(()), |(shard, _)| Err(NotReady::NoLeader(*shard)))
     }
 
-    /// Returns whether the node may count by the limits that it has.
+    /// Returns whether the node holds a metadata lease.
     pub(crate) fn has_lease(&self) -> bool {
         self.lease.is_valid(self.clock.mono_ns())
     }
 
-    /// State of each group that is kept here, but for group 0.
+    /// Returns the status of each hosted group except the metadata group.
     pub(crate) fn kept_groups(&self) -> Vec<ShardStatus> {
         let status = |(shard, group): (&ShardId, &KeptGroup)| {
             let leader = self.routes.leader(*shard);
@@ -52,9 +52,9 @@ impl Reporter {
         self.open.load().iter().map(status).collect()
     }
 
-    /// State of the cluster; `is_ready` says whether this node answers by its limits.
+    /// Returns the cluster status, with `is_ready` as this node's readiness.
     pub(crate) fn cluster(&self, is_ready: bool) -> ClusterStatus {
-        // What group 0 says here, though this node may not have taken heed yet: whoever has just changed it expects to see it.
+        // Read the replica, not the published view, which may lag: callers expect to read their own writes.
         let view = self.meta.state().read(|state| View::of(state));
         let shards: Vec<ShardStatus> = (0..view.shards).map(|shard| self.shard(shard)).collect();
         let leads = |node: NodeId| shards.iter().filter(|shard| shard.leader == Some(node)).count();
@@ -86,7 +86,7 @@ impl Reporter {
         ShardStatus { id, leader, leads: leader == Some(self.peers.me()), replicas, term, running }
     }
 
-    /// Fingerprints of the states of the groups that are kept here, of those groups and positions in their logs that are wanted.
+    /// Hashes the state of each hosted group for which `is_wanted(group, log_index)` is true.
     pub(crate) fn fingerprints(&self, mut is_wanted: impl FnMut(u32, u64) -> bool) -> Vec<Fingerprint> {
         let mut fingerprints = Vec::new();
         let mut add = |group: u32, fingerprint: Option<(u64, u128)>| {

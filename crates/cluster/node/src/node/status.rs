@@ -1,4 +1,4 @@
-//! State of a cluster, as one of its nodes reports it.
+//! The types of a node's cluster status report.
 
 use tollgate_limiter::ShardId;
 use tollgate_metadata::state::Duty;
@@ -7,24 +7,24 @@ use tollgate_raft::NodeId;
 /// State of the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterStatus {
-    /// Its nodes, in the order of their numbers.
+    /// All nodes, ordered by ID.
     pub nodes: Vec<NodeStatus>,
-    /// Its shards, all of them.
+    /// All shards.
     pub shards: Vec<ShardStatus>,
-    /// Leader of group 0, which holds the limits and the nodes; `None` while nobody is known to lead it.
+    /// The metadata leader, if known.
     pub leader: Option<NodeId>,
-    /// The Raft term of group 0.
+    /// The Raft term of the metadata group.
     pub term: u64,
-    /// True if the node that is asked knows that its limits are the latest.
+    /// Whether the reporting node holds a lease, so its limits are current.
     pub has_lease: bool,
-    /// True if the node that is asked answers by the cluster's limits.
+    /// Whether the reporting node is ready to enforce the cluster's limits.
     pub ready: bool,
 }
 
-/// A replica of a group at one position of its log. Replicas at equal positions have equal fingerprints, or a promise is broken.
+/// A hash of a replica's state at one log index. Replicas at the same index must have equal fingerprints.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fingerprint {
-    /// The group; 0 is the cluster's own, shard `n` is group `n + 1`.
+    /// The group ID: 0 is the metadata group, and shard `n` is group `n + 1`.
     pub group: u32,
     /// The index of the last entry that is applied.
     pub index: u64,
@@ -35,17 +35,17 @@ pub struct Fingerprint {
 /// State of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeStatus {
-    /// Its number.
+    /// The node ID.
     pub id: NodeId,
-    /// Where its HTTP API is; `None` until it has said so.
+    /// The HTTP API address, or `None` until the node has registered.
     pub http: Option<String>,
-    /// Where the other nodes reach it.
+    /// The peer address.
     pub peer: String,
     /// The node is connected in both directions: each has heard from the other within the last second.
     pub alive: bool,
-    /// Shards that it leads.
+    /// The number of shards that the node leads.
     pub leads: usize,
-    /// Duty of the node.
+    /// Whether the node is serving, draining or leaving.
     pub duty: Duty,
 }
 
@@ -54,14 +54,14 @@ pub struct NodeStatus {
 pub struct ShardStatus {
     /// The shard.
     pub id: ShardId,
-    /// Leader of the shard; `None` while nobody is known to lead it.
+    /// The shard's leader, if known.
     pub leader: Option<NodeId>,
-    /// True if that is the node that is asked.
+    /// Whether the reporting node is the leader.
     pub leads: bool,
-    /// Replicas of the shard, as its leader says.
+    /// The shard's replicas, as reported by its leader.
     pub replicas: Vec<NodeId>,
     /// Its Raft term.
     pub term: u64,
-    /// True if its group runs here, if it is kept here; one whose disk failed does not.
+    /// False if the local replica has stopped, for example after a disk failure. True if there is no local replica.
     pub running: bool,
 }

@@ -1,5 +1,6 @@
-//! Keeps the shards of a node: a replica for each that it hosts, a bucket actor for each that it leads, a peer actor for each other
-//! node. Starts anew whichever fails, follows the placement, and tells the others what is led here.
+//! Supervises a node's actors: one per hosted replica, one per leadership and one per peer.
+//!
+//! The supervisor restarts failed actors, follows shard placement, and announces this node's leaderships to its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,19 +29,19 @@ use crate::node::replicas::Replicas;
 use crate::peers::actor::{PeerActor, PeerArgs};
 use crate::peers::msg::PeerMsg;
 
-/// Interval at which the node tells the others how it is, and looks whether shards should be led elsewhere.
+/// Interval between status announcements and leadership balancing checks.
 const TICK: Duration = Duration::from_millis(250);
 
-/// A node is given leaderships when it has been alive for so long: one that comes and goes would only cost handovers.
+/// Minimum uptime before a node receives leaderships. A flapping node would only cause handovers.
 const MIN_UPTIME: Duration = Duration::from_secs(2);
 
-/// Longest time that a node may be silent, or deaf, before it is connected to anew.
+/// Time without traffic in one direction after which a peer is reconnected.
 const SILENT: Duration = Duration::from_secs(2);
 
 /// Time without a leader after which a shard is reported: several times what an election takes.
 const LEADERLESS: Duration = Duration::from_secs(5);
 
-/// Time for which a node that has left the cluster is still talked to, so that it hears of it.
+/// How long a removed node stays connected, so that it learns of its removal.
 const FAREWELL: Duration = Duration::from_secs(5);
 
 pub(crate) struct SupervisorArgs {
@@ -48,7 +49,7 @@ pub(crate) struct SupervisorArgs {
     pub(crate) quorums: Arc<QuorumWatch>,
     /// Dependencies of the alert actor.
     pub(crate) alerts: AlertArgs,
-    /// Told when this node is no part of the cluster any more.
+    /// Set when this node is removed from the cluster.
     pub(crate) left: watch::Sender<bool>,
 }
 
@@ -62,23 +63,23 @@ pub(crate) struct SupervisorState {
     leaderships: Leaderships,
     peers: BTreeMap<NodeId, ActorRef<PeerMsg>>,
     alerts: Option<ActorRef<AlertMsg>>,
-    /// The nodes that are alive, as others are told, and since when without a break.
+    /// The live nodes, as announced to peers, and how long each has been continuously alive.
     reachable: BTreeSet<NodeId>,
     alive: Lasting<NodeId>,
-    /// Nodes that there is no way to or from.
+    /// Nodes that are unreachable in at least one direction.
     cut: Lasting<NodeId>,
-    /// Nodes that have left the cluster and are still talked to.
+    /// Removed nodes that are still connected.
     departed: Lasting<NodeId>,
-    /// Shards that nobody leads.
+    /// Shards without a leader.
     leaderless: Lasting<ShardId>,
-    /// The node is to lead nothing that another can lead.
+    /// Whether the node transfers every leadership that has a successor.
     is_draining: bool,
 }
 
 pub(crate) struct SupervisorActor;
 
 impl SupervisorActor {
-    /// The actor, and its end.
+    /// Spawns the actor and returns it with its join handle.
     pub(crate) async fn spawn(
         args: SupervisorArgs,
     ) -> Result<(ActorRef<SupervisorMsg>, JoinHandle<()>), ractor::SpawnErr> {
@@ -173,11 +174,11 @@ impl Actor for SupervisorActor {
     ) -> Result<(), ActorProcessingErr> {
         match event {
             SupervisionEvent::ActorFailed(actor, error) => {
-                tracing::error!(%error, "an actor failed and is started anew");
+                tracing::error!(%error, "actor failed; restarting it");
                 state.ended(&actor, true).await
             }
             SupervisionEvent::ActorTerminated(actor, _, reason) => {
-                tracing::debug!(reason, "an actor ended");
+                tracing::debug!(reason, "actor stopped");
                 state.ended(&actor, false).await
             }
             SupervisionEvent::ActorStarted(_) | SupervisionEvent::ProcessGroupChanged(_) => Ok(()),
@@ -190,12 +191,12 @@ impl SupervisorState {
         self.args.hosting.me
     }
 
-    /// Follows the placement: opens what is to be kept here, and talks to the nodes that there are.
+    /// Opens newly assigned groups and connects to all members.
     async fn follow_placement(&mut self) -> Result<(), ActorProcessingErr> {
         let (view, me) = (self.args.view.load_full(), self.me());
         self.args.settings.nodes.store(view.nodes.len().max(1) as u64, Ordering::Relaxed);
 
-        // Removed from the cluster: whoever runs the node is told and stops it.
+        // This node was removed: notify its owner, which stops it.
         if !view.nodes.contains_key(&me) {
             self.left.send_replace(true);
         }
@@ -214,7 +215,7 @@ impl SupervisorState {
 
     async fn start_peer(&mut self, peer: NodeId) -> Result<(), ActorProcessingErr> {
         let hosting = &self.args.hosting;
-        debug_assert_ne!(peer, hosting.me, "a node is no peer of itself");
+        debug_assert_ne!(peer, hosting.me, "a node cannot be its own peer");
         debug_assert!(!self.peers.contains_key(&peer), "two actors send to node {peer}");
         let (peers, outbox) = (Arc::clone(&hosting.peers), hosting.dispatcher.outboxes().to(peer));
         let actor = PeerActor::spawn(PeerArgs { peer, peers, outbox }, self.myself.get_cell()).await?;
@@ -227,7 +228,7 @@ impl SupervisorState {
         Ok(())
     }
 
-    /// Starts anew what has ended, if it is still needed.
+    /// Restarts an actor that has exited, if it is still needed.
     async fn ended(&mut self, actor: &ActorCell, failed: bool) -> Result<(), ActorProcessingErr> {
         let (actor, is_stopping) = (actor.get_id(), self.leaderships.is_stopping());
         if self.replicas.ended(actor, failed, is_stopping).await? {
@@ -268,8 +269,7 @@ impl SupervisorState {
         Ok(())
     }
 
-    /// Notes who is alive. A node of which nothing is heard, or that hears nothing of this one, may be at the other end of a connection
-    /// that only seems open: it is connected to anew.
+    /// Updates peer liveness. Silence in either direction may mean a half-open connection, so it triggers a reconnect.
     fn note_alive(&mut self, now: Instant) {
         let (me, peers) = (self.me(), &self.args.hosting.peers);
         let nodes: BTreeSet<NodeId> = self.args.view.load().nodes.keys().copied().collect();
@@ -281,7 +281,7 @@ impl SupervisorState {
         self.cut.take_due(&cut, SILENT, now).into_iter().for_each(|node| peers.reconnect(node));
     }
 
-    /// Tells when the node is full, and when an eighth is free again: at the cap, buckets come and go all the time.
+    /// Logs when the node is full, and when an eighth is free again. The hysteresis prevents flapping at the cap.
     fn note_room(&self) {
         let (budget, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
 
@@ -297,24 +297,24 @@ impl SupervisorState {
             tracing::warn!(
                 buckets,
                 bytes,
-                "max_buckets or max_memory is reached: no room for new keys or reservations"
+                "max_buckets or max_memory is reached: no capacity for new keys or reservations"
             );
         } else if was_full && !is_full {
-            tracing::info!(buckets, bytes, "there is room for new buckets again");
+            tracing::info!(buckets, bytes, "capacity for new buckets is available again");
         }
     }
 
-    /// Tells of shards that nobody has led for long.
+    /// Logs shards that stay leaderless.
     fn note_leaderless(&mut self, now: Instant) {
         let open = self.args.open.load();
         let leaderless = open.keys().copied().filter(|shard| self.args.routes.leader(*shard).is_none()).collect();
         for shard in self.leaderless.take_due(&leaderless, LEADERLESS, now) {
             let group = open.get(&shard).map(|group| group.describe());
-            tracing::warn!(shard, group, "nobody has led a shard for {LEADERLESS:?}");
+            tracing::warn!(shard, group, "shard has had no leader for {LEADERLESS:?}");
         }
     }
 
-    /// Tells all nodes, this one among them, what is led here.
+    /// Announces this node's leaderships to all nodes, including itself.
     fn announce(&self) {
         let (leads, invalidations) = self.leaderships.announced();
         let draining = self.is_draining || self.leaderships.is_stopping() || self.takes_no_writes();
@@ -350,7 +350,7 @@ impl SupervisorState {
         view.nodes.keys().copied().filter(may_lead).collect()
     }
 
-    /// Hands over what another node should lead.
+    /// Hands over the groups that another node should lead.
     fn spread_leaderships(&mut self, now: Instant) {
         if self.leaderships.is_stopping() {
             return;
@@ -363,7 +363,7 @@ impl SupervisorState {
         drop(self.leaderships.hand_over(due));
     }
 
-    /// Hands over all that another node can lead now, however short it has been alive.
+    /// Hands over every group that another node can lead, regardless of that node's uptime.
     fn drain(&mut self, done: oneshot::Sender<()>) {
         self.is_draining = true;
         self.announce();
@@ -373,7 +373,7 @@ impl SupervisorState {
         answer_when_all(self.leaderships.hand_over(due), done);
     }
 
-    /// Ends the talk with nodes that have left the cluster, some time after they were told so.
+    /// Disconnects removed nodes after a grace period.
     fn disconnect_departed(&mut self, now: Instant) {
         let view = self.args.view.load_full();
         let departed = self.peers.keys().copied().filter(|node| !view.nodes.contains_key(node)).collect();
@@ -386,7 +386,7 @@ impl SupervisorState {
     }
 }
 
-/// Answers when all have answered, or dropped their answers.
+/// Signals `done` once every receiver has resolved or closed.
 fn answer_when_all(answers: Vec<oneshot::Receiver<()>>, done: oneshot::Sender<()>) {
     tokio::spawn(async move {
         futures::future::join_all(answers).await;

@@ -1,4 +1,4 @@
-//! Carries requests to one other node, and its answers back.
+//! Sends batches of forwarded requests and responses to one peer, and times out overdue requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use tollgate_raft::NodeId;
 
 use crate::peers::msg::PeerMsg;
 
-/// Interval at which requests are looked for that have waited too long: a small part of the deadline of a decision.
+/// Interval between timeout checks. It is a small fraction of a decision's deadline.
 const TICK: Duration = Duration::from_millis(10);
 
-/// The most requests and answers in one batch: a megabyte or two, far below the largest frame.
+/// Maximum requests, and maximum responses, per batch: a megabyte or two, far below the maximum frame size.
 const MAX_IN_A_BATCH: usize = 8_192;
 
 pub(crate) struct PeerArgs {
@@ -29,7 +29,7 @@ pub(crate) struct PeerState {
     peer: NodeId,
     peers: Arc<Peers>,
     outbox: Arc<Outbox>,
-    /// Wakes this actor for what comes into the outbox.
+    /// Wakes this actor when the outbox becomes non-empty.
     wake: Arc<Wake>,
     ticking: bool,
     myself: ActorRef<PeerMsg>,
@@ -67,7 +67,7 @@ impl Actor for PeerActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             PeerMsg::Flush => {
-                // Whoever is ready to ask, too, is let go first: what it asks goes with this batch.
+                // Yield first, so that other ready tasks can add their requests to this batch.
                 tokio::task::yield_now().await;
                 state.flush();
             }
@@ -84,7 +84,7 @@ impl Actor for PeerActor {
 }
 
 impl PeerState {
-    /// Sends all that waits.
+    /// Sends everything in the outbox.
     fn flush(&mut self) {
         while let Some(batch) = self.outbox.take(MAX_IN_A_BATCH) {
             self.peers.tell(self.peer, &Notice::Batch(batch));
@@ -95,9 +95,9 @@ impl PeerState {
         }
     }
 
-    /// Gives up what has waited too long.
+    /// Times out overdue requests.
     fn tick(&mut self) {
-        debug_assert!(self.ticking, "a timer that was not set");
+        debug_assert!(self.ticking, "tick received without a timer");
         self.ticking = false;
         self.outbox.give_up(Instant::now());
         self.flush();

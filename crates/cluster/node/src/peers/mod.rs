@@ -1,4 +1,4 @@
-//! The actors that carry messages to the other nodes.
+//! The actors that send batched messages to peers.
 
 pub(crate) mod actor;
 pub(crate) mod msg;

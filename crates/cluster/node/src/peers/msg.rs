@@ -2,7 +2,7 @@
 
 #[derive(Debug)]
 pub(crate) enum PeerMsg {
-    /// From the outbox: something waits there.
+    /// From the outbox: messages are ready to send.
     Flush,
     /// From a timer of this actor.
     Tick,

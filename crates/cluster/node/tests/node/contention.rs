@@ -1,4 +1,4 @@
-//! Denials that would rest on units which another request only holds.
+//! Tests that units held temporarily by one request do not cause another to be denied.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Single requests on a node that runs undisturbed.
+//! Tests basic decisions on a healthy node.
 
 use std::sync::atomic::Ordering;
 

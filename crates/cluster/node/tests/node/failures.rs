@@ -1,4 +1,4 @@
-//! Actors that fail, and a disk that takes no writes.
+//! Tests actor failures and stalled disk writes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

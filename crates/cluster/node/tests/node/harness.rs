@@ -1,4 +1,4 @@
-//! A node under test.
+//! A single-node fixture with a controllable clock and storage.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Limits that change while they are in use.
+//! Tests changes to limits that are in use.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A whole node in this process, on real actors, real Raft and a clock that the tests turn.
+//! Tests in-process nodes with real actors, real Raft and a manually advanced clock.
 
 mod harness;
 

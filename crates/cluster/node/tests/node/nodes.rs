@@ -1,4 +1,4 @@
-//! Several nodes in one process, each with clocks of its own that tests turn, on a network in memory.
+//! Tests in-process clusters on an in-memory network. Each node has its own controllable clocks.
 
 mod alerts;
 mod alone;

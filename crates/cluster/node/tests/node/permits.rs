@@ -1,4 +1,4 @@
-//! Lifetimes and renewals of permits.
+//! Tests permit expiry and renewal.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Requests that wait for their turn.
+//! Tests requests that queue for capacity.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Crashes and restarts: what was admitted stays admitted, and what was promised is kept.
+//! Tests that usage, limits and settlements survive crashes and restarts.
 
 use tollgate_limiter::Algorithm;
 

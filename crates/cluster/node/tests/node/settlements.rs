@@ -1,4 +1,4 @@
-//! Reservations: settled once, in time, within bounds, and in all their parts alike.
+//! Tests that a reservation settles once, before expiry, within bounds, and consistently across its limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

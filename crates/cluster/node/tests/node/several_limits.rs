@@ -1,4 +1,4 @@
-//! Requests that meet several limits: all are charged, or none.
+//! Tests that a request that matches several limits charges all of them or none.
 
 use std::time::Duration;
 

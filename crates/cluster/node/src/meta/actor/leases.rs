@@ -1,4 +1,4 @@
-//! The right to count by the limits: asked for by each node, given by the leader of group 0.
+//! Requests this node's metadata lease and, on the metadata leader, grants leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use tollgate_raft::NodeId;
 use super::MetaState;
 use crate::meta::msg::MetaMsg;
 
-/// A lease is renewed when this much of it has gone.
+/// Age at which a lease is renewed.
 const RENEW_AFTER: Duration = Duration::from_millis(400);
 
-/// Deadline of the leader of group 0 to answer a request for a lease.
+/// Timeout of a lease request.
 const LEASE_DEADLINE: Duration = Duration::from_millis(300);
 
 impl MetaState {
@@ -30,7 +30,7 @@ impl MetaState {
         }
     }
 
-    /// Tells the leader of group 0 by which limits this node counts, and asks it for a lease.
+    /// Reports the enforced version to the metadata leader and requests a lease.
     pub(super) fn ask_for_lease(&mut self) {
         if self.asking {
             return;
@@ -38,7 +38,7 @@ impl MetaState {
 
         let asked_mono_ns = self.environment.clock.mono_ns();
 
-        // A replica that waits for a full disk does not hear of a new leader. The node may count by the latest limits all the same.
+        // A replica blocked on a full disk misses leader changes, but its limits may still be current.
         let leader = if self.group.takes_nothing() { self.routes.meta_leader() } else { self.group.leader() };
         match leader {
             None => {}
@@ -65,15 +65,16 @@ impl MetaState {
         }
     }
 
-    /// True while a node that has left may hold a lease. Until then it stays a member of group 0, by which a later leader knows to wait for it.
+    /// Returns whether a removed node may still hold a lease. It stays in the metadata group until the lease expires,
+    /// so that a later leader also waits for it.
     pub(super) fn may_departed_node_decide(&self, view: &View) -> bool {
         let (given, now) = (self.given.given(), Instant::now());
         let mut departed = self.group.members().into_iter().filter(|node| !view.nodes.contains_key(node));
         departed.any(|node| given.end_of(node).is_none_or(|end| end > now))
     }
 
-    /// Gives a lease to a node that counts by the newest limits, for as long as a quorum has confirmed that this node leads. One that has left
-    /// is told of no change any more, so it gets none.
+    /// Grants a lease to a node that enforces the latest limits. The lease runs from the last quorum confirmation. A
+    /// removed node gets none, because it stops receiving changes.
     pub(super) fn give_lease(&mut self, node: NodeId, version: u64) -> Option<LeaseGrant> {
         let awake_since = self.suspends.awake_since(Instant::now(), self.environment.clock.mono_ns());
         let (leadership, confirmed) = (self.group.leadership()?, self.group.confirmed_at()?);
@@ -85,7 +86,7 @@ impl MetaState {
         let until = confirmed + LEASE;
         let is_due = self.group.state().read(|state| state.nodes().contains_key(&node) && version >= state.version());
 
-        // A node that counts by older limits may not decide.
+        // A node with stale limits must not decide.
         if !is_due || until <= now {
             return None;
         }

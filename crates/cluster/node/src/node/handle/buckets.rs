@@ -1,4 +1,4 @@
-//! Single buckets, as they are asked for at a node.
+//! Inspects, charges and resets individual buckets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use tollgate_router::verdict::AcquireError;
 use super::Node;
 use crate::node::author::author;
 
-/// Deadline of another node to forget a denial.
+/// Timeout for a peer to invalidate a cached denial.
 const INVALIDATION_DEADLINE: Duration = Duration::from_millis(200);
 
 impl Node {
     /// Status of the bucket of `limit` for these labels; `None` when there is no such limit.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn bucket(
         &self,
         limit: &str,
@@ -35,42 +35,42 @@ impl Node {
         }
     }
 
-    /// Takes units from a bucket that somebody else has admitted without asking it, but no more than it holds.
+    /// Charges a bucket for usage that was admitted elsewhere, up to its remaining units.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn charge(&self, matched: Matched, units: u64) -> Result<(), AcquireError> {
         self.router.charge(matched, units).await
     }
 
-    /// Takes units from a bucket until so many are missing in it; none if as many are already.
+    /// Raises a bucket's usage to `missing` units. Does nothing if it is already that high.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn charge_up_to(&self, matched: Matched, missing: u64) -> Result<(), AcquireError> {
         self.router.charge_up_to(matched, missing).await
     }
 
-    /// Returns the units that a bucket lacks to be full.
+    /// Returns a bucket's usage: its capacity minus its remaining units.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn usage(&self, matched: Matched) -> Result<u64, AcquireError> {
         let status = self.router.peek(Matched { cost: 0, ..matched }).await?;
         Ok(status.map_or(0, |status| status.limit.saturating_sub(status.remaining)))
     }
 
-    /// Leaves at most so many units in the bucket of a limit that all requests share. A limit that there is not has none.
+    /// Lowers the single bucket of an unkeyed limit to at most `remaining` units. Ignores an unknown limit.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn lower_bucket(&self, limit: &str, remaining: u64) -> Result<(), AcquireError> {
         let Some(matched) = self.matched(limit, "", &BTreeMap::new()) else { return Ok(()) };
         let missing = matched.limit.algorithm.capacity().saturating_sub(remaining);
         self.charge_up_to(matched, missing).await
     }
 
-    /// Has the audit trail tell who made a bucket whole. That is done already, so it cannot fail.
+    /// Records a reset in the audit trail. Errors are only logged, because the reset has already happened.
     async fn note_reset(&self, limit: &str, prefix: &str, labels: &BTreeMap<String, String>) {
         if author().is_none() {
             return;
@@ -78,14 +78,14 @@ impl Node {
         let (limit, prefix, labels) = (limit.to_owned(), prefix.to_owned(), labels.clone());
         let bucket = BucketName { limit, prefix, labels };
         if let Err(error) = self.changes.change(Change::NoteReset(bucket)).await {
-            tracing::warn!(%error, "the audit trail lacks the reset of a bucket");
+            tracing::warn!(%error, "failed to record bucket reset in the audit trail");
         }
     }
 
-    /// Makes the bucket of `limit` for these labels whole; `false` when there is no such limit.
+    /// Refills the bucket of `limit` for these labels. Returns `false` if the limit does not exist.
     ///
     /// # Errors
-    /// A shard without a leader.
+    /// Fails if the shard has no leader.
     pub async fn reset_bucket(
         &self,
         limit: &str,
@@ -96,7 +96,7 @@ impl Node {
             Some(matched) => {
                 self.router.reset(&matched).await?;
 
-                // Other nodes may remember a denial of this bucket, and would go on denying.
+                // Peers may have cached a denial for this bucket.
                 self.have_forgotten(&matched).await;
                 self.note_reset(limit, prefix, labels).await;
                 Ok(true)
@@ -105,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Has the other nodes forget that a bucket denied. One that does not answer may deny on until the time it was told.
+    /// Invalidates the bucket's cached denial on all peers. An unresponsive peer may keep it until it expires.
     async fn have_forgotten(&self, matched: &Matched) {
         let nodes: Vec<NodeId> = self.view.load().nodes.keys().copied().filter(|node| *node != self.me).collect();
         let request = PeerRequest::InvalidateDenial(matched.bucket);

@@ -1,4 +1,4 @@
-//! A consistent copy of the definitions that group 0 holds.
+//! Takes a consistent snapshot of the definitions in the metadata group.
 
 use tollgate_auth::Tokens;
 use tollgate_limiter::Limits;
@@ -7,23 +7,24 @@ use tollgate_llm::Catalog;
 use super::Node;
 use crate::NotReady;
 
-/// Limits, tokens, providers and routes at one position of group 0's log.
+/// Limits, tokens, providers and routes at one position of the metadata log.
 pub struct Definitions {
     /// Time of the copy, in Unix milliseconds.
     pub at_ms: i64,
-    /// The limits, with those that providers set.
+    /// The limits, including those that providers define.
     pub limits: Limits,
-    /// The tokens of clients.
+    /// The API tokens.
     pub tokens: Tokens,
     /// Providers of AI models, and routes.
     pub catalog: Catalog,
 }
 
 impl Node {
-    /// The definitions, with every change that was answered before this call: a change is answered only when all nodes with a lease have it.
+    /// Returns the definitions, including every change acknowledged before this call. A change is acknowledged only
+    /// after all lease holders have applied it.
     ///
     /// # Errors
-    /// A node without a lease, whose copy may be stale.
+    /// Fails if the node has no lease, because its copy may be stale.
     pub fn definitions(&self) -> Result<Definitions, NotReady> {
         if !self.has_lease() {
             return Err(NotReady::NoLease);

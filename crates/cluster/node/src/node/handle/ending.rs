@@ -1,4 +1,4 @@
-//! The end of a node: its leaderships go to others first.
+//! Drains and stops a node, transferring its leaderships first.
 
 use std::time::Duration;
 
@@ -15,33 +15,33 @@ use crate::alerts::attempts::Guard;
 use crate::node::identity::NodeIdentity;
 use crate::node::msg::SupervisorMsg;
 
-/// Deadline of leaderships to be handed over.
+/// Timeout for handing over leaderships.
 const HANDOVER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Deadline of a leadership to be taken up by another node.
+/// Timeout for other nodes to take over as leaders.
 const SUCCESSION_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until the node is no part of the cluster any more, because an operator removed it.
+    /// Waits until an operator has removed this node from the cluster.
     pub async fn left(&self) {
         until_true(&self.left).await;
         if let Err(error) = (NodeIdentity { left: true, ..self.own }).save(&*self.environment.storage).await {
-            tracing::error!(%error, "that this node was removed from its cluster cannot be kept");
+            tracing::error!(%error, "failed to persist this node's removal from the cluster");
         }
     }
 
-    /// Waits until an actor has ended that the node cannot do without and nobody starts anew. What is left of the node answers as if it
-    /// were cut off: it should end, and be started again.
+    /// Waits until an essential, unsupervised actor exits. The node then behaves as if partitioned, so restart it.
     pub async fn failed(&self) {
         until_true(&self.failed).await;
     }
 
-    /// Waits until a peer shows that the node's data is an old copy. The node takes no part in Raft from then on, and is to end.
+    /// Waits until a peer detects that this node's data is an old copy. The node then stays out of Raft and should
+    /// exit.
     pub async fn outdated(&self) -> OutdatedData {
         self.census.mark(self.census.outdated().await).await
     }
 
-    /// Stops with nothing handed over, as a crash does: the next leaders count as spent what this one could have spent.
+    /// Stops without a handover, like a crash. The next leaders count all granted units as spent.
     pub async fn crash(&self) {
         self.supervisor.stop(None);
         self.stop_groups().await;
@@ -51,7 +51,7 @@ impl Node {
         self.meta_actor.stop(None);
         self.heartbeat.stop();
 
-        // Other nodes are told that the groups are not here any more, rather than that they fail.
+        // Unregister the groups first, so that peers see them as absent rather than failing.
         let open = self.open.load_full();
         let groups = open.keys().map(|shard| group_of(*shard).0).chain([0]);
         groups.for_each(|group| self.dispatcher.groups().remove(group));
@@ -59,8 +59,8 @@ impl Node {
         self.meta.stop().await;
     }
 
-    /// Hands every leadership that another node can take up to that node, without a loss. Requests are answered all the while, and
-    /// from then on forwarded.
+    /// Transfers every leadership that has an eligible successor, without losing units. The node serves requests
+    /// throughout, and forwards them afterwards.
     pub fn drain(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _paused = self.hand_over(SupervisorMsg::Drain).await;
@@ -72,7 +72,7 @@ impl Node {
                 self.meta.transfer(to).await;
             }
 
-            // Requests are answered here until others lead.
+            // Keep serving requests until the successors lead.
             let leads_nothing = async {
                 let leads = || self.reporter.kept_groups().iter().any(|group| group.leader.is_none() || group.leads);
                 while self.has_successors() && (leads() || self.meta.leader() == Some(self.me)) {
@@ -81,24 +81,24 @@ impl Node {
             };
 
             if timeout(SUCCESSION_DEADLINE, leads_nothing).await.is_err() {
-                tracing::warn!("some leaderships were not taken up by other nodes");
+                tracing::warn!("timed out waiting for other nodes to take over leadership");
             }
         })
     }
 
-    /// True if another node could lead what this one does.
+    /// Returns whether another node is eligible to lead.
     fn has_successors(&self) -> bool {
         let can_lead =
             |node: &NodeId| *node != self.me && self.peers.is_alive(*node) && !self.reporter.routes.is_draining(*node);
         self.view.load().nodes.keys().any(can_lead)
     }
 
-    /// Answers the clients that wait for their turn at this node that it is stopping. Nothing is taken for them.
+    /// Rejects queued requests because the node is stopping. They are not charged.
     pub fn shed_waiting(&self) {
         self.router.shed_waiting();
     }
 
-    /// Ends every leadership that is left without a loss, and stops. Requests from here on are refused.
+    /// Ends the remaining leaderships without losing units, and stops. Later requests are rejected.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _paused = self.hand_over(SupervisorMsg::HandOver).await;
@@ -107,19 +107,20 @@ impl Node {
         })
     }
 
-    /// Waits for the handovers that `order` begins, and for alerts on their way. No other alert is sent while the guard is kept.
+    /// Waits for the handovers that `order` starts, and for alerts in flight. The guard blocks further alert
+    /// deliveries.
     async fn hand_over(&self, order: fn(oneshot::Sender<()>) -> SupervisorMsg) -> Guard {
         let (done, handed_over) = oneshot::channel();
         drop(self.supervisor.cast(order(done)));
         let (handed_over, paused) = join(timeout(HANDOVER_DEADLINE, handed_over), self.attempts.pause()).await;
         if handed_over.is_err() {
-            tracing::warn!("leaderships were not handed over in time: a little refill is lost");
+            tracing::warn!("leadership handover timed out; buckets may lose a few units");
         }
         paused
     }
 }
 
-/// Waits until it is `true`; for ever, if nobody is left to tell.
+/// Waits until the flag is set. Never returns if the sender is dropped first.
 async fn until_true(told: &watch::Receiver<bool>) {
     if told.clone().wait_for(|is_true| *is_true).await.is_err() {
         std::future::pending().await

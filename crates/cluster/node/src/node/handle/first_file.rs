@@ -1,4 +1,4 @@
-//! Applies the configuration file of a node that starts in a cluster, and keeps `max_loss` from members that cannot read it.
+//! Applies a cluster node's configured limits at startup. Defers `max_loss` until all members support it.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use tollgate_metadata::limit_files::LimitFile;
 use super::Node;
 use crate::node::changes::LEADER_DEADLINE;
 
-/// The pause before the limits of the configuration are applied again, where the first attempt fails. It doubles, up to [`LEADER_DEADLINE`].
+/// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
 const APPLY_AGAIN: Duration = Duration::from_millis(100);
 
 /// Interval and number of the checks whether all members read `max_loss`.
@@ -33,14 +33,14 @@ pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
             readable.limits.iter_mut().for_each(|limit| limit.max_loss = None);
         }
         let Err(error) = node.apply_file(readable).await else { break };
-        tracing::warn!(%error, "the limits of the configuration are not applied yet");
+        tracing::warn!(%error, "failed to apply configured limits; retrying");
         drop(node);
         sleep(pause).await;
         pause = LEADER_DEADLINE.min(pause * 2);
     }
 
     if is_partial {
-        tracing::info!("`max_loss` of the configuration is applied once every node is up and reads it");
+        tracing::info!("deferring configured `max_loss` until every node is up and supports it");
         while let Some(node) = weak.upgrade()
             && !(node.is_readable(&file.limits) && node.apply_file(file.clone()).await.is_ok())
         {

@@ -25,7 +25,7 @@ impl Node {
             return Ok(());
         }
         let ignored = self.update_ignored(&file.limits).await.map_err(|error| {
-            tracing::error!(%error, "failed to record the ignored limits of the configuration");
+            tracing::error!(%error, "failed to record which configured limits are ignored");
             ChangeError::Unavailable(ChangeFailure::NotRunning)
         })?;
         for limit in ignored.iter().filter(|limit| self.lacks(limit)) {

@@ -1,4 +1,4 @@
-//! Changes of the limits and the nodes, as they are asked for at a node.
+//! The node's API for changing limits and cluster membership.
 
 use std::sync::atomic::Ordering;
 
@@ -14,10 +14,10 @@ use super::Node;
 use crate::node::author::acting_for;
 
 impl Node {
-    /// Creates or replaces a limit; `true` when it is new. When this returns, it holds on every node.
+    /// Creates or replaces a limit, and waits until every node enforces it. Returns `true` if it is new.
     ///
     /// # Errors
-    /// Too many limits, or a group that cannot commit.
+    /// Fails if there are too many limits, or the metadata group cannot commit.
     pub async fn put_limit(&self, limit: Limit) -> Result<bool, ChangeError> {
         self.check_readable(std::slice::from_ref(&limit)).await?;
         Ok(self.changes.change(Change::PutLimit(limit)).await? == Applied::Created)
@@ -26,7 +26,7 @@ impl Node {
     /// Removes a limit, with its buckets.
     ///
     /// # Errors
-    /// An unknown limit, or a group that cannot commit.
+    /// Fails if the limit is unknown, or the metadata group cannot commit.
     pub async fn delete_limit(&self, name: LimitName) -> Result<(), ChangeError> {
         self.changes.change(Change::DeleteLimit(name)).await.map(drop)
     }
@@ -36,10 +36,11 @@ impl Node {
         self.meta.state().read(|state| state.is_from_file(limit))
     }
 
-    /// Applies what has changed in the configuration file's limits since this node applied them last. An outdated file is logged and skipped.
+    /// Applies the configured limits that changed since this node last applied its file. Logs and skips an outdated
+    /// file.
     ///
     /// # Errors
-    /// Too many limits, or a group that cannot commit.
+    /// Fails if there are too many limits, or the metadata group cannot commit.
     pub async fn apply_file(&self, mut file: LimitFile) -> Result<(), ChangeError> {
         self.omit_ignored(&mut file).await?;
         self.check_readable(&file.limits).await?;
@@ -58,53 +59,54 @@ impl Node {
 
         applied?;
         if !self.file_applied.swap(true, Ordering::Relaxed) {
-            tracing::info!(node = self.me, limits = self.limits().len(), "the limits of the configuration are applied");
+            tracing::info!(node = self.me, limits = self.limits().len(), "applied configured limits");
         }
         Ok(())
     }
 
-    /// Expects a node at an address, which is to introduce itself; `true` when it was not known.
+    /// Registers the address of a node that will join. Returns `true` if the node is new.
     ///
     /// # Errors
-    /// Too many nodes, or a group that cannot commit.
+    /// Fails if there are too many nodes, or the metadata group cannot commit.
     pub async fn add_node(&self, node: NodeId, peer: String) -> Result<bool, ChangeError> {
         Ok(self.changes.change(Change::AddNode(node, peer)).await? == Applied::Created)
     }
 
-    /// Has a node leave the cluster. Its shards move to others, and when they have, it is forgotten.
+    /// Starts removing a node. It leaves the membership once its shards have moved.
     ///
     /// # Errors
-    /// An unknown node, the only one that serves, or a group that cannot commit.
+    /// Fails if the node is unknown or the last one serving, or the metadata group cannot commit.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
         self.changes.change(Change::RemoveNode(node)).await.map(drop)
     }
 
-    /// Has a node lead nothing, or lead again.
+    /// Starts or stops draining a node. A draining node transfers its leaderships.
     ///
     /// # Errors
-    /// An unknown node, or a group that cannot commit.
+    /// Fails if the node is unknown, or the metadata group cannot commit.
     pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<(), ChangeError> {
         self.changes.change(Change::SetDraining(node, draining)).await.map(drop)
     }
 
-    /// Reads the audit trail, in the order in which it was made, as far as this node knows it.
+    /// Reads this node's copy of the audit trail, oldest entry first.
     pub fn audited<T>(&self, read: impl FnOnce(&mut dyn DoubleEndedIterator<Item = &AuditEntry>) -> T) -> T {
         self.meta.state().read(|state| read(&mut state.audit().entries()))
     }
 
-    /// Has the audit trail tell that a token was made by which a node can join.
+    /// Records the creation of a join token in the audit trail.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn note_join_token(&self, token: u128) -> Result<(), ChangeError> {
         self.changes.change(Change::NoteJoinToken(token)).await.map(drop)
     }
 
-    /// Lets the node with these data join by a token of this number, which expires so many seconds after 1970; `false` when it has expired or let
-    /// another node in. The same node may come again.
+    /// Redeems a join token for the data directory `instance`. `expires_s` is in Unix seconds.
+    ///
+    /// Returns `false` if the token has expired or another node has used it. The same node may retry.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn use_join_token(&self, token: u128, expires_s: u64, instance: u128) -> Result<bool, ChangeError> {
         let now_s = u64::try_from(self.environment.clock.read().wall_ns / 1_000_000_000).unwrap_or(0);
         if expires_s < now_s {

@@ -1,4 +1,4 @@
-//! Providers of AI models, and the routes to them.
+//! The node's API for managing LLM providers and routes.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use tollgate_metadata::state::{Applied, Change};
 use super::Node;
 
 impl Node {
-    /// The providers and routes of the cluster, as far as this node knows.
+    /// Returns this node's copy of the providers and routes.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.load_full()
     }
 
-    /// Adds a provider, or replaces it if it is still as it was `before`, with the limits that it sets. They hold when this returns.
+    /// Creates a provider, or replaces it if it still equals `before`. Its limits are in effect on return.
     ///
     /// # Errors
-    /// Another change that came first, too many, or a group that cannot commit.
+    /// Fails on a conflicting change, too many providers or limits, or if the metadata group cannot commit.
     pub async fn put_provider(
         &self,
         id: String,
@@ -30,10 +30,10 @@ impl Node {
         self.change_provider(ProviderChange::Put(id, update, limits)).await.map(drop)
     }
 
-    /// Removes a provider, with its limits and its places in routes.
+    /// Removes a provider, its limits and its entries in routes.
     ///
     /// # Errors
-    /// An unknown one, or a group that cannot commit.
+    /// Fails if the provider is unknown, or the metadata group cannot commit.
     pub async fn delete_provider(&self, id: String) -> Result<(), ChangeError> {
         self.change_provider(ProviderChange::Delete(id)).await.map(drop)
     }
@@ -41,7 +41,7 @@ impl Node {
     /// Adds or replaces a route; true if it is new.
     ///
     /// # Errors
-    /// Too many, or a group that cannot commit.
+    /// Fails if there are too many routes, or the metadata group cannot commit.
     pub async fn put_route(&self, name: String, route: Route) -> Result<bool, ChangeError> {
         self.change_provider(ProviderChange::PutRoute(name, route)).await
     }
@@ -49,23 +49,23 @@ impl Node {
     /// Removes a route.
     ///
     /// # Errors
-    /// An unknown one, or a group that cannot commit.
+    /// Fails if the route is unknown, or the metadata group cannot commit.
     pub async fn delete_route(&self, name: String) -> Result<(), ChangeError> {
         self.change_provider(ProviderChange::DeleteRoute(name)).await.map(drop)
     }
 
-    /// Has no call get an answer of before any more. When this returns, no node gives one that is in touch with the others.
+    /// Invalidates the cached responses in `scope`. On return, only a partitioned node can still serve them.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn invalidate_answers(&self, scope: CacheScope) -> Result<(), ChangeError> {
         self.change_provider(ProviderChange::Invalidate(scope)).await.map(drop)
     }
 
-    /// Notes the entries that this node has applied of its configuration.
+    /// Records the configuration entries that this node has applied.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn note_configured(&self, configured: Configured) -> Result<(), ChangeError> {
         self.change_provider(ProviderChange::Configured(self.me, configured)).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! Which quorums a node has lost. An election or a slow quorum is not a loss.
+//! Reports which quorums a node has lost. An election or a slow quorum is not a loss.
 
 use tollgate_limiter::Key;
 

@@ -1,4 +1,4 @@
-//! Slices for clients, granted beside the decision on a request.
+//! Grants slices: units that a client receives with a decision and spends locally.
 
 use std::time::Duration;
 
@@ -9,24 +9,24 @@ use tollgate_router::verdict::Verdict;
 
 use super::Node;
 
-/// Time after the end of a slice in which it can be settled.
+/// Grace period for settling an expired slice.
 const SETTLED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Longest time by which a slice delays the answer to its request: well within the one second that middleware waits.
+/// Maximum delay that a slice adds to a response. It is well within the middleware's one-second timeout.
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
-/// A slice that was granted.
+/// Units granted to a client in advance.
 #[derive(Clone, Debug)]
 pub struct Slice {
-    /// Number of requests that it holds.
+    /// The number of requests that the slice covers.
     pub requests: u64,
-    /// Time in which they may pass, from when the client sent its request.
+    /// The slice's lifetime, measured from when the client sent its request.
     pub ttl: Duration,
-    /// Reservation of their units.
+    /// The reservation token that settles the slice.
     pub reservation: String,
 }
 
-/// A slice that a client can be granted by all its limits.
+/// A slice size that all matching limits can grant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Grantable {
     requests: u64,
@@ -34,8 +34,8 @@ struct Grantable {
 }
 
 impl Node {
-    /// Grants the client of an allowed request a slice of at most so many further ones, if all limits that it meets have slices. What the client does
-    /// not use comes back when it settles the slice.
+    /// After an allowed request, grants a slice for up to `most` further requests. All matching limits must enable
+    /// slices. Settlement refunds the unused units.
     pub async fn slice(&self, request: &Request<'_>, verdict: &Verdict, most: u64) -> Option<Slice> {
         if most == 0 || !verdict.allowed || verdict.degraded {
             return None;
@@ -49,7 +49,7 @@ impl Node {
         let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLED_WITHIN), usable });
         let units = Request { costs, patience: Duration::ZERO, reserve, ..*request };
 
-        // The request itself is decided already. If the slice is given up, its units go back as those of a client that has left.
+        // The request itself is already decided. On timeout, the slice's units are refunded like a cancelled request's.
         let granted = timeout(usable.min(MAX_WAIT), self.acquire(&units)).await.ok()?;
 
         // Other requests may have taken the units meanwhile, and a window may end before the slice would.
@@ -60,7 +60,7 @@ impl Node {
     }
 }
 
-/// The largest slice of requests of these costs that all their limits can grant; `None` if one of them grants none.
+/// Returns the largest slice that all limits can grant at these costs, or `None` if one of them grants none.
 fn grantable(costs: Costs<'_>, verdict: &Verdict, most: u64) -> Option<Grantable> {
     let mut grantable = None;
     for decided in &verdict.limits {

@@ -1,4 +1,4 @@
-//! Tokens that let clients in.
+//! The node's API for managing API tokens.
 
 use std::sync::Arc;
 
@@ -10,38 +10,38 @@ use tollgate_metadata::state::Change;
 use super::Node;
 
 impl Node {
-    /// The tokens by which clients are judged.
+    /// Returns the tokens that authenticate clients.
     #[inline]
     pub fn tokens(&self) -> Guard<Arc<Tokens>> {
         self.tokens.load()
     }
 
-    /// The key by which the cluster knows its tokens.
+    /// Returns the key with which the cluster hashes tokens.
     pub fn token_key(&self) -> &TokenKey {
         &self.token_key
     }
 
-    /// Lets clients in that have this token.
+    /// Adds an API token.
     ///
     /// # Errors
-    /// Too many tokens, or a group that cannot commit.
+    /// Fails if there are too many tokens, or the metadata group cannot commit.
     pub async fn add_token(&self, id: String, token: tollgate_auth::Token) -> Result<(), ChangeError> {
         self.changes.change(Change::AddToken(id, Box::new(token))).await.map(drop)
     }
 
-    /// Lets nobody in any more who has this token. When this returns, no node does that is in touch with the others; one that is cut off judges
-    /// by the tokens that it knew, as it decides by the limits that it knew.
+    /// Revokes a token. On return, every connected node rejects it. A partitioned node keeps using its last known
+    /// tokens, as it does its limits.
     ///
     /// # Errors
-    /// An unknown token, or a group that cannot commit.
+    /// Fails if the token is unknown, or the metadata group cannot commit.
     pub async fn revoke_token(&self, id: String) -> Result<(), ChangeError> {
         self.changes.change(Change::RevokeToken(id)).await.map(drop)
     }
 
-    /// Notes when a token was used, in Unix milliseconds.
+    /// Records when a token was used, in Unix milliseconds.
     ///
     /// # Errors
-    /// A group that cannot commit.
+    /// Fails if the metadata group cannot commit.
     pub async fn note_token_use(&self, id: String, at_ms: i64) -> Result<(), ChangeError> {
         self.changes.change(Change::NoteTokenUse(id, at_ms)).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! Alerts: from what one node measures to what is told, whoever leads.
+//! Tests alerts from sample to notification, across leader changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

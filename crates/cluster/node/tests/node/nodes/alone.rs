@@ -1,4 +1,4 @@
-//! Decisions of a node that hears no quorum, and what becomes of it afterwards.
+//! Tests decisions without a quorum, and how their usage is charged after recovery.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Limits that change while nodes come, go and are cut off.
+//! Tests limit changes during membership changes and partitions.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Wall clocks that step, on machines that fail.
+//! Tests wall clock steps combined with crashes and reboots.
 
 use super::cluster::Cluster;
 use crate::harness::{SECOND, limit, token_bucket};

@@ -1,4 +1,4 @@
-//! Nodes that form a cluster.
+//! A multi-node cluster fixture.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

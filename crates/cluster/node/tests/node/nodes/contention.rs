@@ -1,4 +1,4 @@
-//! Denials that would rest on units which a request held at another node.
+//! Tests that units held temporarily through one node do not cause denials on another.
 
 use std::time::Duration;
 

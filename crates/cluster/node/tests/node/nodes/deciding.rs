@@ -1,4 +1,4 @@
-//! Decisions on any node.
+//! Tests that any node can decide a request, including during failovers and handovers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

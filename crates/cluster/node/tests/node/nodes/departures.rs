@@ -1,4 +1,4 @@
-//! Clients that go away while they wait, at whichever node.
+//! Tests the cancellation of local and forwarded requests that are queued.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Groups of jobs: asked at any node, led by one, and kept by all.
+//! Tests request routing, replication and failover of job groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Nodes that join, drain and leave.
+//! Tests joining, draining and removing nodes.
 
 use tollgate_node::{ChangeError, NodeId};
 

@@ -1,4 +1,4 @@
-//! Reservations that are settled at several nodes at once.
+//! Tests concurrent settlements of one reservation on several nodes.
 
 use futures::future::join_all;
 use tollgate_limiter::Costs;
