@@ -1,7 +1,8 @@
-//! Check-ins of all nodes with each other, outside of Raft.
+//! Periodic check-ins between all nodes, outside Raft.
 //!
-//! From them a node learns that its data is an old copy, that all nodes read the extensions of the encoding, the time of day that most of them
-//! have, and which are full. A node that restarts takes no part in Raft with a peer until they have checked in.
+//! Check-ins detect a data directory restored from an old copy. They also establish whether all nodes support the
+//! encoding extensions, the majority's wall clock time, and which nodes are full. A restarted node exchanges no Raft
+//! messages with a peer until the two have checked in.
 
 mod generations;
 mod wall_clocks;
@@ -30,24 +31,25 @@ use crate::peers::wire::{ALLOWANCES_REVISION, CheckIn, Fill, Generation, LASTING
 use generations::Generations;
 use wall_clocks::WallClocks;
 
-/// The pause between rounds doubles from the first to the last, so that a start is soon known. A peer detects a copy after four rounds with the original.
+/// The delay between rounds starts short, so that peers soon notice a start, and doubles up to `PAUSE`. A peer can
+/// detect a copy after four rounds with the original.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Deadline of a check-in, and the time for which its answer counts.
+/// Timeout of a check-in, and how long its response stays valid.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Pause before a release that knows no check-ins is asked again: it logs each one.
+/// Retry delay for a release without check-in support, which logs every attempt.
 const OLDER_RELEASE_PAUSE: Duration = Duration::from_secs(30);
 
 /// The node's data is older than a peer remembers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
-    "the data directory is an old copy: node {0} has known this node with later data, so it has forgotten votes and grants; remove the node from the cluster and join it anew with an empty directory; if most nodes are copies, found a new cluster and run `tollgate restore`"
+    "the data directory is an old copy: node {0} has seen newer data from this node, so votes and grants are missing; remove this node from the cluster and rejoin with an empty directory; if most nodes are copies, create a new cluster and run `tollgate restore`"
 )]
 pub struct OutdatedData(pub NodeId);
 
-/// Knowledge of a node from its check-ins.
+/// The state that a node has collected from check-ins.
 pub struct Census {
     me: NodeId,
     instance: u128,
@@ -67,9 +69,9 @@ struct Known {
     /// The generations that are on the disk, and those that go there next.
     durable: Generations,
     next: Generations,
-    /// The data was part of no cluster before this start, so nobody knows a later state of it.
+    /// The data directory had no cluster before this start, so no peer can know a later generation.
     is_new: bool,
-    /// Peers that have said what they remember of this node, and those for which Raft has waited since the last round.
+    /// Peers that have checked in, and those that Raft has waited for since the last round.
     checked: BTreeSet<NodeId>,
     awaited: BTreeSet<NodeId>,
     /// The last answer of each peer, with the time of its request; `None` from an older release.
@@ -203,7 +205,7 @@ impl Census {
         self.may_reserve.load(Ordering::Relaxed)
     }
 
-    /// For each node that was heard lately, true if it is full.
+    /// Returns whether each recently seen node is full.
     pub fn full_nodes(&self) -> BTreeMap<NodeId, bool> {
         self.reports().into_iter().map(|(node, report)| (node, report.fill.is_full)).collect()
     }
@@ -219,7 +221,7 @@ impl Census {
         let pauses = || std::iter::successors(Some(FIRST_PAUSE), |pause| Some(PAUSE.min(*pause * 2)));
         let rounds = async {
             for pause in pauses() {
-                // A node that has left is a member of group 0 for a while.
+                // A removed node stays in the metadata group for a while.
                 let mut nodes = meta.members();
                 meta.state().read(|state| nodes.extend(state.nodes().keys()));
                 self.agree(&nodes);
@@ -236,17 +238,17 @@ impl Census {
             for pause in pauses().take_while(|pause| *pause < PAUSE || !Planted::GenerationCountsStarts.is_made()) {
                 sleep(pause).await;
                 if let Err(error) = self.save().await {
-                    tracing::debug!(%error, "the generations were not saved");
+                    tracing::debug!(%error, "failed to save data generations");
                 }
             }
         };
         join(rounds, saves).await;
     }
 
-    /// Makes durable that the data is outdated, as far as the disk allows, so that later starts know it at once.
+    /// Tries to persist that the data is outdated, so that later starts fail immediately.
     pub async fn mark(&self, outdated: OutdatedData) -> OutdatedData {
         if !matches!(timeout(FRESH, self.save()).await, Ok(Ok(()))) {
-            tracing::warn!(%outdated, "this could not be noted in the data directory");
+            tracing::warn!(%outdated, "failed to mark data directory as outdated");
         }
         outdated
     }

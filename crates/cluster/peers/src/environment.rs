@@ -1,4 +1,4 @@
-//! The outside world of a node, so that a simulation can give it another.
+//! A node's external dependencies, as traits that a simulation can replace.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tollgate_limiter::{ClockReading, ShardId};
 use tollgate_raft::NodeId;
 use tollgate_storage::{RecordStorages, Storage};
 
-/// Tells the time. Durations and timers go through `tokio::time`, which a simulation pauses.
+/// A source of time. Durations and timers use `tokio::time`, which a simulation pauses.
 pub trait Clock: Send + Sync + 'static {
     /// Reading of the node's clocks.
     fn read(&self) -> ClockReading;
@@ -24,9 +24,9 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// Gives unpredictable numbers: identities of clusters and reservations.
+/// A source of randomness, for example for cluster and reservation IDs.
 pub trait Entropy: Send + Sync + 'static {
-    /// 128 bits that nobody can guess, and that were never given before.
+    /// Returns 128 unpredictable, unique bits.
     fn bits(&self) -> u128;
 
     /// A number from 0 to 1.
@@ -35,14 +35,14 @@ pub trait Entropy: Send + Sync + 'static {
     }
 }
 
-/// Hears what happens. In production these become metrics and log lines; in a simulation checkers listen, and may crash the
-/// node at any of them.
+/// Observes node events. Production turns them into metrics and logs. A simulation checks them, and may crash the node
+/// at any event.
 pub trait Events: Send + Sync + 'static {
-    /// Something happened. Called on hot paths: must not block.
+    /// Handles an event. Called on hot paths, so it must not block.
     fn on(&self, event: Event);
 }
 
-/// Something that happened in a node.
+/// An observable event in a node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Event {
     /// A bucket actor is about to decide this many requests of a shard.
@@ -52,7 +52,7 @@ pub enum Event {
         /// Requests in this batch; at least 1.
         requests: usize,
     },
-    /// A bucket actor proposed what was due.
+    /// A bucket actor proposed its pending changes.
     Proposed {
         /// The shard.
         shard: ShardId,
@@ -61,7 +61,7 @@ pub enum Event {
     Committed {
         /// The shard.
         shard: ShardId,
-        /// From the proposal to here, in nanoseconds.
+        /// Time from proposal to commit, in nanoseconds.
         took_ns: i64,
     },
     /// A bucket actor began a leadership.
@@ -71,23 +71,23 @@ pub enum Event {
         /// The leadership's number.
         leadership: u64,
     },
-    /// A leadership begins without knowing how much time has passed since the last: the shard's clock stays late by that much, and all
-    /// buckets have not refilled meanwhile.
+    /// A new leader could not determine the time elapsed since its predecessor. The shard's clock lags by that much,
+    /// and buckets miss that refill.
     ClockLate {
         /// The shard.
         shard: ShardId,
     },
-    /// A bucket actor has nothing in flight any more, and is about to commit what it hands over.
+    /// A bucket actor has nothing in flight, and is about to commit its handover.
     HandingOver {
         /// The shard.
         shard: ShardId,
     },
-    /// A bucket actor ended its leadership without a loss.
+    /// A bucket actor stepped down without losing units.
     HandedOver {
         /// The shard.
         shard: ShardId,
     },
-    /// A request was answered without the group, as the limit's `on_unavailable` says.
+    /// A request was decided without a quorum, according to the limit's `on_unavailable`.
     Degraded {
         /// The shard.
         shard: ShardId,
@@ -97,27 +97,27 @@ pub enum Event {
         /// The shard.
         shard: ShardId,
     },
-    /// A request was denied without asking the node that leads its shard, because what that said last still holds.
+    /// A request was denied from the denial cache, without contacting the shard's leader.
     DenialRecalled {
         /// The shard.
         shard: ShardId,
     },
-    /// An actor failed and is started anew from committed state.
+    /// An actor failed and is restarting from committed state.
     ActorRestarted {
         /// The shard.
         shard: ShardId,
     },
-    /// A Raft group stopped for good: its disk failed. Only a restart of the node helps.
+    /// A Raft group stopped after a disk failure. Recovery requires a node restart.
     GroupFailed {
-        /// The group; 0 is the cluster's own, shard `n` is group `n + 1`.
+        /// The group ID: 0 is the metadata group, and shard `n` is group `n + 1`.
         group: u32,
     },
-    /// A vote is about to be kept, before anybody is told of it.
+    /// A vote is about to be persisted. It has not been sent yet.
     Voting {
         /// The group.
         group: u32,
     },
-    /// A vote is kept, and whoever asked for it may be told.
+    /// A vote is persisted and may be sent to the candidate.
     Voted {
         /// The group.
         group: u32,
@@ -130,7 +130,7 @@ pub enum Event {
     Stored {
         /// The group.
         group: u32,
-        /// From when they were given to the storage to here, in nanoseconds.
+        /// Time from submitting the write until it was durable, in nanoseconds.
         took_ns: i64,
     },
     /// A group's snapshot is saved.
@@ -140,41 +140,41 @@ pub enum Event {
         /// Size in bytes.
         bytes: usize,
     },
-    /// More was to be watched by a rule than can be: this much is not.
+    /// An alert rule skipped subjects because it cannot track any more.
     Overlooked {
         /// Number of subjects.
         subjects: u64,
     },
-    /// Changes of alerts that this node saw as leader of group 0 are about to be committed.
+    /// This node, as metadata leader, is about to commit alert changes.
     Alerting,
-    /// It is written down.
+    /// The alert changes are committed.
     Alerted,
-    /// An attempt to deliver this message is written down, and about to be made.
+    /// A delivery attempt is committed and about to start.
     Claimed {
         /// The message's number.
         message: u64,
     },
-    /// A receiver has answered an attempt, which is about to be written down.
+    /// A delivery attempt has finished, and its outcome is about to be committed.
     Delivering {
         /// The message's number.
         message: u64,
-        /// Outcome of it.
+        /// The attempt's outcome.
         outcome: DeliveryOutcome,
     },
-    /// Outcome of the attempt is written down.
+    /// The outcome of a delivery attempt is committed.
     Delivered {
         /// The message's number.
         message: u64,
     },
 }
 
-/// Carries messages to receivers. Called by the leader of group 0, for each receiver with one message at a time.
+/// Delivers alert messages. The metadata leader calls it with one message at a time per receiver.
 pub trait Notifier: Send + Sync + 'static {
-    /// Makes one attempt to deliver a message to the receiver that it names. One that takes longer than 25 s is given up.
+    /// Makes one attempt to deliver a message to its receiver. The caller cancels it after 25 seconds.
     fn deliver(&self, delivery: Delivery) -> BoxFuture<'static, Attempt>;
 }
 
-/// Everything that a node takes from outside.
+/// A node's external dependencies.
 #[derive(Clone)]
 pub struct Environment {
     /// The time.
@@ -185,8 +185,8 @@ pub struct Environment {
     pub events: Arc<dyn Events>,
     /// The disk.
     pub storage: Arc<dyn Storage>,
-    /// What it keeps of states that are too large for memory.
+    /// Storage for state that is too large for memory.
     pub records: Arc<dyn RecordStorages>,
-    /// Notifier of receivers of alerts.
+    /// Delivers alerts to receivers.
     pub notifier: Arc<dyn Notifier>,
 }

@@ -1,4 +1,4 @@
-//! The next step of a founder of a cluster, by what it has heard of the others.
+//! Decides a founding node's next bootstrap step from its peers' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,21 +8,21 @@ use tollgate_raft::{Founding, NodeId};
 
 use crate::peers::wire::Pong;
 
-/// After how long a founder founds a group that another was to: then that one is not there.
+/// Delay before a founder initializes a group in place of its absent designated leader.
 pub const SECOND_CHANCE: Duration = Duration::from_millis(700);
 
 /// The next step of a founder.
 #[derive(Clone, Debug)]
 pub enum FoundingStep {
-    /// Found group 0, or join it where it exists.
+    /// Found the metadata group, or join it if it exists.
     Open(Founding),
-    /// Ask the others again.
+    /// Poll the other founders again.
     Wait,
-    /// Too many refuse this node, and will not change their mind.
+    /// Too many founders have permanently rejected this node.
     GiveUp,
 }
 
-/// The next step of the founder `me`, where `answers` are those of the others, and some of them refuse this node.
+/// Returns the next step for the founder `me`, given the others' responses and rejections.
 pub fn next_step(
     me: NodeId,
     founders: &BTreeSet<NodeId>,

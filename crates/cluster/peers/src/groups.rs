@@ -1,4 +1,4 @@
-//! The groups of a cluster, and the time of a shard as its replica knows it.
+//! Binds the shard, metadata and job state machines to Raft groups, and reads a shard's clock from a replica.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -19,7 +19,7 @@ use crate::peers::wire::SeenTime;
 /// The group of one shard.
 pub type ShardGroup = Group<ShardState>;
 
-/// The number of the group of a shard, or of jobs. Group 0 is the cluster's own.
+/// Returns the Raft group ID of a shard or job group. ID 0 is the metadata group.
 pub fn group_of(shard: ShardId) -> GroupId {
     GroupId(shard + 1)
 }
@@ -51,13 +51,13 @@ impl Machine for ShardState {
     }
 
     fn encoded_bytes(&self) -> usize {
-        /// A key, a ceiling and the limit's share.
+        /// A key, a ceiling and a share of the per-limit overhead.
         const BYTES_PER_BUCKET: usize = 32;
         self.0.granted_buckets() * BYTES_PER_BUCKET
     }
 }
 
-/// The arrival of a shard's last stamp, as its clock needs it.
+/// Converts the arrival of a shard's last stamp to the form that the shard clock uses.
 pub fn seen(arrival: Option<Arrival<ClockReading>>) -> Option<ArrivalWitness> {
     arrival.map(|Arrival { at, is_from_proposer, opened }| ArrivalWitness {
         at,
@@ -66,7 +66,8 @@ pub fn seen(arrival: Option<Arrival<ClockReading>>) -> Option<ArrivalWitness> {
     })
 }
 
-/// The time of a shard as its replica here knows it; `None` before the first stamp. Late where nobody here saw the shard's clock run.
+/// Returns a shard's time according to the local replica, or `None` before the first stamp. It lags if this node did
+/// not observe the clock running.
 pub fn known_time(group: &ShardGroup, clock: &dyn Clock) -> Option<ShardTime> {
     let (stamp, arrival) = group.state().read_arrival(|state| state.stamp());
     let (stamp, reading) = (stamp?, clock.read());
@@ -74,7 +75,7 @@ pub fn known_time(group: &ShardGroup, clock: &dyn Clock) -> Option<ShardTime> {
     Some(clock.unwrap_or_else(|| ShardClock::seen(stamp, reading.mono_ns)).now(reading.mono_ns))
 }
 
-/// Reading of a shard's clock, if it was seen running here.
+/// Returns a shard's last stamp, and its current time if this node observed the clock running.
 pub fn seen_time(group: &ShardGroup, clock: &dyn Clock) -> SeenTime {
     let (stamp, arrival) = group.state().read_arrival(|state| state.stamp());
     let reading = clock.read();
@@ -82,10 +83,10 @@ pub fn seen_time(group: &ShardGroup, clock: &dyn Clock) -> SeenTime {
     SeenTime { stamped: stamp.map(|stamp| stamp.at), now: clock.map(|mut clock| clock.now(reading.mono_ns)) }
 }
 
-/// Group 0, which replicates the cluster's own state.
+/// The metadata group.
 pub type MetaGroup = Group<MetaState>;
 
-/// The cluster's own state, as group 0 replicates it.
+/// The cluster state that the metadata group replicates.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub struct MetaState(ClusterState);
 
@@ -100,7 +101,7 @@ impl Deref for MetaState {
 impl Machine for MetaState {
     type Command = tollgate_metadata::state::Command;
     type Applied = tollgate_metadata::state::Applied;
-    /// Group 0 keeps no time.
+    /// The metadata group has no clock.
     type Reading = ();
 
     fn apply(&mut self, command: &Self::Command) -> Self::Applied {
@@ -112,7 +113,7 @@ impl Machine for MetaState {
     }
 }
 
-/// A group of jobs.
+/// A job group.
 pub type JobGroup = StoredGroup<JobState>;
 
 /// The state of a job group, which its records hold.
@@ -129,12 +130,12 @@ impl StoredMachine for JobState {
     }
 }
 
-/// A group that is kept here, besides group 0.
+/// A hosted group other than the metadata group.
 #[derive(Clone, Debug)]
 pub enum KeptGroup {
-    /// That of a shard.
+    /// A shard's group.
     Shard(Arc<ShardGroup>),
-    /// One of jobs.
+    /// A job group.
     Jobs(Arc<JobGroup>),
 }
 
@@ -155,7 +156,7 @@ impl KeptGroup {
         }
     }
 
-    /// The position in the log, and a hash of the state there, if one is wanted of a state at this position.
+    /// Returns the applied log index and a hash of the state, if `is_wanted` accepts the index.
     pub fn fingerprint(&self, is_wanted: impl FnOnce(u64) -> bool) -> Option<(u64, u128)> {
         match self {
             Self::Shard(group) => group.state().fingerprint(is_wanted),
@@ -175,5 +176,5 @@ impl Deref for KeptGroup {
     }
 }
 
-/// The groups that are kept here. Those of jobs have the numbers behind the shards'.
+/// The hosted groups. Job groups are numbered after the shards.
 pub type OpenGroups = Arc<ArcSwap<BTreeMap<ShardId, KeptGroup>>>;

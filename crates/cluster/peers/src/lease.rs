@@ -1,12 +1,12 @@
-//! The right of a node to count by the limits that it has.
+//! Leases that allow a node to enforce its copy of the limits.
 //!
-//! A change of the limits must hold on every node when it is answered, also where a node is cut off and cannot hear of it. So a
-//! node counts by its limits only while it holds a lease (Gray and Cheriton, 1989) of the leader of group 0, which gives one only for
-//! the latest version. A change is answered when every node has said that it counts by it, or its lease has run out.
+//! An acknowledged limit change must hold on every node, even a partitioned one. A node therefore enforces its limits
+//! only under a lease (Gray and Cheriton, 1989), which the metadata leader grants only for the latest version. A change
+//! completes when each node has confirmed it or lost its lease.
 //!
-//! A lease ends a fixed time after a quorum of group 0 last confirmed its leader, measured on clocks that only have to run at about
-//! the same rate. So a leader that is cut off cannot give leases beyond that time, and its successor, which begins after that
-//! confirmation, waits it out before it answers its first change.
+//! A lease expires a fixed time after a quorum last confirmed the metadata leader, so clocks only need to run at about
+//! the same rate. A partitioned leader cannot grant leases beyond that time. Its successor starts after that
+//! confirmation, and waits for those leases to expire before it acknowledges a change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,21 +17,21 @@ use tollgate_raft::{LeaderId, NodeId};
 
 use crate::sync::{AtomicI64, Ordering};
 
-/// Duration of a lease: longer than a failover of group 0, so that one costs no answers; and the longest that a change waits
-/// for a node that is cut off.
+/// Lease duration, and so the maximum time that a change waits for a partitioned node. It outlasts a metadata failover,
+/// which therefore fails no requests.
 pub const LEASE: Duration = Duration::from_millis(2_500);
 
-/// Additional wait of a change: clocks may differ by this much in their rate.
+/// Extra time that a change waits to allow for clock drift.
 pub const DRIFT: Duration = Duration::from_millis(100);
 
 const _: () = assert!(
     LEASE.as_nanos() + DRIFT.as_nanos() == tollgate_limiter::DEPOSED_SPENDS_NS as u128,
-    "a shard counts on it that a leader that was cut off spends no longer than its lease lasts"
+    "shards assume that a partitioned leader stops spending when its lease expires"
 );
 
 /// This node's lease.
 pub struct Lease {
-    /// On the node's monotonic clock, in nanoseconds.
+    /// Expiry on the node's monotonic clock, in nanoseconds.
     until_mono_ns: AtomicI64,
     wanted: Notify,
 }
@@ -43,70 +43,70 @@ impl Default for Lease {
 }
 
 impl Lease {
-    /// True if the node may count by its limits when its monotonic clock shows `mono_ns`.
+    /// Returns whether the lease is valid at the monotonic time `mono_ns`.
     pub fn is_valid(&self, mono_ns: i64) -> bool {
         mono_ns < self.until_mono_ns.load(Ordering::Acquire)
     }
 
-    /// Somebody waits for a lease: it is to be asked for now, as after a pause of the whole process.
+    /// Requests an immediate renewal, for example after a process pause.
     pub fn want(&self) {
         self.wanted.notify_one();
     }
 
-    /// Waits until somebody waits for a lease.
+    /// Waits until a renewal is requested.
     pub async fn wanted(&self) {
         self.wanted.notified().await;
     }
 
-    /// Takes a lease up to `until_mono_ns`, if that is later than the present one.
+    /// Extends the lease to `until_mono_ns`. Never shortens it.
     pub fn renew(&self, until_mono_ns: i64) {
         self.until_mono_ns.fetch_max(until_mono_ns, Ordering::AcqRel);
     }
 }
 
-/// The leases that this node has given while it leads group 0.
+/// The leases that this node has granted as metadata leader.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTable {
-    /// The leadership in which they were given, and when it was first seen: leases of earlier ones end [`LEASE`] after that.
+    /// The current leadership and when it was first seen. Earlier leaders' leases expire within [`LEASE`] of that time.
     since: Option<(LeaderId, Instant)>,
     leases: BTreeMap<NodeId, GivenLease>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct GivenLease {
-    /// The version of the limits that the node counted by.
+    /// The version of the limits that the node enforced.
     version: u64,
     until: Instant,
 }
 
 impl LeaseTable {
-    /// This node leads group 0 as `leadership`. Those of another leadership are forgotten.
+    /// Records the current leadership, and clears the table if it has changed.
     pub fn lead(&mut self, leadership: LeaderId, now: Instant) {
         if self.since.is_none_or(|(known, _)| known != leadership) {
             *self = Self { since: Some((leadership, now)), leases: BTreeMap::new() };
         }
     }
 
-    /// A lease was given to a node that counts by `version`.
+    /// Records a lease granted to a node that enforces `version`.
     pub fn give(&mut self, node: NodeId, version: u64, until: Instant) {
         debug_assert!(self.since.is_some(), "a lease was given without a leadership");
         debug_assert!(
             self.leases.get(&node).is_none_or(|given| given.version <= version),
-            "node {node} counts by older limits than it did"
+            "node {node} reverted to an older version of the limits"
         );
         let given = self.leases.entry(node).or_insert(GivenLease { version, until });
         *given = GivenLease { version, until: until.max(given.until) };
     }
 
-    /// When no node counts by a version before `version` any more: those that have said so, and those whose leases have run out.
-    /// `None` when that is so already, or the leadership has ended.
+    /// Returns when the last lease for a version older than `version` expires. Returns `None` if all have expired, or
+    /// if this node has never led.
     pub fn outdated_until(&self, nodes: &BTreeSet<NodeId>, version: u64, now: Instant) -> Option<Instant> {
         let holders = nodes.union(&self.leases.keys().copied().collect()).copied().collect::<BTreeSet<_>>();
         let is_outdated = |node: &NodeId| self.leases.get(node).is_none_or(|given| given.version < version);
         holders.into_iter().filter(is_outdated).filter_map(|node| self.end_of(node)).max().filter(|end| *end > now)
     }
 
-    /// Time by which the lease of a node has ended, whichever leader gave it; `None` before the first leadership.
+    /// Returns the latest possible expiry of a node's lease from any leader, or `None` if this node has never led.
     pub fn end_of(&self, node: NodeId) -> Option<Instant> {
         let (_, since) = self.since?;
         Some(self.leases.get(&node).map_or(since + LEASE, |given| given.until) + DRIFT)

@@ -1,9 +1,8 @@
-//! Cooperation of the nodes of a cluster: requests on their way to the leaders of shards and their responses, what nodes tell each
-//! other, and what each knows of the others.
+//! Communication between cluster nodes: request queues, peer messages, leases and failure detection.
 //!
-//! A request for a shard that is led here waits in an [`Inbox`](shard::inbox::Inbox), and one for a shard that is led elsewhere in an
-//! [`Outbox`](peers::outbox::Outbox). Whoever empties them is woken by a [`Wake`](wake::Wake). Time, chance, disk and observers come from
-//! outside, as an [`Environment`](environment::Environment).
+//! A request for a locally led shard waits in an [`Inbox`](shard::inbox::Inbox), and one for a remote leader in an
+//! [`Outbox`](peers::outbox::Outbox). A [`Wake`](wake::Wake) notifies the actor that drains the queue. Clocks,
+//! randomness, storage and observers are injected as an [`Environment`](environment::Environment).
 
 pub mod census;
 pub mod environment;

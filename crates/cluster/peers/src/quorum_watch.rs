@@ -1,8 +1,8 @@
-//! Failure detection: for how long this node has heard of no quorum of each group.
+//! Detects quorum loss from the time since this node last had contact with each group's quorum.
 //!
-//! A quorum that answers slowly is overload and no reason to decide without it. So silence is measured in the time during which this
-//! process itself was seen to run: a process that was paused, or got no CPU, has missed heartbeats that were sent. And while enough members of
-//! a group talk with this node, the group has a quorum that elects a leader, or is about to, and gets much longer for it.
+//! A slow quorum indicates overload, and must not trigger degraded decisions. Silence is therefore measured in this
+//! process's running time, because a paused or starved process misses heartbeats. The timeout is also much longer while
+//! a majority of the group is reachable, because an election is then likely.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,42 +20,43 @@ use tollgate_raft::{LeaderId, NodeId};
 use crate::groups::{MetaGroup, OpenGroups, group_of};
 use crate::peers::wire::QuorumAge;
 
-/// Interval at which the node looks for acknowledgements of the quorums that it leads: as often as it sends heartbeats.
+/// Interval between checks for quorum acknowledgements. It equals the heartbeat interval.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The most running time that one tick counts. A tick that comes later was delayed because the process did not run.
+/// Maximum running time counted per tick. A longer gap means that the process was not running.
 const MOST_PER_TICK: Duration = Duration::from_millis(150);
 
-/// Timeouts after which a group counts as absent although a majority of its members talk with this node: they cannot reach each other, or
-/// elect nobody.
+/// Timeout multiplier while a majority is reachable. After that, the members evidently cannot reach each other or elect
+/// a leader.
 const TIMEOUTS_OF_A_MAJORITY: u32 = 5;
 
-/// Last time a quorum of each group was heard, on this process's running-time clock.
+/// Tracks the last contact with each group's quorum, in this process's running time.
 pub struct QuorumWatch {
     timeout: Duration,
     view: Arc<ArcSwap<View>>,
-    /// The time during which the process was seen to run, in milliseconds.
+    /// The observed running time of the process, in milliseconds.
     running_ms: AtomicU64,
-    /// By group number: the running time at which a quorum was heard last.
+    /// The running time of the last quorum contact, indexed by group ID.
     heard_ms: Vec<AtomicU64>,
-    /// The running time at which each node that could commit last showed that it hears this one; this node is among them.
+    /// The running time of the last two-way contact with each node that can commit, including this one.
     talked_ms: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl QuorumWatch {
-    /// Watches group 0 and so many others. A group counts as heard now, so that a node that starts waits for its quorums.
+    /// Watches the metadata group and `shards` other groups. Timeouts start now, so a starting node waits for its
+    /// quorums.
     pub fn new(shards: u32, timeout: Duration, view: Arc<ArcSwap<View>>) -> Self {
-        debug_assert!(!timeout.is_zero(), "every quorum would be absent");
+        debug_assert!(!timeout.is_zero(), "quorum timeout must be positive");
         let heard_ms = (0..=shards).map(|_| AtomicU64::new(0)).collect();
         Self { timeout, view, running_ms: AtomicU64::new(0), heard_ms, talked_ms: Mutex::default() }
     }
 
-    /// True if no quorum of the shard's group has been heard for the timeout.
+    /// Returns whether the shard's quorum has timed out.
     pub fn is_shard_absent(&self, shard: ShardId) -> bool {
         self.is_absent(group_of(shard).0, || self.view.load().placement.replicas(shard).to_vec())
     }
 
-    /// True if no quorum of group 0 has been heard for the timeout.
+    /// Returns whether the metadata group's quorum has timed out.
     pub fn is_meta_absent(&self) -> bool {
         self.is_absent(0, || self.view.load().meta_voters().into_iter().collect())
     }
@@ -66,7 +67,7 @@ impl QuorumWatch {
             && (silence >= self.timeout * TIMEOUTS_OF_A_MAJORITY || !self.talks_with_majority(&members()))
     }
 
-    /// True if more than half of these nodes have talked with this one within the timeout, and could commit.
+    /// Returns whether a majority of `members` can commit and was in contact within the timeout.
     fn talks_with_majority(&self, members: &[NodeId]) -> bool {
         let running_ms = self.running_ms.load(Ordering::Relaxed);
         let talked = self.talked_ms.lock();
@@ -75,7 +76,7 @@ impl QuorumWatch {
         talks * 2 > members.len()
     }
 
-    /// A node that hears this one says whether it can commit. One whose disk is full cannot, and is no part of a quorum.
+    /// Records two-way contact with a node. One that cannot commit, such as on a full disk, counts toward no quorum.
     pub fn talked(&self, node: NodeId, can_commit: bool) {
         let mut talked = self.talked_ms.lock();
         if can_commit {
@@ -85,21 +86,21 @@ impl QuorumWatch {
         }
     }
 
-    /// A node has answered this one. Whether it can commit is as it said last.
+    /// Records a response from a node, if it last reported that it can commit.
     pub fn answered(&self, node: NodeId) {
         if let Some(at) = self.talked_ms.lock().get_mut(&node) {
             *at = self.running_ms.load(Ordering::Relaxed);
         }
     }
 
-    /// For how long no quorum of the group has been heard, in milliseconds of running time. A group that there is not was never heard.
+    /// Returns the running time since the last quorum contact, in milliseconds. An unknown group never had contact.
     fn age_ms(&self, group: u32) -> u64 {
         let running_ms = self.running_ms.load(Ordering::Relaxed);
         let heard_ms = self.heard_ms.get(group as usize).map_or(0, |heard| heard.load(Ordering::Relaxed));
         running_ms.saturating_sub(heard_ms)
     }
 
-    /// A quorum of a group was heard so long ago.
+    /// Records a quorum contact that happened `age_ms` ago.
     fn heard(&self, group: u32, age_ms: u64) {
         let at_ms = self.running_ms.load(Ordering::Relaxed).saturating_sub(age_ms);
         if let Some(heard) = self.heard_ms.get(group as usize) {
@@ -107,17 +108,17 @@ impl QuorumWatch {
         }
     }
 
-    /// Takes what the leader of these groups, which hears this node, says of their quorums.
+    /// Records the quorum ages reported by a leader that this node can reach.
     pub fn leader_heard(&self, quorums: &[QuorumAge]) {
         quorums.iter().for_each(|quorum| self.heard(quorum.group, quorum.age_ms));
     }
 
-    /// Quorum status of the groups that this node leads, as told to others.
+    /// Returns the quorum ages of locally led groups, for the status announcement.
     pub fn ages(&self, groups: impl IntoIterator<Item = u32>) -> Vec<QuorumAge> {
         groups.into_iter().map(|group| QuorumAge { group, age_ms: self.age_ms(group) }).collect()
     }
 
-    /// `gap` has passed since the last tick.
+    /// Advances the running time, given the `gap` since the last tick.
     fn tick(&self, gap: Duration) {
         let counted = gap.min(MOST_PER_TICK);
         self.running_ms.fetch_add(counted.as_millis() as u64, Ordering::Relaxed);
@@ -128,22 +129,22 @@ impl QuorumWatch {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Led {
     leadership: LeaderId,
-    /// When a quorum acknowledged the leadership last, from the start of the group on; `None` before it first did.
+    /// The time of the last quorum acknowledgement, if any, measured from the group's start.
     acknowledged: Option<Duration>,
 }
 
 impl Led {
-    /// True if this shows that a quorum has spoken since `before` was seen: it elected this leader, or acknowledged it again.
+    /// Returns whether a quorum has elected or acknowledged this leader since `before`.
     fn is_news(self, before: Option<Self>) -> bool {
         before.is_none_or(|before| before.leadership != self.leadership || before.acknowledged < self.acknowledged)
     }
 }
 
-/// Looks for acknowledgements of the quorums that this node leads, as long as it lives.
+/// Polls locally led groups for quorum acknowledgements until dropped.
 pub struct QuorumTicker(AbortHandle);
 
 impl QuorumTicker {
-    /// Begins to watch group 0 and the shards' groups that are `open`.
+    /// Starts polling the metadata group and the `open` groups.
     pub fn start(watch: Arc<QuorumWatch>, meta: Arc<MetaGroup>, open: OpenGroups) -> Self {
         let ticking = tokio::spawn(async move {
             let mut ticks = interval(TICK);
@@ -156,7 +157,7 @@ impl QuorumTicker {
                 watch.tick(now.saturating_duration_since(last));
                 last = now;
 
-                // A group that is led here is heard through its acknowledgements.
+                // For a locally led group, each new acknowledgement counts as quorum contact.
                 let shards = open.load_full();
                 let led = shards.iter().map(|(shard, group)| (group_of(*shard).0, group.acknowledged()));
                 for (group, led) in led.chain([(0, meta.acknowledged())]) {
@@ -170,7 +171,7 @@ impl QuorumTicker {
     }
 }
 
-/// Compares a group's leadership with what was `seen` of it before.
+/// Records quorum contact if a group's leadership has advanced since it was last `seen`.
 fn note(watch: &QuorumWatch, seen: &mut BTreeMap<u32, Led>, group: u32, led: Option<Led>) {
     let before = match led {
         Some(led) => seen.insert(group, led),

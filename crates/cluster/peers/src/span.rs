@@ -1,13 +1,13 @@
-//! Spans of time: nanoseconds where shards count, `Duration` where tokio waits.
+//! Converts between the nanoseconds that shards use and the `Duration` that tokio uses.
 
 use std::time::Duration;
 
-/// In nanoseconds; what is longer than 292 years is that long.
+/// Converts to nanoseconds, saturating at about 292 years.
 pub fn nanos(span: Duration) -> i64 {
     i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// A time before now is now.
+/// Converts from nanoseconds. Negative values become zero.
 pub fn duration(span_ns: i64) -> Duration {
     Duration::from_nanos(span_ns.max(0).unsigned_abs())
 }

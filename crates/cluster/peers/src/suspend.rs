@@ -1,7 +1,7 @@
-//! Notices that the machine was suspended.
+//! Detects that the machine was suspended.
 //!
-//! Timers and Raft run on `CLOCK_MONOTONIC`, which stops during a suspend. Leases are held on `CLOCK_BOOTTIME`, which does not. So a confirmation
-//! by a quorum from before a suspend looks recent afterwards, and no lease may rest on it.
+//! Timers and Raft use `CLOCK_MONOTONIC`, which stops during a suspend. Leases use `CLOCK_BOOTTIME`, which does not. A
+//! quorum confirmation from before a suspend therefore looks recent afterwards, and must not back a lease.
 
 use tokio::time::Instant;
 use tollgate_limiter::Planted;

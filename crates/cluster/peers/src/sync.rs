@@ -1,4 +1,4 @@
-//! Locks and atomics of what request threads share. `simulations/interleavings` compiles the same modules with others.
+//! Locks and atomics for state that request threads share. `simulations/interleavings` substitutes its own.
 
 pub use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 

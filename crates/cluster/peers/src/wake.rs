@@ -1,4 +1,4 @@
-//! The way to wake whoever empties a queue.
+//! The callback that wakes a queue's consumer.
 
-/// Tells an actor that something waits for it. Called by whoever puts the first message into an empty queue: must not block.
+/// Wakes an actor. A producer calls it after adding to an empty queue, so it must not block.
 pub type Wake = Box<dyn Fn() + Send + Sync>;

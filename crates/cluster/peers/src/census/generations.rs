@@ -1,9 +1,11 @@
-//! Detects a data directory that was put back from a copy.
+//! Detects a data directory that was restored from a copy.
 //!
-//! Such a node has forgotten votes and entries that others count on. So a node keeps a counter for each peer, makes it durable, and tells it. The
-//! peer remembers it. A node that hears of a higher one than it has runs on an old copy.
+//! Such a node has lost votes and log entries that its peers rely on. Each node therefore persists a counter per peer
+//! and sends it to that peer, which stores it. If a peer reports a higher value than the node has, the data is an old
+//! copy.
 //!
-//! A counter rises only when its peer has heard it. So a copy cannot catch up, however long it runs cut off and however often it is started.
+//! A counter advances only after the peer acknowledges it. A copy therefore cannot catch up by restarting or by running
+//! in a partition.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,7 @@ impl Generations {
         self.own.get(&peer).copied().unwrap_or(0)
     }
 
-    /// The latest generation that a peer has told.
+    /// Returns the latest generation that a peer has reported.
     pub(super) fn heard(&self, peer: NodeId) -> Option<Generation> {
         self.heard.get(&peer).copied()
     }

@@ -1,4 +1,4 @@
-//! The time of day on which a majority of the nodes agrees.
+//! Determines the wall clock time on which a majority of nodes agrees.
 
 /// Largest difference between clocks that agree, in nanoseconds.
 const TOLERANCE_NS: u64 = 1_000_000_000;
@@ -14,7 +14,7 @@ pub(super) struct WallClocks {
 }
 
 impl WallClocks {
-    /// Takes the leads that are known of so many nodes, and returns the agreed one.
+    /// Returns the agreed lead, given the known leads in a cluster of size `nodes`.
     pub(super) fn agree(&mut self, mut leads_ns: Vec<i64>, nodes: usize, mono_ns: i64) -> Option<i64> {
         // If a majority agrees, the median is among it.
         leads_ns.sort_unstable();

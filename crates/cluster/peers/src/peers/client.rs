@@ -1,4 +1,4 @@
-//! The other nodes: calls and notices to them, typed.
+//! A typed client for requests and one-way notices to peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use tollgate_transport::{
 
 use crate::peers::wire::{Notice, PeerPart, Request};
 
-/// A node that has said nothing for so long is taken for dead. Nodes tell each other of themselves four times a second.
+/// A peer that is silent for this long is considered down. Nodes send their status four times a second.
 const ALIVE: Duration = Duration::from_millis(1_000);
 
-/// About the encoded size of a forwarded request or its response.
+/// Approximate encoded size of a forwarded request or its response.
 const ITEM_BYTES: usize = 192;
 
-/// Why a call has no answer.
+/// An error from a call to a peer.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("cannot decode the answer: {0}")]
+    #[error("failed to decode peer response: {0}")]
     Garbled(String),
 }
 
-/// The way to all other nodes.
+/// The client for all peers.
 pub struct Peers {
     me: NodeId,
-    /// Tells this incarnation of the node from all others.
+    /// Uniquely identifies this run of the node.
     incarnation: u64,
     transport: Arc<dyn Transport>,
     calls: Calls,
-    /// Sequence number of the last message to a part of each other node.
+    /// The sequence number of the last service message sent to each peer.
     told: Mutex<BTreeMap<NodeId, u64>>,
     /// One entry for each node number that this process has known.
     holders: Mutex<BTreeMap<NodeId, Holder>>,
@@ -54,7 +54,7 @@ struct Holder {
 }
 
 impl Peers {
-    /// Begins to take what other nodes say, in `handler`.
+    /// Starts the client, and passes incoming messages to `handler`.
     pub fn start(
         me: NodeId,
         incarnation: u64,
@@ -66,17 +66,17 @@ impl Peers {
         Self { me, incarnation, transport, calls, told: Mutex::default(), holders: Mutex::default() }
     }
 
-    /// This node's number.
+    /// Returns this node's ID.
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// Tells this incarnation of the node from all others.
+    /// Returns the unique ID of this run of the node.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// Says where a node is, and which data it has, once that is known.
+    /// Sets a peer's address and, if known, the ID of its data directory.
     pub fn connect(&self, peer: NodeId, address: PeerAddress) {
         if let Some(instance) = address.instance {
             let mut holders = self.holders.lock();
@@ -90,23 +90,23 @@ impl Peers {
         }
     }
 
-    /// Nothing comes from a node over the connections that there are: makes the one to it anew.
+    /// Reconnects to a peer whose connections have gone silent.
     pub fn reconnect(&self, peer: NodeId) {
         self.transport.reconnect(tollgate_transport::NodeId(peer));
     }
 
-    /// Takes no more part with a node.
+    /// Disconnects from a peer and discards its address.
     pub fn forget(&self, peer: NodeId) {
         self.holders.lock().insert(peer, Holder { instance: None, replaced_at: Some(Instant::now()) });
         self.transport.forget(tollgate_transport::NodeId(peer));
     }
 
-    /// Why a node does not talk to this one, if it said so.
+    /// Returns the reason why a peer rejected the handshake, if it did.
     pub fn refusal(&self, peer: NodeId) -> Option<HelloRefusal> {
         self.transport.refusal(tollgate_transport::NodeId(peer))
     }
 
-    /// Asks a node and waits for its answer.
+    /// Sends a request and waits for the response.
     pub async fn call<A: DeserializeOwned>(
         &self,
         to: NodeId,
@@ -117,17 +117,17 @@ impl Peers {
         decode(&answer).map_err(|error| PeerError::Garbled(error.to_string()))
     }
 
-    /// Tells a node something. It may be lost.
+    /// Sends a one-way notice, which may be lost.
     pub fn tell(&self, to: NodeId, notice: &Notice) {
-        debug_assert_ne!(to, self.me, "a node tells itself nothing over the network");
+        debug_assert_ne!(to, self.me, "a node must not send notices to itself");
         let items = if let Notice::Batch(batch) = notice { batch.asks.len() + batch.answers.len() } else { 0 };
         let bytes = encode_into(notice, Vec::with_capacity((items + 1) * ITEM_BYTES));
         if let Err(error) = self.calls.tell(tollgate_transport::NodeId(to), bytes.into()) {
-            tracing::error!(to, %error, "a notice was not sent");
+            tracing::error!(to, %error, "failed to send notice to peer");
         }
     }
 
-    /// Tells a part of a node something. It may be lost, and comes at most once.
+    /// Sends a message to a service on a peer. Delivery is at most once.
     pub fn tell_part(&self, part: PeerPart, to: NodeId, message: Bytes) {
         // Numbered and queued under one lock: the receiver drops a message that too many later ones have overtaken.
         let mut told = self.told.lock();
@@ -135,13 +135,13 @@ impl Peers {
         self.tell(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });
     }
 
-    /// True if the node has said something lately; this one always has.
+    /// Returns whether the node has sent a message recently. Always true for this node.
     pub fn is_alive(&self, peer: NodeId) -> bool {
         let heard = || self.calls.last_heard(tollgate_transport::NodeId(peer));
         peer == self.me || heard().is_some_and(|at| at + ALIVE > Instant::now())
     }
 
-    /// Of these nodes, the ones that are alive.
+    /// Returns the subset of `nodes` that is alive.
     pub fn alive(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
         nodes.into_iter().filter(|node| self.is_alive(*node)).collect()
     }

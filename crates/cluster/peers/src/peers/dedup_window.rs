@@ -1,24 +1,24 @@
-//! Tells frames that the network repeats from new ones.
+//! Detects duplicate frames with a sliding window of sequence numbers.
 
 use tollgate_limiter::Planted;
 
-/// Largest distance behind the latest at which a frame is still taken.
+/// Window size. Frames at least this far behind the latest are dropped.
 const WINDOW: u64 = 64;
 
-/// Number of incarnations that are told apart. A node that is started anew and again may have frames of so many under way at once.
+/// Number of incarnations tracked. A node in a restart loop may have frames from several in flight.
 const INCARNATIONS: usize = 8;
 
-/// The sequence numbers seen of one node.
+/// The sequence numbers received from one node.
 ///
-/// Each incarnation of the node has a window of its own: a frame of an earlier one may come after the first of a later one, and says
-/// nothing of which of them still runs.
+/// Each incarnation has its own window. Frames can be reordered across a restart, so arrival order does not show which
+/// incarnation is running.
 #[derive(Debug, Default)]
 pub struct DedupWindow {
-    /// The one of which a frame came last is the first.
+    /// Ordered by last frame received, most recent first.
     incarnations: [SeenNumbers; INCARNATIONS],
 }
 
-/// The sequence numbers seen of one incarnation.
+/// The sequence numbers received from one incarnation.
 #[derive(Clone, Copy, Debug, Default)]
 struct SeenNumbers {
     incarnation: u64,
@@ -28,8 +28,8 @@ struct SeenNumbers {
 }
 
 impl DedupWindow {
-    /// True if this is the first frame with this number; numbers begin with 1. One that comes very late is taken for a repeat,
-    /// which loses it, as a network may.
+    /// Returns whether this is the first frame with this sequence number. Numbers start at 1. A very late frame counts
+    /// as a duplicate, which is equivalent to network loss.
     pub fn is_new(&mut self, incarnation: u64, sequence: u64) -> bool {
         if Planted::RepeatsAreDone.is_made() {
             return true;
@@ -37,7 +37,7 @@ impl DedupWindow {
 
         let known = self.incarnations.iter().position(|seen| seen.incarnation == incarnation);
 
-        // The one that has been silent for longest makes room.
+        // Evict the least recently seen incarnation.
         let place = known.unwrap_or(INCARNATIONS - 1);
         if known.is_none() {
             self.incarnations[place] = SeenNumbers { incarnation, ..SeenNumbers::default() };

@@ -1,7 +1,8 @@
-//! Counters of the denial invalidations received from each shard.
+//! Detects lost invalidations of cached denials.
 //!
-//! A lost invalidation would deny until the time that was told, possibly for hours. So the leader of a shard numbers them, and tells their
-//! number with its status; who finds that one is missing forgets all that it remembers of the shard.
+//! A lost invalidation would leave a denial cached until it expires, possibly for hours. A shard's leader therefore
+//! numbers its invalidations and includes the count in its status. A node that finds a gap clears the shard's cached
+//! denials.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use tollgate_raft::NodeId;
 
 use crate::peers::wire::Invalidations;
 
-/// The invalidations that were heard of, of each shard's latest leader.
+/// The invalidations received from each shard's latest leader.
 #[derive(Debug, Default)]
 pub struct HeardInvalidations {
     by_shard: BTreeMap<ShardId, Heard>,
@@ -19,19 +20,19 @@ pub struct HeardInvalidations {
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     leader: NodeId,
-    /// Of its leadership; 0 before it was told.
+    /// The leader's term, or 0 until its first status.
     term: u64,
-    /// The number of the latest.
+    /// The highest sequence number received.
     latest: u64,
 }
 
 impl HeardInvalidations {
-    /// Takes an invalidation of this number; whether one before it may have been lost.
+    /// Records an invalidation. Returns whether an earlier one may have been lost.
     pub fn is_gap_before(&mut self, leader: NodeId, shard: ShardId, number: u64) -> bool {
         let unknown = Heard { leader, term: 0, latest: 0 };
         let heard = self.by_shard.entry(shard).or_insert(unknown);
         if heard.leader != leader {
-            // Its status will tell whether it leads the shard.
+            // The sender's next status will show whether it leads the shard.
             return true;
         }
         let is_gap = number > heard.latest + 1;
@@ -39,12 +40,12 @@ impl HeardInvalidations {
         is_gap
     }
 
-    /// Takes what a leader says that it has sent; whether some of it was not heard of, or it leads the shard anew.
+    /// Records a leader's invalidation count. Returns whether any were missed or the leadership has changed.
     pub fn is_behind(&mut self, leader: NodeId, sent: Invalidations) -> bool {
         let told = Heard { leader, term: sent.term, latest: sent.sent };
         let heard = self.by_shard.entry(sent.shard).or_insert(Heard { term: 0, ..told });
         if heard.term > sent.term {
-            // It is deposed, and does not know it yet.
+            // The sender is deposed and does not know it yet.
             return false;
         }
         let is_other = (heard.leader, heard.term) != (leader, sent.term);

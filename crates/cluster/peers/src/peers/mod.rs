@@ -1,4 +1,4 @@
-//! The other nodes: what is said to them, and what is known of them.
+//! Peer messages, outgoing queues and the shard routing table.
 
 pub mod client;
 pub mod decoding;

@@ -1,4 +1,4 @@
-//! Queue to another node: requests for buckets that it leads, and answers to its own.
+//! The outgoing queue for a peer: forwarded requests, and responses to the peer's requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,33 +18,33 @@ use crate::shard::batch_reply::BatchSlot;
 use crate::shard::reply::{Admission, Overloaded, Reply};
 use crate::wake::Wake;
 
-/// The most requests that wait for answers of one node. Beyond it a request is refused at once.
+/// Maximum requests in flight to one peer. Further requests are rejected immediately.
 const MAX_UNDER_WAY: usize = 65_536;
 
-/// The queue to one other node. All that waits goes as one message.
+/// The outgoing queue for one peer. Queued items are sent as a batch.
 pub struct Outbox {
-    /// Of this incarnation of the node: an answer to an earlier one is nobody's.
+    /// Identifies this run of the node. Responses addressed to an earlier run are dropped.
     incarnation: u64,
     state: Mutex<State>,
-    /// Wakes the actor that sends; `None` while there is no way to the node.
+    /// Wakes the sending actor; `None` while the peer has no actor.
     actor: ArcSwapOption<Wake>,
     under_way: Admission,
 }
 
 /// The queues to all other nodes.
 pub struct Outboxes {
-    /// Tells this incarnation of the node from all others.
+    /// Uniquely identifies this run of the node.
     incarnation: u64,
     by_node: Mutex<BTreeMap<NodeId, Arc<Outbox>>>,
 }
 
 impl Outboxes {
-    /// The queues of this incarnation of the node.
+    /// Creates the queues for this run of the node.
     pub fn new(incarnation: u64) -> Self {
         Self { incarnation, by_node: Mutex::default() }
     }
 
-    /// The queue to a node.
+    /// Returns the queue for `node`, creating it if needed.
     pub fn to(&self, node: NodeId) -> Arc<Outbox> {
         Arc::clone(self.by_node.lock().entry(node).or_insert_with(|| Arc::new(Outbox::new(self.incarnation))))
     }
@@ -62,7 +62,7 @@ struct State {
 
     /// The requests that wait for a response, by number.
     awaited: BTreeMap<u64, Awaited>,
-    /// The numbers used so far. They outlive a restart of the actor.
+    /// Sequence counters. They survive a restart of the actor.
     batches: u64,
     requests: u64,
 }
@@ -100,19 +100,19 @@ impl State {
     }
 }
 
-/// Takes the first `most` items. The next batch is probably as long, so it finds capacity.
+/// Takes the first `most` items, and preallocates for a next batch of similar size.
 fn take_first<T>(items: &mut Vec<T>, most: usize) -> Vec<T> {
     let rest = if items.len() > most { items.split_off(most) } else { Vec::with_capacity(items.len().min(32)) };
     std::mem::replace(items, rest)
 }
 
 impl Outbox {
-    /// The queue of this incarnation of the node.
+    /// Creates an empty queue for this run of the node.
     pub fn new(incarnation: u64) -> Self {
         Self { incarnation, state: Mutex::default(), actor: ArcSwapOption::empty(), under_way: Admission::default() }
     }
 
-    /// Sends the node a request. Returns where its response will be, at the latest after `within`, and the number of the request.
+    /// Queues a request with the timeout `within`. Returns the response channel and the request number.
     pub fn ask(
         &self,
         shard: ShardId,
@@ -141,28 +141,28 @@ impl Outbox {
         );
     }
 
-    /// Identity of this node as the requester of the request of this number.
+    /// Returns the identity under which the peer tracks request `number`.
     pub fn asker(&self, number: u64) -> Requester {
         Requester::Remote { incarnation: self.incarnation, number }
     }
 
-    /// Sends the node a request to which nobody waits for a response.
+    /// Queues a one-way request.
     pub fn tell(&self, shard: ShardId, request: ShardRequest) {
         self.add(|state| state.push(shard, request, None));
     }
 
-    /// Tells the node that the request of this number still waits at a bucket.
+    /// Queues a keepalive for request `number`, which is waiting at `bucket`.
     pub fn still_waits(&self, shard: ShardId, number: u64, bucket: BucketId) {
         let request = ShardRequest::StillWaits(bucket);
         self.add(|state| state.asks.push(RemoteAsk { number, shard, request }));
     }
 
-    /// Fill level of the queue: requests that wait for answers of the node.
+    /// Returns the fill level, measured in requests in flight.
     pub fn fill(&self) -> QueueFill {
         QueueFill::new(self.under_way.under_way(), MAX_UNDER_WAY)
     }
 
-    /// From here on an actor is woken when something comes, and now. Returns what it ends its service with.
+    /// Registers the sending actor and wakes it. Returns the handle to pass to `end_service`.
     pub fn serve(&self, wake: Wake) -> Arc<Wake> {
         let wake = Arc::new(wake);
         self.actor.store(Some(Arc::clone(&wake)));
@@ -170,8 +170,7 @@ impl Outbox {
         wake
     }
 
-    /// The actor that was woken by `wake` has ended. Unless another serves already, there is no way to the node, and all that is waited for is
-    /// given up.
+    /// Unregisters an actor. Fails all pending requests, unless another actor has already replaced it.
     pub fn end_service(&self, wake: &Arc<Wake>) {
         let served = self.actor.compare_and_swap(wake, None);
         if served.as_ref().is_some_and(|served| Arc::ptr_eq(served, wake)) {
@@ -179,9 +178,10 @@ impl Outbox {
         }
     }
 
-    /// Takes the next batch to send, of at most so many requests and responses each. The actor calls it until there is none.
+    /// Takes the next batch, with up to `most` requests and `most` responses. The actor calls this until it gets
+    /// `None`.
     pub fn take(&self, most: usize) -> Option<PeerBatch> {
-        debug_assert!(most > 0, "nothing would ever be sent");
+        debug_assert!(most > 0, "batch size must be positive");
         let mut state = self.state.lock();
         if state.is_empty() {
             return None;
@@ -232,7 +232,7 @@ impl Outbox {
         self.actor.load().is_some()
     }
 
-    /// Without an actor, `add` is dropped, and with it the reply that a request waits for.
+    /// Runs `add` on the queue. Without an actor, drops `add` instead, which closes the request's reply channel.
     fn add<T>(&self, add: impl FnOnce(&mut State) -> T) -> Option<T> {
         let actor = self.actor.load();
         let wake = actor.as_deref()?;
@@ -248,21 +248,21 @@ impl Outbox {
     }
 }
 
-/// Where the answer to another node's request goes.
+/// The destination of the response to a forwarded request.
 pub struct ReturnAddress {
     pub outbox: Arc<Outbox>,
-    /// The incarnation that asked, and its number for the request.
+    /// The requester's incarnation and request number.
     pub incarnation: u64,
     pub number: u64,
 }
 
 impl ReturnAddress {
-    /// True while this node has an actor that sends to the one that asked.
+    /// Returns whether an actor is sending to the requesting node.
     pub fn is_reachable(&self) -> bool {
         self.outbox.is_served()
     }
 
-    /// Sends the answer.
+    /// Queues the response.
     pub fn send(self, response: ShardResponse) {
         let Self { outbox, incarnation, number } = self;
         outbox.add(|state| state.answers.push(RemoteAnswer { incarnation, number, response }));

@@ -3,9 +3,9 @@
 /// Fill level of a bounded queue.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct QueueFill {
-    /// Requests that wait.
+    /// The number of queued requests.
     pub length: u64,
-    /// Bound of the queue; at least 1.
+    /// The queue's capacity; at least 1.
     pub limit: u64,
 }
 
@@ -15,7 +15,7 @@ impl QueueFill {
         Self { length: length.min(limit), limit }
     }
 
-    /// Of these queues the one that is fullest, in proportion to its limit; an empty one where there is none.
+    /// Returns the fullest queue relative to its capacity, or an empty one if `fills` is empty.
     pub fn fullest(fills: impl IntoIterator<Item = Self>) -> Self {
         let share = |fill: &Self| fill.length.saturating_mul(1_000_000) / fill.limit.max(1);
         fills.into_iter().max_by_key(share).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Where the leader of each shard is, as the nodes tell each other.
+//! The routing table from shards to leaders, built from the nodes' status announcements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,30 +11,30 @@ use tollgate_raft::NodeId;
 use crate::peers::wire::{LeadershipInfo, Status};
 use crate::sync::{ArcSwap, ArcSwapOption, Mutex};
 
-/// Interval at which a wait for recovery looks again: nothing announces that a node is alive.
+/// Polling interval while waiting for recovery. Liveness changes trigger no notification.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
-/// Leaders of the shards. Read by every request that is not decided here.
+/// The leader of each shard. Every forwarded request reads it.
 pub struct Routes {
     leaders: ArcSwap<Vec<Option<NodeId>>>,
     told: Mutex<Told>,
-    /// The node that said last that it leads group 0 and hears its quorum.
+    /// The last node to announce that it leads the metadata group with a quorum.
     meta_leader: ArcSwapOption<NodeId>,
     changed: watch::Sender<u64>,
 }
 
 #[derive(Default)]
 struct Told {
-    /// The latest leadership of each shard, where its leader holds it by its latest word.
+    /// Each shard's latest leadership, if that leader's last status still claims it.
     leaders: BTreeMap<ShardId, (LeadershipInfo, NodeId)>,
-    /// Term and leader of the latest leadership of each shard that was ever told. Whoever claims an earlier one has lost it.
+    /// The highest term and leader ever announced for each shard. Lower claims are stale.
     latest: BTreeMap<ShardId, (u64, NodeId)>,
-    /// The latest word of each node.
+    /// The last status of each node.
     nodes: BTreeMap<NodeId, Status>,
 }
 
 impl Told {
-    /// Takes the word of a node. Of two leaderships in one term, that of the node with the higher number is the later.
+    /// Records a node's status. Within one term, the leader with the higher node ID wins.
     fn take(&mut self, node: NodeId, status: Status) {
         for led in &status.leads {
             let latest = self.latest.entry(led.shard).or_default();
@@ -43,7 +43,7 @@ impl Told {
         self.nodes.insert(node, status);
         debug_assert!(
             self.nodes.values().flat_map(|status| &status.leads).all(|led| self.latest.contains_key(&led.shard)),
-            "a shard is led whose latest leadership is not known"
+            "an announced shard has no latest leadership"
         );
         let claims = self.nodes.iter().flat_map(|(node, status)| status.leads.iter().map(|led| (led, *node)));
         let latest = claims.filter(|(led, node)| self.latest[&led.shard] == (led.term, *node));
@@ -61,17 +61,17 @@ impl Routes {
         }
     }
 
-    /// Leader of the shard; `None` while nobody is known to lead it.
+    /// Returns the shard's leader, if known.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         self.leaders.load().get(shard as usize).copied().flatten()
     }
 
-    /// Tells of changes from here on.
+    /// Subscribes to routing changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// Takes what `node` says of itself.
+    /// Updates the table from a node's status.
     pub fn heard(&self, node: NodeId, status: Status) {
         let mut told = self.told.lock();
         if told.nodes.get(&node) == Some(&status) {
@@ -80,7 +80,7 @@ impl Routes {
 
         told.take(node, status);
 
-        // Readers take the whole list at once, without a lock.
+        // Swap the whole list, so that readers need no lock.
         let mut leaders = vec![None; self.leaders.load().len()];
         for (shard, (_, leader)) in &told.leaders {
             if let Some(place) = leaders.get_mut(*shard as usize) {
@@ -93,7 +93,7 @@ impl Routes {
         self.changed.send_modify(|version| *version += 1);
     }
 
-    /// Waits until every shard has a live leader that has recovered from what the one before may have spent.
+    /// Waits until every shard has a live leader that has recovered from its predecessor's outstanding grants.
     pub async fn until_recovered(&self, is_alive: impl Fn(NodeId) -> bool) {
         while !self.have_recovered(&is_alive) {
             tokio::time::sleep(RECOVERY_POLL).await;
@@ -107,38 +107,38 @@ impl Routes {
         (0..self.leaders.load().len() as ShardId).all(has_recovered)
     }
 
-    /// The leadership of a shard as it was told last.
+    /// Returns the shard's last announced leadership.
     pub fn led(&self, shard: ShardId) -> Option<(LeadershipInfo, NodeId)> {
         self.told.lock().leaders.get(&shard).cloned()
     }
 
-    /// Returns whether a later leadership of the shard was announced than this one of `term` and `leader`. The leader's own replica may not
-    /// know it: it learns of no later term while its disk takes no writes.
+    /// Returns whether a later leadership than `(term, leader)` was announced. The old leader's replica may not know,
+    /// because it misses later terms while its disk is unwritable.
     pub fn is_superseded(&self, shard: ShardId, (term, leader): (u64, NodeId)) -> bool {
         self.told.lock().latest.get(&shard).is_some_and(|latest| *latest > (term, leader))
     }
 
-    /// A node says that it leads group 0 and hears its quorum.
+    /// Records that `node` leads the metadata group with a quorum.
     pub fn leads_meta(&self, node: NodeId) {
         self.meta_leader.store(Some(Arc::new(node)));
     }
 
-    /// The node that said last that it leads group 0. For a node whose own replica does not know, because its disk is full.
+    /// Returns the last announced metadata leader. Used when a full disk stalls the local replica.
     pub fn meta_leader(&self) -> Option<NodeId> {
         self.meta_leader.load().as_deref().copied()
     }
 
-    /// True if a node has said that it leads nothing from here on.
+    /// Returns whether a node has announced that it is draining.
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.told.lock().nodes.get(&node).is_some_and(|status| status.draining)
     }
 
-    /// True if a node says that it does not hear this other one.
+    /// Returns whether `node` reports that it receives no messages from `other`.
     pub fn is_deaf_to(&self, node: NodeId, other: NodeId) -> bool {
         self.told.lock().nodes.get(&node).is_some_and(|status| !status.reachable.contains(&other))
     }
 
-    /// True if a node says that it hears this other one.
+    /// Returns whether `node` reports that it receives messages from `other`.
     pub fn is_heard_by(&self, other: NodeId, node: NodeId) -> bool {
         self.told.lock().nodes.get(&node).is_some_and(|status| status.reachable.contains(&other))
     }

@@ -1,4 +1,4 @@
-//! Messages between nodes. Frames and calls are `tollgate_transport`'s; this is what is in them.
+//! The messages between nodes. `tollgate_transport` provides the framing and calls that carry them.
 
 use std::collections::BTreeSet;
 
@@ -21,30 +21,32 @@ pub(crate) const ALLOWANCES_REVISION: u32 = 2;
 /// The first revision that knows [`ShardRequest::AcquirePart`].
 pub(crate) const LASTING_HOLDS_REVISION: u32 = 3;
 
-/// Request of a node to another that is answered. Each says what answers it.
+/// A request between nodes. Each variant documents its response type.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum Request {
-    /// To replicas hosted by the node: answered by `HostedGroups::answer`.
+    /// A call to a hosted replica, handled by `HostedGroups::answer`.
     Raft(RaftCall),
-    /// From a node that forms a cluster: [`Pong`].
+    /// From a founding node. Returns [`Pong`].
     Ping,
-    /// From a node that joins: `Option<(NodeId, String)>`, who leads group 0 and where that is.
+    /// From a joining node. Returns `Option<(NodeId, String)>`: the metadata leader and its address.
     Leader,
-    /// From any node to the leader of group 0: it counts by this version of the limits. `Option<LeaseGrant>`; `None` when this is
-    /// not the leader, or the version is not the latest.
+    /// Requests a lease for the version that the sender enforces. Returns `Option<LeaseGrant>`, which is `None` if the
+    /// receiver is not the metadata leader or the version is stale.
     Lease { version: u64 },
-    /// From any node to the leader of group 0: a change and its number. `Result<meta::Applied, ChangeFailure>`.
+    /// Submits a change and its ID to the metadata leader. Returns `Result<meta::Applied, ChangeFailure>`.
     Change(u128, ClusterChange),
-    /// From a node that begins to lead a shard and has not seen its clock run: `Option<SeenTime>`, what its clock shows
-    /// there; `None` from a node that does not keep the shard.
+    /// From a new shard leader that has not observed the shard's clock. Returns `Option<SeenTime>`, which is `None` if
+    /// the receiver does not host the shard.
     ShardTime(ShardId),
-    /// From the leader of group 0 to the leader of a shard: these are to keep it. `Result<(), MoveFailure>`, when they do.
+    /// From the metadata leader to a shard's leader: move the shard to these nodes. Returns `Result<(), MoveFailure>`
+    /// on completion.
     Move(ShardId, BTreeSet<NodeId>),
-    /// From any node to the leader of a group of jobs: `Result<JobResponse, JobFailure>`.
+    /// To the leader of a job group. Returns `Result<JobResponse, JobFailure>`.
     Jobs(ShardId, Box<JobRequest>),
-    /// From a node on which a bucket was reset: forget that it denied. `()`.
+    /// Invalidates a cached denial after a bucket reset. Returns `()`.
     InvalidateDenial(BucketId),
-    /// From each node to each other, twice a second: the other's [`CheckIn`]. A release without the extensions of the encoding answers `()`.
+    /// Sent to every peer twice a second. Returns the peer's [`CheckIn`], or `()` from a release without the encoding
+    /// extensions.
     CheckIn(CheckIn),
     /// From a founder without data whose cluster exists: `Option<bool>`, whether the sender votes in the metadata group.
     /// Version 0.2.0 responds with `()`.
@@ -60,19 +62,19 @@ pub enum Request {
 pub struct CheckIn {
     /// The generation of the sender's data, which is durable there.
     pub mine: Generation,
-    /// The latest generation of the receiver's data that the sender has heard of.
+    /// The latest generation of the receiver's data that the sender has seen.
     pub yours: Option<Generation>,
     /// The sender's wall clock, in Unix nanoseconds.
     pub wall_ns: i64,
     pub fill: Fill,
 }
 
-/// State of a node's budget of memory.
+/// The state of a node's memory budget.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub struct Fill {
-    /// It has reached a cap, and less than an eighth has come free since.
+    /// The node has reached a cap, and has freed less than an eighth since.
     pub is_full: bool,
-    /// It remembers as many settlements as it may.
+    /// The node stores the maximum number of settlements.
     pub is_full_of_settlements: bool,
 }
 
@@ -81,47 +83,48 @@ pub struct Fill {
 pub struct Generation {
     /// Identity of the directory, which its copies share.
     pub instance: u128,
-    /// Rises while the node talks with the peer.
+    /// Increases as the node checks in with the peer.
     pub number: u64,
 }
 
-/// The answer to [`Request::Ping`].
+/// The response to [`Request::Ping`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Pong {
-    /// The node takes part in a cluster that exists already, which a newcomer must not found again.
+    /// Whether the node belongs to an existing cluster, which the sender must not found again.
     pub formed: bool,
 }
 
-/// Why the members of a shard were not changed.
+/// An error from moving a shard.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum MoveFailure {
-    /// The node keeps no replica of the shard.
-    #[error("the node does not keep the shard")]
+    /// The node hosts no replica of the shard.
+    #[error("the node does not host the shard")]
     NotKept,
-    /// The node knows of a later placement, or of an earlier one.
-    #[error("the node knows of another place for the shard")]
+    /// The node's placement is newer or older than the requested one.
+    #[error("the node has a different placement for the shard")]
     OtherPlacement,
-    /// The shard's group has not made the change, or not in time. Its leader logs why.
-    #[error("the members of the shard's group were not changed")]
+    /// The Raft membership change failed or timed out. The shard's leader logs the cause.
+    #[error("failed to change the shard's Raft membership")]
     NotChanged,
     /// The node is starting or stopping.
     #[error("the node is starting or stopping")]
     NotRunning,
 }
 
-/// Request to the leader of a group of jobs.
+/// A request to the leader of a job group.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub enum JobRequest {
-    /// A change: [`JobResponse::Applied`], when it is committed.
+    /// Commits a change. Returns [`JobResponse::Applied`].
     Change(Change),
-    /// A question: [`JobResponse::Found`].
+    /// Runs a query. Returns [`JobResponse::Found`].
     Query(Query),
-    /// Messages for a worker: [`JobResponse::Applied`]. A request for none at all waits for the first to be ready, up to so many milliseconds.
+    /// Leases messages to a worker. Returns [`JobResponse::Applied`]. A request for zero messages waits up to the given
+    /// milliseconds for one to become ready.
     Lease(LeaseRequest, u64),
 }
 
 impl JobRequest {
-    /// True if it may be sent again after this failure: nothing was done, or doing it twice does no harm.
+    /// Returns whether a retry is safe: the request had no effect, or is idempotent.
     pub fn may_be_repeated(&self, failure: &JobFailure) -> bool {
         match failure {
             JobFailure::NotLed => true,
@@ -136,32 +139,32 @@ impl JobRequest {
 pub enum JobResponse {
     /// Result of a change.
     Applied(Applied),
-    /// Answer to a question.
+    /// Result of a query.
     Found(Found),
 }
 
-/// Why the leader of a group of jobs did not answer.
+/// An error from a request to a job group's leader.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum JobFailure {
     /// Another node leads the group, or none. Nothing was done.
-    #[error("no node is known to lead this group of jobs")]
+    #[error("the job group has no known leader")]
     NotLed,
-    /// The leadership ended, or no answer came: a change may have been made, or may not.
-    #[error("it is not known whether the change was made: {0}")]
+    /// Leadership was lost or the request timed out. A change may or may not have been applied.
+    #[error("the outcome of the request is unknown: {0}")]
     Unknown(String),
     /// The disk of the leader failed.
-    #[error("the state of the jobs cannot be read: {0}")]
+    #[error("failed to read job state: {0}")]
     Unreadable(String),
 }
 
-/// The right to count by the limits that a node has, for a while: see `lease`.
+/// A node's temporary right to enforce its copy of the limits: see `lease`.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct LeaseGrant {
-    /// Lifetime from when it was asked for, in nanoseconds.
+    /// Lifetime in nanoseconds, measured from when the request was sent.
     pub lasts_ns: i64,
 }
 
-/// A part above the cluster that talks to the same part of other nodes.
+/// A higher-level service that exchanges messages with its counterpart on other nodes.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum PeerPart {
     /// Batches of items for upstreams.
@@ -175,44 +178,43 @@ impl PeerPart {
     pub const COUNT: usize = 2;
 }
 
-/// Notice of a node to another that is not answered.
+/// A one-way message between nodes.
 #[derive(Debug, Deserialize, Serialize)]
 pub enum Notice {
     Batch(PeerBatch),
     Status {
         status: Status,
-        /// Of each group that the node leads, whether or not requests are answered there.
+        /// One entry per group that the sender leads, whether or not it serves requests.
         quorums: Vec<QuorumAge>,
-        /// Of each shard that the node leads.
+        /// One entry per shard that the sender leads.
         invalidations: Vec<Invalidations>,
     },
-    /// From the leader of a shard: something came back to a bucket that it had denied. The shard's invalidations are numbered, so that one
-    /// that is lost is noticed.
+    /// From a shard's leader: a denied bucket has regained units. The per-shard sequence number reveals lost notices.
     InvalidateDenial {
         shard: ShardId,
         number: u64,
         bucket: BucketId,
     },
-    /// From a part above the cluster to the same part of another node. Numbered, so that one that the network repeats is told apart.
+    /// A message between instances of a higher-level service. The sequence number reveals duplicates.
     Service {
         part: PeerPart,
         incarnation: u64,
         sequence: u64,
         message: Bytes,
     },
-    /// From any node to the leader of group 0: what it measured within a second, and how long ago that was.
+    /// To the metadata leader: one second of the sender's measurements, and their age.
     Sample {
         age_ms: u64,
         sample: Box<Sample>,
     },
 }
 
-/// Requests for buckets that the other node leads, and answers to requests of its own: all that waits for it.
+/// A batch of requests forwarded to a peer, and of responses to that peer's requests.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct PeerBatch {
-    /// The incarnation of the sending node: numbers begin anew with each.
+    /// The sender's incarnation. Sequence numbers restart with each one.
     pub incarnation: u64,
-    /// Counts the batches to this node, so that one that the network repeats is told apart.
+    /// The per-peer sequence number, which reveals duplicates.
     pub sequence: u64,
     pub asks: Vec<RemoteAsk>,
     pub answers: Vec<RemoteAnswer>,
@@ -220,7 +222,7 @@ pub struct PeerBatch {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub struct RemoteAsk {
-    /// The asking run's number for it.
+    /// The request number, unique within the sender's incarnation.
     pub number: u64,
     pub shard: ShardId,
     pub request: ShardRequest,
@@ -228,21 +230,21 @@ pub struct RemoteAsk {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub struct RemoteAnswer {
-    /// The incarnation that asked.
+    /// The requester's incarnation.
     pub incarnation: u64,
-    /// Its number.
+    /// The request number.
     pub number: u64,
     pub response: ShardResponse,
 }
 
-/// State of a node. Told to all others several times a second, and at once when what it leads has changed.
+/// A node's status. It is broadcast several times a second, and immediately after a leadership change.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Status {
-    /// Shards that are led and answered there.
+    /// The shards that the node leads and serves.
     pub leads: Vec<LeadershipInfo>,
-    /// It stops, or was told to lead nothing, or its disk is full.
+    /// Whether the node is stopping, is draining, or cannot write to its disk.
     pub draining: bool,
-    /// Nodes that it has heard of lately. One that is not among them may be sending into a connection that only seems open.
+    /// The senders of recently received messages. A missing node may be writing to a half-open connection.
     pub reachable: BTreeSet<NodeId>,
 }
 
@@ -250,13 +252,13 @@ pub struct Status {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Invalidations {
     pub shard: ShardId,
-    /// Of the leadership.
+    /// The leader's term.
     pub term: u64,
-    /// Since the node started.
+    /// The count since the node started.
     pub sent: u64,
 }
 
-/// For how long the leader of a group has heard of no quorum of it.
+/// The time since a quorum last acknowledged a group's leader.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct QuorumAge {
     pub group: u32,
@@ -265,34 +267,35 @@ pub struct QuorumAge {
 }
 
 impl QuorumAge {
-    /// Greatest age of the last word of a quorum at which the leader of group 0 gives leases, in milliseconds: less than a lease.
+    /// Maximum quorum age, in milliseconds, at which a metadata leader counts as able to grant leases. Shorter than a
+    /// lease.
     const LEADS_MS: u64 = 1_000;
 
-    /// True if it is of group 0, and of a leader that has a quorum.
+    /// Returns whether this entry comes from a metadata leader that has a quorum.
     pub fn leads_meta(&self) -> bool {
         self.group == 0 && self.age_ms < Self::LEADS_MS
     }
 }
 
-/// A shard that is led.
+/// An announced shard leadership.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct LeadershipInfo {
     pub shard: ShardId,
-    /// Of its leadership: a later one wins.
+    /// The leader's term. The highest term wins.
     pub term: u64,
-    /// Replicas of the shard: voters, and nodes that are on their way to be.
+    /// The shard's voters and learners.
     pub members: Vec<NodeId>,
-    /// Every one of them knows that these are all.
+    /// Whether every member knows this final membership.
     pub settled: bool,
-    /// Its buckets count as spent what the leader before may have spent, so that a limit is better changed later.
+    /// Whether buckets still count the previous leader's grants as spent. Limit changes should wait for recovery.
     pub recovering: bool,
 }
 
-/// Knowledge of a replica about its shard's clock.
+/// A replica's view of its shard's clock.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct SeenTime {
-    /// The last stamp that is applied there; `None` before the first.
+    /// The last applied stamp, if any.
     pub stamped: Option<ShardTime>,
-    /// Time of the shard's clock, if it was seen running there since then.
+    /// The current shard time, if the replica has observed the clock since that stamp.
     pub now: Option<ShardTime>,
 }

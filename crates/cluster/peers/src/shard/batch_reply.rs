@@ -1,4 +1,4 @@
-//! The responses to a batch of requests for units, which one task awaits.
+//! Collects the responses to a batch of acquire requests for the one task that awaits them.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 use tollgate_shard::{Answer, ShardResponse};
 
-/// A place in the batch, and its response.
+/// An index in the batch, and its response.
 pub type Arrival = (usize, Answer);
 
 /// Collects the responses to a batch.
@@ -21,7 +21,7 @@ struct State {
     is_abandoned: bool,
 }
 
-/// The place of one response. Dropping it counts as [`Answer::UNAVAILABLE`].
+/// The slot for one response. Dropping it unfilled yields [`Answer::UNAVAILABLE`].
 #[derive(Debug)]
 pub struct BatchSlot {
     batch: Arc<BatchReplies>,
@@ -35,12 +35,12 @@ impl BatchReplies {
         Arc::new(Self(Mutex::new(State { arrived: Vec::with_capacity(size), waiting: None, is_abandoned: false })))
     }
 
-    /// The slot for the response at this place.
+    /// Returns the slot at index `place`.
     pub fn slot(self: &Arc<Self>, place: usize) -> BatchSlot {
         BatchSlot { batch: Arc::clone(self), place, is_filled: false }
     }
 
-    /// Takes the responses that have arrived, once there are at `least` so many.
+    /// Takes the responses once `least` or more have arrived.
     pub fn poll_take(&self, context: &Context<'_>, least: usize) -> Poll<Vec<Arrival>> {
         let mut state = self.0.lock();
         if state.arrived.len() >= least {

@@ -1,4 +1,4 @@
-//! Requests on their way to a bucket actor.
+//! The bounded request queue of a shard's bucket actor.
 
 use std::sync::Arc;
 
@@ -12,15 +12,16 @@ use crate::shard::reply::{Admission, Overloaded, Reply};
 use crate::sync::{ArcSwapOption, AtomicU64, AtomicUsize, Mutex, Ordering};
 use crate::wake::Wake;
 
-/// The most requests of one shard that may be under way at once, queued ones among them. Beyond it a request is refused at
-/// once, so that an overload shows as refusals and not as memory and delay.
+/// Maximum requests in flight per shard, including queued ones. Further requests are rejected immediately, so overload
+/// does not increase memory use and latency.
 const MAX_UNDER_WAY: usize = 16_384;
 
-/// Length of the queue from which on refunds that nobody waits for are dropped: their units stay spent. So is all that other nodes only tell, as
-/// if the network had lost it. The rest ends a hold or a wait of a request that is counted.
+/// Queue length at which one-way refunds are dropped, leaving their units spent. One-way requests from peers are
+/// dropped too, like network loss. Other messages are bounded, because each ends the hold or wait of an admitted
+/// request.
 const MAX_WAITING: usize = 4 * MAX_UNDER_WAY;
 
-/// The queue in front of one shard's bucket actor. All that waits goes to the actor as one message.
+/// The request queue of one shard's bucket actor, which drains it in batches.
 #[derive(Default)]
 pub struct Inbox {
     queue: Mutex<Vec<ShardCall<Reply>>>,
@@ -31,42 +32,42 @@ pub struct Inbox {
     under_way: Admission,
     /// Number of invalidations of remote denials since the node started.
     invalidations: AtomicU64,
-    /// Length of the longest queue that a request has joined at a bucket since this was read last.
+    /// The peak length of any bucket's queue since the last read.
     longest_queue: AtomicUsize,
-    /// Length of the longest queue at a bucket when the actor last looked.
+    /// The length of the longest bucket queue at the actor's last check.
     standing_queue: AtomicUsize,
 }
 
 impl Inbox {
-    /// Sends the actor a request and returns where its response will be.
+    /// Queues a request and returns its response channel.
     pub fn ask(&self, request: ShardRequest) -> Result<oneshot::Receiver<ShardResponse>, Overloaded> {
         let (reply, receiver) = self.under_way.here(MAX_UNDER_WAY)?;
         self.push(ShardCall { request, waiter: Some(reply) });
         Ok(receiver)
     }
 
-    /// Sends the actor a request of a batch.
+    /// Queues a request that belongs to a batch.
     pub fn ask_in(&self, request: ShardRequest, slot: BatchSlot) {
         if let Some(waiter) = self.under_way.batch(slot, MAX_UNDER_WAY) {
             self.push(ShardCall { request, waiter: Some(waiter) });
         }
     }
 
-    /// Sends the actor requests of another node. One too many is answered at once.
+    /// Queues forwarded requests. Those over the limit are rejected immediately.
     pub fn ask_all_for(&self, requests: Vec<(ReturnAddress, ShardRequest)>) {
         self.push_all(
             requests.into_iter().filter_map(|(address, request)| self.remote_call(address, request)).collect(),
         );
     }
 
-    /// Another node's request with its way back; `None` if it is refused.
+    /// Pairs a forwarded request with its reply handle. Returns `None` if it is rejected.
     fn remote_call(&self, address: ReturnAddress, request: ShardRequest) -> Option<ShardCall<Reply>> {
         let Some(refusal) = request.unprocessed(Answer::OVERLOADED) else {
             return self.has_room().then_some(ShardCall { request, waiter: None });
         };
 
         let under_way = match request {
-            // It is about a request that is counted already.
+            // A keepalive refers to a request that is already counted.
             ShardRequest::StillWaits(_) if self.has_room() => None,
             ShardRequest::StillWaits(_) => return None,
             _ => match self.under_way.admit(MAX_UNDER_WAY) {
@@ -81,7 +82,7 @@ impl Inbox {
         Some(ShardCall { request, waiter: Some(Reply::there(address, under_way)) })
     }
 
-    /// Sends the actor a request to which nobody waits for a response.
+    /// Queues a one-way request.
     pub fn tell(&self, request: ShardRequest) {
         if !matches!(request, ShardRequest::GiveBack(_)) || self.has_room() {
             self.push(ShardCall { request, waiter: None });
@@ -92,24 +93,24 @@ impl Inbox {
         self.queue.lock().len() < MAX_WAITING
     }
 
-    /// A request had to wait at its bucket behind so many others.
+    /// Records that a request queued at its bucket behind `length` others.
     pub fn note_queue(&self, length: usize) {
         self.longest_queue.fetch_max(length, Ordering::Relaxed);
     }
 
-    /// Sets the number of requests that wait at the bucket with the longest queue, whether or not others come.
+    /// Sets the current length of the longest bucket queue, so that it is reported even without new arrivals.
     pub fn set_standing_queue(&self, length: usize) {
         self.standing_queue.store(length, Ordering::Relaxed);
     }
 
-    /// Fill of the shard's queues: the requests under way, and those that wait at one bucket or did since this was read last.
+    /// Returns two fill levels: requests in flight, and the longest bucket queue since the last call.
     pub fn fills(&self) -> [QueueFill; 2] {
         let standing = self.standing_queue.load(Ordering::Relaxed);
         let longest = self.longest_queue.swap(0, Ordering::Relaxed).max(standing);
         [QueueFill::new(self.under_way.under_way(), MAX_UNDER_WAY), QueueFill::new(longest, MAX_QUEUED)]
     }
 
-    /// Counts another invalidation of what other nodes remember to be denied, and returns its number.
+    /// Returns the next sequence number for an invalidation of peers' cached denials.
     pub fn invalidate(&self) -> u64 {
         self.invalidations.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -119,25 +120,25 @@ impl Inbox {
         self.invalidations.load(Ordering::Relaxed)
     }
 
-    /// Takes all that waits.
+    /// Takes all queued requests.
     pub fn drain(&self) -> Vec<ShardCall<Reply>> {
         let mut queue = self.queue.lock();
         self.length.store(0, Ordering::Release);
         std::mem::take(&mut *queue)
     }
 
-    /// Returns whether nothing waits.
+    /// Returns whether the queue is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.length.load(Ordering::Acquire) == 0
     }
 
-    /// From here on an actor is woken when something comes; `None` when the shard has none.
+    /// Sets the actor to wake when a request arrives, or `None` if the shard has no actor.
     pub fn serve(&self, actor: Option<Wake>) {
         self.actor.store(actor.map(Arc::new));
     }
 
-    /// True if an actor answers here.
+    /// Returns whether an actor serves this inbox.
     pub fn is_served(&self) -> bool {
         self.actor.load().is_some()
     }
@@ -148,7 +149,7 @@ impl Inbox {
 
     fn push_all(&self, mut calls: Vec<ShardCall<Reply>>) {
         if !calls.is_empty() {
-            // The actor has mostly taken all that was there, with its memory.
+            // The actor has usually taken the queue and its allocation, so reuse that of `calls`.
             self.add(|queue| if queue.is_empty() { *queue = calls } else { queue.append(&mut calls) });
         }
     }
@@ -162,14 +163,14 @@ impl Inbox {
             was_empty
         };
         match self.actor.load().as_deref() {
-            // An actor that is just ending leaves the work here, for whoever takes its place to find.
+            // An actor that is stopping leaves the requests queued for its successor.
             Some(wake) if was_empty => wake(),
             Some(_) => {}
             None => self.refuse(),
         }
     }
 
-    /// Answers all that waits that nobody leads the shard here.
+    /// Rejects all queued requests as unavailable, because this node does not lead the shard.
     pub fn refuse(&self) {
         let unprocessed = self.drain().into_iter().filter_map(|call| call.unprocessed(Answer::UNAVAILABLE));
         unprocessed.for_each(|(reply, response)| reply.send(response));

@@ -1,4 +1,4 @@
-//! Requests to the shards that are led here, and the way back of their responses.
+//! Request queues and reply handles for locally led shards.
 
 pub mod batch_reply;
 pub mod inbox;

@@ -1,4 +1,4 @@
-//! Where the responses of bucket actors go.
+//! Routes bucket actors' responses to their requesters, and limits the requests in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,38 +9,38 @@ use tollgate_shard::{Answer, Requester, ShardResponse, Waiter};
 use crate::peers::outbox::ReturnAddress;
 use crate::shard::batch_reply::BatchSlot;
 
-/// The way back of a response. Its request counts as under way until the response is sent or dropped.
+/// The reply handle of a request. The request counts as in flight until the handle is used or dropped.
 #[derive(Debug)]
 pub struct Reply {
     to: Destination,
-    /// `None` for a request about one that is counted already.
+    /// `None` for a keepalive, whose request is already counted.
     _under_way: Option<UnderWay>,
 }
 
-/// Where a response is waited for.
+/// The recipient of a response.
 #[derive(Debug)]
 enum Destination {
-    /// In a task of this node.
+    /// A local task.
     Here(oneshot::Sender<ShardResponse>),
-    /// In a task of this node that waits for a batch.
+    /// A local task that awaits a batch.
     Batch(BatchSlot),
-    /// At another node.
+    /// Another node.
     There(ReturnAddress),
 }
 
 impl Reply {
-    /// The way to another node.
+    /// Creates the reply handle for a forwarded request.
     pub fn there(address: ReturnAddress, under_way: Option<UnderWay>) -> Self {
         Self { to: Destination::There(address), _under_way: under_way }
     }
 
-    /// Sends a response of which nothing is lost if nobody waits for it any more.
+    /// Sends a response that needs no refund if the requester is gone.
     pub fn send(self, response: impl Into<ShardResponse>) {
         self.deliver(response);
     }
 
-    /// Sends the response. Returns an answer that may have given units and for which nobody waits any more. Another node gives back
-    /// itself what it does not want, so of its requests only those are returned whose answer cannot reach it.
+    /// Sends the response. Returns an undeliverable acquire result, so that the caller can refund its units. A peer
+    /// refunds its own cancelled requests, so its results are returned only if it is unreachable.
     pub fn deliver(self, response: impl Into<ShardResponse>) -> Option<Answer> {
         let unwanted = match self.to {
             Destination::Here(sender) => sender.send(response.into()).err(),
@@ -52,7 +52,7 @@ impl Reply {
             Destination::There(_) => Some(response.into()),
         };
 
-        // Only units can be given to nobody.
+        // Only an acquire result can carry units to refund.
         match unwanted {
             Some(ShardResponse::Acquired(answer)) => Some(answer),
             Some(ShardResponse::Confirmed(_) | ShardResponse::Settled(_) | ShardResponse::Done(_)) | None => None,
@@ -79,7 +79,7 @@ impl Waiter for Reply {
     }
 }
 
-/// A request that is under way.
+/// Counts one request as in flight until dropped.
 #[derive(Debug)]
 pub struct UnderWay(Arc<AtomicUsize>);
 
@@ -90,17 +90,17 @@ impl Drop for UnderWay {
     }
 }
 
-/// Counts requests under way, and refuses those beyond a bound.
+/// Counts requests in flight, and rejects those over a limit.
 #[derive(Debug, Default)]
 pub struct Admission(Arc<AtomicUsize>);
 
 impl Admission {
-    /// Number of requests under way.
+    /// Returns the number of requests in flight.
     pub fn under_way(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// A place for one request, unless `most` are taken.
+    /// Admits a request, unless `most` are already in flight.
     pub fn admit(&self, most: usize) -> Option<UnderWay> {
         if self.0.fetch_add(1, Ordering::Relaxed) >= most {
             self.0.fetch_sub(1, Ordering::Relaxed);
@@ -109,14 +109,14 @@ impl Admission {
         Some(UnderWay(Arc::clone(&self.0)))
     }
 
-    /// The way back to a task of this node, and where the response will be.
+    /// Admits a local request. Returns its reply handle and response channel.
     pub fn here(&self, most: usize) -> Result<(Reply, oneshot::Receiver<ShardResponse>), Overloaded> {
         let under_way = self.admit(most).ok_or(Overloaded)?;
         let (sender, receiver) = oneshot::channel();
         Ok((Reply { to: Destination::Here(sender), _under_way: Some(under_way) }, receiver))
     }
 
-    /// The way back to a batch of this node; `None` if as many as `most` are under way, which the batch is told.
+    /// Admits a request of a local batch. If `most` are in flight, marks the slot as overloaded and returns `None`.
     pub fn batch(&self, slot: BatchSlot, most: usize) -> Option<Reply> {
         match self.admit(most) {
             Some(under_way) => Some(Reply { to: Destination::Batch(slot), _under_way: Some(under_way) }),
@@ -128,7 +128,7 @@ impl Admission {
     }
 }
 
-/// As many requests are under way as may be.
+/// The maximum number of requests is already in flight.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("too many requests are in flight to this shard or its node")]
 pub struct Overloaded;
