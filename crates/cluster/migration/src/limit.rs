@@ -58,7 +58,7 @@ pub(crate) struct ConvertedLimits<'a> {
 }
 
 impl Limits {
-    /// The most limits that a cluster could have.
+    /// The maximum number of limits in encoding 3.
     const MAX: usize = 10_000;
 
     pub(crate) fn contains(&self, name: &LimitName) -> bool {
