@@ -1,4 +1,4 @@
-//! `cargo xtask bench batching`: controllers of batch sizes on changing upstreams, beside an oracle.
+//! `cargo xtask bench batching`: compares batch size controllers with an oracle on simulated upstreams.
 #![expect(clippy::disallowed_types, reason = "the time that a controller takes is real time")]
 
 mod drive;
@@ -27,18 +27,18 @@ pub(crate) struct BatchingArgs {
     /// Seed of the first run.
     #[arg(long, default_value_t = 1)]
     first_seed: u64,
-    /// File to write a plot of the sizes over a slow-down and a speed-up to, as SVG.
+    /// Write an SVG plot of batch sizes during a slowdown and a recovery to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
-    /// Run no workload, but one controller for another program's: a line of JSON with `latency_s`, `initial_size` and `max_size` on
-    /// standard input, and one for each outcome; the size of the next call after each on standard output.
+    /// Run one controller for an external workload. Reads JSON lines from standard input: first `latency_s`,
+    /// `initial_size` and `max_size`, then one outcome per line. Prints the next batch size after each line.
     #[arg(long, value_name = "SIZING", value_parser = drive::parse_sizing)]
     drive: Option<Sizing>,
 }
 
 const CONTROLLERS: [(&str, Make); 9] = [
-    ("10 always", |_| Box::new(Fixed::new(10))),
-    ("100 always", |_| Box::new(Fixed::new(100))),
+    ("fixed 10", |_| Box::new(Fixed::new(10))),
+    ("fixed 100", |_| Box::new(Fixed::new(100))),
     ("AIMD", |limits| Box::new(Aimd::new(limits))),
     ("AIMD +4 ×¾", |limits| Box::new(Aimd::with_steps(limits, 4.0, 0.75))),
     ("Gradient2", |limits| Box::new(Gradient2::new(limits))),
@@ -57,7 +57,7 @@ type Figure = fn(&Run) -> f64;
 /// The figures that are shown, with their names.
 const FIGURES: [(&str, Figure); 4] = [
     ("Goodput missed, %", |run| 100.0 * run.regret),
-    ("Items done in time, a second", |run| run.goodput),
+    ("Goodput, items/s", |run| run.goodput),
     ("Late items, %", |run| 100.0 * run.late),
     ("99th percentile of latency, % of the limit", |run| 100.0 * run.p99),
 ];
@@ -69,7 +69,7 @@ pub(crate) fn batching(args: &BatchingArgs) -> Result<()> {
     }
 
     let seeds = args.first_seed..args.first_seed + args.seeds;
-    for (title, kinds) in [("Known workloads", &Kind::KNOWN[..]), ("Others", &Kind::OTHER[..])] {
+    for (title, kinds) in [("Tuning workloads", &Kind::KNOWN[..]), ("Held-out workloads", &Kind::OTHER[..])] {
         let runs: Vec<[Run; CONTROLLERS.len()]> = kinds
             .iter()
             .map(|kind| CONTROLLERS.map(|(_, make)| mean(seeds.clone().map(|seed| run(*kind, make, seed)))))
@@ -80,11 +80,11 @@ pub(crate) fn batching(args: &BatchingArgs) -> Result<()> {
     }
 
     println!("Calls until 90 % of the oracle, median / 90th percentile\n\n{}", settling(seeds.clone()));
-    println!("SAGE: {:.1} µs a call, {} bytes a lane", micros_a_call(), size_of::<Sage>());
+    println!("SAGE: {:.1} µs per call, {} bytes per lane", micros_a_call(), size_of::<Sage>());
     if let Some(file) = &args.svg {
         let of = |(name, make): (&str, Make)| (name.to_owned(), sizes(Kind::Step, make, args.first_seed));
         let lines: Vec<_> = CONTROLLERS.into_iter().filter(|(name, _)| PLOTTED.contains(name)).map(of).collect();
-        std::fs::write(file, plot::lines("Size of a call, while the upstream slows down and speeds up", &lines))?;
+        std::fs::write(file, plot::lines("Batch size while the upstream slows down and speeds up", &lines))?;
     }
     Ok(())
 }
@@ -114,7 +114,7 @@ fn settling(seeds: std::ops::Range<u64>) -> String {
         };
         [name.to_owned(), column(0), column(1), column(2)]
     };
-    let columns = [Column::Name(""), Column::Number("start"), Column::Number("slower"), Column::Number("faster")];
+    let columns = [Column::Name(""), Column::Number("from start"), Column::Number("after slowdown"), Column::Number("after speedup")];
     render(columns, CONTROLLERS.map(row), Style::Markdown)
 }
 

@@ -1,9 +1,9 @@
-"""Decisions of Python's rate limiters in one thread, as many as possible.
+"""Measures the single-threaded throughput of Python rate limiters.
 
     client.py tollgate | tollgate-without-slices | floor URL SECONDS
     client.py limits | slowapi | lua REDIS_URL SECONDS
 
-All but `lua` are asked for the same: may user 1 call the endpoint `bench`? Prints a line of JSON.
+All but `lua` decide the same request: user 1 calls the endpoint `bench`. Prints a line of JSON.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import time
 from typing import Callable
 from urllib.parse import urlsplit
 
-#: More than any of them decides, so that no request is denied.
+#: Above the throughput of any limiter, so that no request is denied.
 RATE = "100000000/second"
 #: Decisions between two readings of the clock.
 STRIDE = 100
@@ -111,7 +111,7 @@ def main(name: str, url: str, seconds: str) -> None:
 
 
 def lua(redis_url: str) -> None:
-    """Has `redis-benchmark` ask a token bucket in Lua, for 10,000 users, over 4 connections with 64 requests each."""
+    """Runs `redis-benchmark` on a Lua token bucket for 10,000 users, over 4 connections with 64 requests each."""
     import redis
 
     client = redis.from_url(redis_url)

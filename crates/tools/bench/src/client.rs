@@ -1,4 +1,4 @@
-//! `cargo xtask bench client`: decisions of the clients with and without slices, beside Python's rate limiters that count in Redis.
+//! `cargo xtask bench client`: compares client throughput, with and without slices, with Python limiters on Redis.
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use xtask::prepare::{self, workspace};
 /// Options of `cargo xtask bench client`.
 #[derive(Args)]
 pub(crate) struct ClientArgs {
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Rounds: every client is measured once in each, and the median of all is shown.
+    /// Number of rounds. The median is reported.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
 }
@@ -36,12 +36,12 @@ pub(crate) struct ClientArgs {
 pub(crate) struct RustClientArgs {
     /// Address of a node.
     url: String,
-    /// Seconds that it lasts.
+    /// Duration in seconds.
     seconds: f64,
     mode: Mode,
 }
 
-/// The way in which the Rust client asks.
+/// How the Rust client sends requests.
 #[derive(Clone, Copy, ValueEnum)]
 enum Mode {
     /// One request at a time for one user, each decided by the node.
@@ -91,7 +91,7 @@ enum Measured {
     OnRedis(&'static str),
 }
 
-/// All that are measured, with that by which the others are judged first.
+/// The measured clients. The first is the baseline for ratios.
 const MEASURED: [(Measured, &str); 10] = [
     (Measured::OnRedis("limits"), "Python, `limits` on Redis"),
     (Measured::OnRedis("slowapi"), "Python, `slowapi` on Redis"),
@@ -174,10 +174,10 @@ fn print_table(figures: Vec<Figures>) {
 pub(crate) fn figures(command: &mut Command) -> Result<Figures> {
     let output = command.stderr(Stdio::inherit()).output()?;
     ensure!(output.status.success(), "{command:?} failed");
-    serde_json::from_slice(&output.stdout).with_context(|| format!("{command:?} prints no figures"))
+    serde_json::from_slice(&output.stdout).with_context(|| format!("failed to parse the output of {command:?}"))
 }
 
-/// Asks for units in one thread, as often as possible, and prints how often that was.
+/// Sends requests from one thread as fast as possible, and prints the results.
 pub(crate) fn rust_client(args: &RustClientArgs) -> Result<()> {
     let (begun, cpu) = (now(ClockId::Monotonic), now(ClockId::ProcessCPUTime));
     let (url, until) = (&args.url, begun + args.seconds);
@@ -198,7 +198,7 @@ fn one_by_one(url: &str, until: f64, options: Options) -> Result<usize> {
     let (client, request) = (Client::with_options(url, options)?, request_of(1));
     let mut decisions = 0;
     while decisions % STRIDE != 0 || now(ClockId::Monotonic) < until {
-        ensure!(client.acquire(&request)?.allowed, "request {decisions} is denied");
+        ensure!(client.acquire(&request)?.allowed, "request {decisions} was denied");
         decisions += 1;
     }
     Ok(decisions)
@@ -217,11 +217,11 @@ async fn pipelined(url: &str, until: f64, callers: usize, requests_per_call: usi
             let mut calls = calls.clone().cycle().skip(caller * calls.len() / callers);
             let mut decisions = 0;
             while now(ClockId::Monotonic) < until {
-                let is_allowed = match calls.next().context("there are users")? {
+                let is_allowed = match calls.next().context("no requests to send")? {
                     [one] => pipeline.acquire(one).await?.allowed,
                     many => pipeline.acquire_many(many).await?.into_iter().all(|one| one.is_ok_and(|one| one.allowed)),
                 };
-                ensure!(is_allowed, "a request is not allowed");
+                ensure!(is_allowed, "a request was denied or failed");
                 decisions += requests_per_call;
             }
             Ok(decisions)

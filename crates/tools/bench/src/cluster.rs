@@ -1,4 +1,4 @@
-//! `cargo xtask bench cluster`: what an answer of three nodes costs, beside one of a node alone in the same run.
+//! `cargo xtask bench cluster`: compares the cost of a request on three nodes and on a standalone node.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a task waits for processes, in real time")]
 
 use std::collections::BTreeMap;
@@ -24,19 +24,19 @@ use xtask::prepare::target;
 /// Options of `cargo xtask bench cluster`.
 #[derive(Args)]
 pub(crate) struct ClusterArgs {
-    /// Connections at once, each with one request under way: 32 for each of three nodes.
+    /// Total concurrent connections, each with one request in flight.
     #[arg(long, default_value_t = 96)]
     connections: usize,
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Rounds: everything is measured once in each, and the median is shown.
+    /// Number of rounds. The median is reported.
     #[arg(long, default_value_t = 3)]
     rounds: u64,
-    /// Users whose buckets are warm.
+    /// Number of users with warm buckets.
     #[arg(long, default_value_t = 3_000)]
     users: u64,
-    /// File to write a plot of the CPU of a request to, as SVG.
+    /// Write an SVG plot of the CPU time per request to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }
@@ -80,7 +80,7 @@ pub(crate) fn cluster(args: &ClusterArgs) -> Result<()> {
     let beside_one = measured.iter().filter(|((_, place), _)| *place != Place::Alone);
     let figures: Vec<_> =
         beside_one.map(|((kind, place), row)| (name(*kind, *place), cpu_ratio(&measured, *kind, row))).collect();
-    write_plot(args.svg.as_deref(), "CPU of a request, all nodes, of one node alone", &figures)
+    write_plot(args.svg.as_deref(), "Cluster CPU per request, relative to one node", &figures)
 }
 
 /// Kind of the buckets.
@@ -93,7 +93,7 @@ enum Kind {
     Hot,
 }
 
-/// Node that is asked.
+/// The node that receives a request.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 enum Place {
     Alone,
@@ -116,7 +116,7 @@ fn cases(size: usize) -> Vec<(Kind, Place)> {
     }
 }
 
-/// Nodes that run, and who of them leads which shard.
+/// The running nodes and the leader of each shard.
 pub(crate) struct Cluster {
     pub(crate) servers: Vec<Server>,
     leaders: BTreeMap<u64, SocketAddr>,
@@ -170,7 +170,7 @@ impl Cluster {
         let addresses = self.servers.iter().map(Server::address);
         let target = |(number, address): (usize, SocketAddr)| {
             let body = match kind {
-                // No two measurements may ask for the same stranger.
+                // Each measurement needs its own unused users.
                 Kind::Cold => bodies_of_strangers(endpoint, (number as u64 + 1) << 32),
                 Kind::Lone => bodies_of_strangers(endpoint, (number as u64 + 101) << 32),
                 Kind::Warm => bodies_of(endpoint, (0..users).collect()),
@@ -183,14 +183,14 @@ impl Cluster {
         Ok(addresses.enumerate().map(target).collect())
     }
 
-    /// Asks each user's leader, or somebody else.
+    /// Routes each user to its shard's leader, or to the other nodes for `Place::Wrong`.
     fn targets_by_leader(&self, endpoint: &'static str, place: Place, users: u64) -> Result<Vec<Target>> {
         let mut users_of: BTreeMap<SocketAddr, Vec<u64>> = BTreeMap::new();
         for user in 0..users {
             let answer = http::ask(self.servers[0].address(), "POST", "/v1/acquire", &body(endpoint, user))?;
             let shard =
-                answer.pointer("/limits/0/shard").and_then(Value::as_u64).context("an answer names no shard")?;
-            let leader = *self.leaders.get(&shard).context("a shard without a leader")?;
+                answer.pointer("/limits/0/shard").and_then(Value::as_u64).context("the response has no shard")?;
+            let leader = *self.leaders.get(&shard).context("the shard has no leader")?;
             users_of.entry(leader).or_default().push(user);
         }
 
@@ -225,7 +225,7 @@ pub(crate) fn free_ports(count: usize) -> Vec<u16> {
     std::iter::repeat_with(free_port).take(count).collect()
 }
 
-/// Waits until every node is ready and leads about as much as the others, and says who leads what.
+/// Waits until all nodes are ready and leadership is balanced. Returns the leader of each shard.
 fn spread_leaders(servers: &[Server]) -> Result<BTreeMap<u64, SocketAddr>> {
     let late = Instant::now() + FORMING;
     loop {
@@ -245,7 +245,7 @@ fn spread_leaders(servers: &[Server]) -> Result<BTreeMap<u64, SocketAddr>> {
         }
 
         if Instant::now() > late {
-            bail!("the nodes do not form a cluster within {FORMING:?}");
+            bail!("the nodes did not form a cluster within {FORMING:?}");
         }
 
         std::thread::sleep(Duration::from_millis(20));
@@ -265,7 +265,7 @@ fn leaders(status: &Value) -> Option<BTreeMap<u64, SocketAddr>> {
     shards.map(|shard| Some((shard["id"].as_u64()?, *addresses.get(&shard["leader"].as_u64()?)?))).collect()
 }
 
-/// CPU of a request, of that of one node alone.
+/// CPU per request, relative to a standalone node.
 fn cpu_ratio(measured: &BTreeMap<(Kind, Place), Measured>, kind: Kind, row: &Measured) -> f64 {
     row.cpu_micros_per_request() / measured[&(kind, Place::Alone)].cpu_micros_per_request()
 }
@@ -274,12 +274,12 @@ fn print_table(measured: &BTreeMap<(Kind, Place), Measured>) {
     let columns = [
         Column::Name(""),
         Column::Number("requests/s"),
-        Column::Number("refused"),
+        Column::Number("shed"),
         Column::Number("p50 µs"),
         Column::Number("p99 µs"),
         Column::Number("CPU µs/request, all nodes"),
-        Column::Number("requests/s of one node alone"),
-        Column::Number("CPU of one node alone"),
+        Column::Number("throughput vs one node"),
+        Column::Number("CPU vs one node"),
     ];
     let row = |((kind, place), row): (&(Kind, Place), &Measured)| {
         let alone = &measured[&(*kind, Place::Alone)];
@@ -308,9 +308,9 @@ fn name(kind: Kind, place: Place) -> String {
 
     let place = match place {
         Place::Alone => "one node",
-        Place::Leader => "three, the leader",
-        Place::Any => "three, any",
-        Place::Wrong => "three, another",
+        Place::Leader => "three nodes, via leader",
+        Place::Any => "three nodes, via any",
+        Place::Wrong => "three nodes, via follower",
     };
 
     format!("{kind}, {place}")

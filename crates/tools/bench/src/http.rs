@@ -1,4 +1,4 @@
-//! Single HTTP requests, for what a task asks of a node beside a measurement.
+//! A blocking HTTP client for setting up and inspecting nodes outside the measured load.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tollgate_test_support::Message;
 
-/// Deadline of an answer.
+/// The connect and read timeout.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// The JSON that a node answers to a request; `Null` where it is none.
+/// Sends a request and returns the response body, or `Null` if it is not JSON.
 ///
 /// # Errors
-/// No answer within five seconds, or one of a status other than 2xx and 429.
+/// No response arrives within five seconds, or its status is neither 2xx nor 429.
 pub(crate) fn ask(address: SocketAddr, method: &str, path: &str, body: &str) -> Result<Value> {
     ask_with(address, (method, path), "application/json", body)
 }
@@ -54,7 +54,7 @@ fn response_body(address: SocketAddr, (method, path): (&str, &str), media_type: 
     stream.read_to_end(&mut answer)?;
     let answer = Message::first_of(&answer).context("the node closed the connection")?;
 
-    // 429 is an answer: the limit was reached.
+    // A denial is a valid result.
     let is_fine = answer.status().is_some_and(|status| status.starts_with('2') || status == "429");
     ensure!(is_fine, "{method} {path}: {}\n{:.300}", answer.head, String::from_utf8_lossy(answer.body));
     Ok(answer.body.to_vec())

@@ -1,5 +1,5 @@
-//! `cargo xtask bench jobs`: what a message of a batch costs on three nodes, beside the flow of the older batch service through Celery, RabbitMQ and
-//! PostgreSQL; and what a large batch adds to the memory of a node.
+//! `cargo xtask bench jobs`: compares the cost of a batch message on three nodes and in the legacy service (Celery,
+//! RabbitMQ and PostgreSQL). Also measures a node's memory during a large batch.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a task waits for processes, in real time")]
 
 use std::net::SocketAddr;
@@ -26,10 +26,10 @@ pub(crate) struct JobsArgs {
     /// Messages of 1 KB in each round.
     #[arg(long, default_value_t = 5_000)]
     messages: usize,
-    /// Rounds: both are measured once in each, and the median is shown.
+    /// Number of rounds. The median is reported.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Leave out the older service, whose parts take a while to install.
+    /// Skip the legacy service, which is slow to install.
     #[arg(long)]
     without_celery: bool,
 }
@@ -48,7 +48,7 @@ impl Round {
     }
 }
 
-/// The pause between two looks at a batch.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Deadline of a batch.
@@ -79,7 +79,7 @@ fn throughput(args: &JobsArgs, provider: &Server) -> Result<()> {
     drop(cluster);
     let theirs = if args.without_celery { None } else { Some(older_service(args, provider)?) };
 
-    let rows = [("tollgate, three nodes", Some(ours)), ("Celery, RabbitMQ, PostgreSQL, one of each", theirs)];
+    let rows = [("Tollgate, three nodes", Some(ours)), ("legacy service, unreplicated", theirs)];
     let base = theirs.unwrap_or(ours).per_cpu_second();
     let rows = rows.into_iter().filter_map(|(name, round)| Some((name, round?))).map(|(name, round)| {
         [
@@ -95,7 +95,7 @@ fn throughput(args: &JobsArgs, provider: &Server) -> Result<()> {
     Ok(())
 }
 
-/// So many messages of a size. Each is another question: an answer that is known already costs next to nothing.
+/// Generates `count` messages of `bytes` bytes. They are distinct, to prevent cache hits.
 pub(crate) fn distinct(name: &str, count: usize, bytes: usize) -> Vec<String> {
     (0..count).map(|number| format!("{:x<bytes$}", format!("{name}, question {number} "))).collect()
 }
@@ -108,9 +108,9 @@ pub(crate) fn prepare_queue(node: SocketAddr, provider: &Server, limits: &Value)
     ask(node, "POST", "/v1/queues", r#"{"name": "bulk", "model": "example"}"#).map(drop)
 }
 
-/// Waits until a batch is over, and does something at each look.
+/// Polls a batch until it completes, and calls `at_each_look` after each poll.
 fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Result<()>) -> Result<()> {
-    let path = format!("/v1/batches/{}", batch["id"].as_str().context("a batch has an id")?);
+    let path = format!("/v1/batches/{}", batch["id"].as_str().context("the batch has no id")?);
     let begun = Instant::now();
     loop {
         let batch = ask(node, "GET", &path, "")?;
@@ -119,7 +119,7 @@ fn wait(node: SocketAddr, batch: &Value, mut at_each_look: impl FnMut() -> Resul
             ensure!(batch["succeeded"] == batch["request_count"], "some messages failed: {batch}");
             return Ok(());
         }
-        ensure!(begun.elapsed() < DEADLINE, "the batch does not end: {batch}");
+        ensure!(begun.elapsed() < DEADLINE, "timed out waiting for the batch: {batch}");
         std::thread::sleep(PAUSE);
     }
 }
@@ -163,11 +163,11 @@ fn memory(provider: &Server) -> Result<()> {
         let done = ask_with(node.address(), place, "application/jsonl", &lines)
             .and_then(|batch| wait(node.address(), &batch, || Ok(())));
         is_over.store(true, Ordering::Relaxed);
-        let most = watching.join().map_err(|_| anyhow::anyhow!("the watch broke off"))?;
+        let most = watching.join().map_err(|_| anyhow::anyhow!("the memory sampler panicked"))?;
         done.map(|()| most)
     })?;
     let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let added = mebibytes(most.saturating_sub(idle));
-    println!("\n50,000 messages, 200 MB: {:.0} MiB idle, {added:.0} MiB more at most", mebibytes(idle));
+    println!("\n50,000 messages, 200 MB: {:.0} MiB idle, {added:.0} MiB more at peak", mebibytes(idle));
     Ok(())
 }

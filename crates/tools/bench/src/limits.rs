@@ -1,4 +1,4 @@
-//! `cargo xtask bench limits`: the cost of a change of one limit, among few and among many.
+//! `cargo xtask bench limits`: measures the cost of updating one limit among 10 and among 10,000.
 
 use std::time::Duration;
 

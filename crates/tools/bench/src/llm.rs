@@ -1,5 +1,4 @@
-//! `cargo xtask bench llm`: what a call to an AI provider costs through a node, beside the same call without one, through an nginx that only passes it
-//! on, and through LiteLLM's proxy.
+//! `cargo xtask bench llm`: compares LLM calls through a node with direct calls, nginx and LiteLLM's proxy.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -22,21 +21,21 @@ use xtask::prepare::{litellm, target};
 /// Options of `cargo xtask bench llm`.
 #[derive(Args)]
 pub(crate) struct LlmArgs {
-    /// Calls at once.
+    /// Number of concurrent calls.
     #[arg(long, default_value_t = 64)]
     connections: usize,
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Rounds: each way is measured once in each, and the median of all is shown.
+    /// Number of rounds. The median is reported.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Leave out LiteLLM, whose installation takes a while.
+    /// Skip LiteLLM, which is slow to install.
     #[arg(long)]
     without_litellm: bool,
 }
 
-/// Measures the ways in turns. The CPU is that of whoever stands between client and provider, or else of the provider.
+/// Measures each path in alternating rounds. Reports the proxy's CPU time, or the provider's for direct calls.
 pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
     build_release()?;
     let provider = example_provider(&target().join("release/tollgate"))?;
@@ -48,9 +47,9 @@ pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
     let load =
         Load { connections: args.connections, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
     let mut ways = vec![
-        ("the provider alone", "/v1/chat/completions", &provider),
-        ("through nginx, which only passes on", "/v1/chat/completions", &nginx),
-        ("through tollgate", "/openai/v1/chat/completions", &node),
+        ("direct to the provider", "/v1/chat/completions", &provider),
+        ("through nginx (forwarding only)", "/v1/chat/completions", &nginx),
+        ("through Tollgate", "/openai/v1/chat/completions", &node),
     ];
     ways.extend(peer.as_ref().map(|peer| ("through LiteLLM", "/v1/chat/completions", peer)));
     let mut measured: Vec<Vec<Measured>> = ways.iter().map(|_| Vec::new()).collect();
@@ -66,9 +65,9 @@ pub(crate) fn llm(args: &LlmArgs) -> Result<()> {
     let rows: Vec<_> = ways.iter().zip(&medians).map(|((name, ..), measured)| (*name, measured)).collect();
     print_table(&rows);
 
-    // At the limit latencies tell how many wait. What a proxy adds is seen when there is room.
+    // Queueing dominates latency at saturation, so measure the proxy's overhead at half load.
     let pace = Duration::from_secs_f64(2.0 * args.connections as f64 / medians[TOLLGATE].requests_per_second());
-    println!("\nat half of tollgate's load, by everyone but LiteLLM:");
+    println!("\nat half of Tollgate's peak throughput, without LiteLLM:");
     let mut paced = Vec::new();
     for (_, path, server) in &ways[..=TOLLGATE] {
         let targets = [Target { address: server.address(), path, batch: 1, body: questions() }];
@@ -101,7 +100,7 @@ fn base_url(provider: &Server) -> String {
 /// The node's place among the ways.
 const TOLLGATE: usize = 2;
 
-/// Questions of which no two are the same, for answers of 200 tokens.
+/// Distinct prompts that each produce a response of 200 tokens.
 fn questions() -> Arc<dyn Fn() -> String + Send + Sync> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     Arc::new(|| {

@@ -1,4 +1,4 @@
-//! A load of requests over connections that stay open.
+//! An HTTP load generator that measures throughput, latency and server CPU time.
 #![expect(clippy::disallowed_types, reason = "a load generator connects and takes real time")]
 
 use std::net::SocketAddr;
@@ -16,17 +16,17 @@ use tollgate_test_support::Message;
 
 use crate::process::Server;
 
-/// Size of a load.
+/// The concurrency, duration and pacing of a load.
 #[derive(Clone, Copy)]
 pub(crate) struct Load {
-    /// Connections at once, each with one request under way, spread evenly over the targets.
+    /// Concurrent connections, spread evenly over the targets. Each has one request in flight.
     pub(crate) connections: usize,
     pub(crate) duration: Duration,
-    /// Time from one request of a connection to its next; zero for the next as soon as the last is answered.
+    /// The interval between a connection's requests. Zero sends each request as soon as the previous response arrives.
     pub(crate) pace: Duration,
 }
 
-/// Way of a load to its servers.
+/// How the generator connects to the servers.
 #[derive(Clone, Default)]
 pub(crate) struct Way {
     /// Certificates for TLS; without any, requests come by plain HTTP.
@@ -45,7 +45,7 @@ impl Way {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
 
-        // Without a pause in which nobody can have its port: there are fewer ports than requests.
+        // Skip TIME_WAIT, which would exhaust the ephemeral ports.
         stream.set_zero_linger()?;
         Ok(match &self.tls {
             Some(tls) => Box::new(tls.connect(ServerName::from(address.ip()), stream).await?),
@@ -58,7 +58,7 @@ impl Way {
 pub(crate) const ACQUIRE: &str = "/v1/acquire";
 pub(crate) const ACQUIRE_MANY: &str = "/v1/acquire_many";
 
-/// Node that is asked, with the bodies of the requests.
+/// A node and the requests to send to it.
 pub(crate) struct Target {
     pub(crate) address: SocketAddr,
     /// Call that is asked.
@@ -88,7 +88,7 @@ pub(crate) fn batches_of(
     })
 }
 
-/// The bodies of requests of users of whom each asks once, from `first` on.
+/// Request bodies that each have a new user, numbered from `first`.
 pub(crate) fn bodies_of_strangers(endpoint: &'static str, first: u64) -> Arc<dyn Fn() -> String + Send + Sync> {
     let next = AtomicU64::new(first);
     Arc::new(move || body(endpoint, next.fetch_add(1, Ordering::Relaxed)))
@@ -112,7 +112,7 @@ pub(crate) struct Measured {
 struct Answers {
     /// Latencies of the requests that were decided.
     latency_micros: Histogram<u64>,
-    /// Requests that were refused with 503: servers on a slow machine shed what they cannot decide within their deadline.
+    /// Requests shed with 503 because they missed the server's deadline.
     refused: u64,
 }
 
@@ -141,7 +141,7 @@ impl Measured {
 }
 
 impl Load {
-    /// Asks, until the time is over. The servers' CPU time is measured, whoever of them is asked.
+    /// Sends requests for the configured duration, and measures the total CPU time of `servers`.
     pub(crate) fn run(&self, targets: &[Target], servers: &[&Server]) -> Result<Measured> {
         self.run_by(&Way::default(), targets, servers)
     }
@@ -200,7 +200,7 @@ async fn ask(
             "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n"
         );
 
-        // A request that is late because of the one before it waits from when it was due.
+        // Latency counts from the scheduled time, even if the previous response delayed this request.
         if !pace.is_zero() {
             tokio::time::sleep_until(due.into()).await;
         }
@@ -240,7 +240,7 @@ fn is_decided(answer: &Message<'_>) -> Result<bool> {
         // Of several requests, each has a status of its own.
         Some("200" | "429") => Ok(!answer.body.windows(REFUSED.len()).any(|part| part == REFUSED)),
         Some("503") => Ok(false),
-        status => bail!("an answer of status {status:?}"),
+        status => bail!("unexpected response status {status:?}"),
     }
 }
 

@@ -50,34 +50,35 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// CPU per decision beside Redis, throttlecrab, `limits` and nginx. A complete run updates docs/reference/benchmarks.md.
+    /// Compare CPU per decision with Redis, throttlecrab, `limits` and nginx.
+    /// A complete run updates docs/reference/benchmarks.md.
     Peers(peers::PeersArgs),
-    /// CPU, latency and throughput by TLS, with and without certificates of clients, beside plain HTTP in the same run.
+    /// Compare the CPU, latency and throughput of TLS, mutual TLS and plain HTTP.
     Tls(tls::TlsArgs),
-    /// The same of three nodes, beside one alone in the same run: at the leader, elsewhere, warm, cold and hot.
+    /// Compare three nodes with one, for warm, cold and hot buckets.
     Cluster(cluster::ClusterArgs),
-    /// Responses of a node while Redis is healthy, hung, slow or down, and the rate at which decisions are mirrored to Redis.
+    /// Measure a node while Redis is healthy, hung, slow or down, and measure the mirroring rate.
     Redis(redis::RedisArgs),
-    /// Goodput of the controllers of batch sizes, beside an oracle, on changing upstreams.
+    /// Compare the goodput of batch size controllers with an oracle on simulated upstreams.
     Batching(batching::BatchingArgs),
-    /// Items that an upstream does in time while it slows down and fails, in calls of the size that three nodes advise.
+    /// Measure the goodput of adaptive batching on three nodes while an upstream slows down and fails.
     Upstream(upstream::UpstreamArgs),
-    /// Latency, throughput and CPU of calls to an AI provider through a node, beside LiteLLM's proxy in the same run.
+    /// Compare the LLM proxy's latency, throughput and CPU with nginx and LiteLLM.
     Llm(llm::LlmArgs),
-    /// Messages of batches a second and their CPU on three nodes, beside Celery, RabbitMQ and PostgreSQL in the same run; memory while
-    /// a batch runs.
+    /// Compare batch job throughput and CPU with Celery, RabbitMQ and PostgreSQL, and measure memory.
     Jobs(jobs::JobsArgs),
-    /// Decisions a second of the clients with and without slices, beside Python's limiters on Redis in the same run.
+    /// Compare client throughput, with and without slices, with Python limiters on Redis.
     Client(client::ClientArgs),
-    /// CPU at ten million buckets, p99 during background work, and memory. A complete run updates docs/reference/benchmarks.md.
+    /// Measure CPU at ten million buckets, p99 during background work, and memory. A complete run updates
+    /// docs/reference/benchmarks.md.
     Scale(scale::ScaleArgs),
-    /// Memory, disk, descriptors and threads of three nodes under a steady load.
+    /// Track the memory, disk, file descriptors and threads of three nodes under steady load.
     Soak(soak::SoakArgs),
-    /// Time and disk writes of a change of one limit among 10 and among 10,000.
+    /// Measure the latency and disk writes of updating one limit among 10 and among 10,000.
     Limits,
-    /// CPU time at fixed rates, and memory and disk for buckets, of three nodes: the figures for capacity planning.
+    /// Measure the CPU, memory and disk usage of three nodes for capacity planning.
     Sizing(sizing::SizingArgs),
-    /// Latencies of decisions while no receiver of alerts answers, beside a node whose receivers all do in the same run.
+    /// Compare decision latency with hung and with healthy alert receivers.
     Alerts,
     /// The Rust client that `client` measures.
     #[command(hide = true)]

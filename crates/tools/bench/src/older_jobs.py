@@ -1,4 +1,4 @@
-"""The flow of the older batch service: batches in PostgreSQL, tasks in RabbitMQ, counts in Redis, and Celery workers that call the provider.
+"""Models the legacy batch service: batches in PostgreSQL, tasks in RabbitMQ, counts in Redis, and Celery workers.
 
 Arguments: an empty folder, the provider's address, messages and rounds. Prints a line of JSON for each round.
 """
@@ -27,7 +27,7 @@ opened = {}
 
 
 def of_process(name, make):
-    """What each process of the workers opens once."""
+    """Returns a resource that each worker process opens once."""
     if name not in opened:
         opened[name] = make()
     return opened[name]
@@ -66,11 +66,11 @@ def wait(is_there):
         except Exception:
             pass
         time.sleep(0.1)
-    raise SystemExit("a server does not start")
+    raise SystemExit("timed out waiting for a server to start")
 
 
 def cpu_seconds():
-    """Of this process and all below it, with those that have ended."""
+    """Returns the CPU time of this process and its descendants, including those that have exited."""
     fields = {}
     for path in glob.glob("/proc/[0-9]*/stat"):
         try:
@@ -165,7 +165,7 @@ def main():
             print(json.dumps(run(int(messages), counts)), flush=True)
     finally:
         for server in reversed(servers):
-            # PostgreSQL waits for its clients if it is asked politely.
+            # On SIGTERM, PostgreSQL would wait for its clients to disconnect.
             server.send_signal(signal.SIGINT if server is servers[0] else signal.SIGTERM)
         for server in reversed(servers):
             server.wait(30)

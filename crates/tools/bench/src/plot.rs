@@ -1,4 +1,4 @@
-//! Plots of figures that are compared, as SVG for the documentation.
+//! Renders bar and line charts as SVG for the documentation.
 
 use std::fmt::Write;
 
@@ -29,7 +29,7 @@ pub(crate) fn bars(title: &str, figures: &[(String, f64)]) -> String {
             NAMES - 8,
             BAR - 4,
         )
-        .expect("a string takes every byte");
+        .expect("writing to a string cannot fail");
     }
 
     svg + "</svg>\n"
@@ -41,7 +41,7 @@ const HEIGHT: usize = 220;
 /// Colours of lines, readable on a white page and on a black one.
 const COLOURS: [&str; 4] = ["#6f8f3a", "#b08a2e", "#a05a8c", "#4c8dae"];
 
-/// Lines of values from 0 up over a common span from 0 to 1, each with its name.
+/// A line chart of named series, with x from 0 to 1 and non-negative y.
 pub(crate) fn lines(title: &str, lines: &[(String, Vec<(f64, f64)>)]) -> String {
     let width = NAMES + BARS + FIGURES;
     let most = lines.iter().flat_map(|(_, points)| points).map(|(_, value)| *value).fold(f64::MIN_POSITIVE, f64::max);
@@ -62,7 +62,7 @@ pub(crate) fn lines(title: &str, lines: &[(String, Vec<(f64, f64)>)]) -> String 
             110 * index,
             path.join(" "),
         )
-        .expect("a string takes every byte");
+        .expect("writing to a string cannot fail");
     }
 
     svg + "</svg>\n"

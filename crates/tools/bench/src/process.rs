@@ -1,4 +1,4 @@
-//! A server in a process of its own.
+//! Runs a server in a child process, and reads its resource usage.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -56,7 +56,7 @@ impl Server {
 
     /// Disk space of its data, in bytes.
     pub(crate) fn disk_bytes(&self) -> Result<u64> {
-        Ok(allocated_bytes(self.data.as_ref().context("the server has no data")?.path()))
+        Ok(allocated_bytes(self.data.as_ref().context("the server has no data directory")?.path()))
     }
 
     /// Number of its open files and sockets.
@@ -66,13 +66,13 @@ impl Server {
 
     /// Number of its threads.
     pub(crate) fn threads(&self) -> Result<u64> {
-        Ok(stat(&self.child)?.get(17).context("no number of threads")?.parse()?)
+        Ok(stat(&self.child)?.get(17).context("no thread count in the process stat")?.parse()?)
     }
 
     /// Bytes that it has written to files and sockets.
     pub(crate) fn written_bytes(&self) -> Result<u64> {
         let io = std::fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
-        Ok(io.lines().find_map(|line| line.strip_prefix("wchar: ")).context("no count of writes")?.parse()?)
+        Ok(io.lines().find_map(|line| line.strip_prefix("wchar: ")).context("no wchar in /proc/<pid>/io")?.parse()?)
     }
 
     /// Memory that it holds, in bytes.
@@ -112,7 +112,7 @@ fn allocated_bytes(path: &Path) -> u64 {
     inside + path.metadata().map_or(0, |metadata| 512 * metadata.blocks())
 }
 
-/// A server that does not say yet where it listens.
+/// A server that has not printed its address yet.
 pub(crate) struct Starting {
     child: Child,
     data: Option<TempDir>,
@@ -121,17 +121,17 @@ pub(crate) struct Starting {
 impl Starting {
     /// Starts a server.
     pub(crate) fn spawn(mut command: Command, data: Option<TempDir>) -> Result<Self> {
-        let child = command.stdout(Stdio::piped()).spawn().context("the server cannot be started")?;
+        let child = command.stdout(Stdio::piped()).spawn().context("failed to start the server")?;
         Ok(Self { child, data })
     }
 
     /// Reads from its first line where it listens.
     pub(crate) fn started(mut self) -> Result<Server> {
-        let output = self.child.stdout.take().context("the server's output is piped")?;
+        let output = self.child.stdout.take().context("the server's output is not piped")?;
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line)?;
         let address = line.trim().rsplit("://").next().unwrap_or_default().parse();
-        let address = address.with_context(|| format!("the server does not say where it listens: {line:?}"))?;
+        let address = address.with_context(|| format!("the server did not print its address: {line:?}"))?;
         Ok(Server { child: self.child, address, data: self.data })
     }
 }

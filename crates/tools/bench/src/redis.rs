@@ -1,4 +1,5 @@
-//! `cargo xtask bench redis`: responses of a node while Redis is healthy, hung, slow or down, and the rate at which decisions are mirrored to Redis.
+//! `cargo xtask bench redis`: measures a node while Redis is healthy, hung, slow or down, and the rate at which it
+//! mirrors decisions to Redis.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a benchmark takes real time")]
 
 use std::process::{Child, Command, Stdio};
@@ -21,10 +22,10 @@ use xtask::prepare::target;
 /// Options of `cargo xtask bench redis`.
 #[derive(Args)]
 pub(crate) struct RedisArgs {
-    /// Rounds, in each of which every state is measured once.
+    /// Number of rounds. Each round measures every Redis state.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
 }
@@ -41,20 +42,20 @@ enum State {
 }
 
 const STATES: [(State, &str); 5] = [
-    (State::NotConfigured, "none configured"),
-    (State::Works, "works"),
-    (State::Away, "away"),
-    (State::Hangs, "hangs"),
-    (State::Slow, "answers after 1 s"),
+    (State::NotConfigured, "not configured"),
+    (State::Works, "healthy"),
+    (State::Away, "down"),
+    (State::Hangs, "hung"),
+    (State::Slow, "responds after 1 s"),
 ];
 
-/// Deadline of Redis to be told of all that was decided.
+/// The timeout for mirroring all decisions to Redis.
 const TOLD_WITHIN: Duration = Duration::from_secs(60);
 
-/// Interval at which Redis is asked for all counts, which keeps it from its work for a while.
+/// The interval for polling the counters. Each poll briefly blocks Redis.
 const COUNTED_EVERY: Duration = Duration::from_millis(500);
 
-/// Measures all states in turns, and how fast Redis is told.
+/// Measures each Redis state in alternating rounds, and then the mirroring rate.
 pub(crate) fn redis(args: &RedisArgs) -> Result<()> {
     build_release()?;
     let load = Load { connections: 32, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
@@ -87,16 +88,16 @@ pub(crate) fn redis(args: &RedisArgs) -> Result<()> {
             spread(all, Measured::cpu_micros_per_request),
         ]
     });
-    println!("Least, median and most of {} rounds:\n\n{}", args.rounds, render(columns, rows, Style::Markdown));
+    println!("Minimum, median and maximum of {} rounds:\n\n{}", args.rounds, render(columns, rows, Style::Markdown));
 
     let columns = [
         Column::Name("endpoints"),
         Column::Number("decisions/s"),
-        Column::Number("told, a second"),
+        Column::Number("mirrored/s"),
         Column::Number("MiB"),
     ];
     let rows = [told(10, BATCH, &load)?, told(100_000, REQUESTS, &load)?];
-    println!("Told of decisions:\n\n{}", render(columns, rows, Style::Markdown));
+    println!("Mirroring to Redis:\n\n{}", render(columns, rows, Style::Markdown));
     Ok(())
 }
 
@@ -162,7 +163,7 @@ const REQUESTS: Several = Several {
     },
 };
 
-/// Decisions a second, and how many of them Redis was told of a second until it knew of all.
+/// Measures the decision rate, and the mirroring rate until Redis has every decision.
 fn told(endpoints: u64, Several { path, count, body }: Several, load: &Load) -> Result<[String; 4]> {
     let redis = RedisServer::start()?;
     let node = node(Some(redis.port))?;
@@ -173,10 +174,10 @@ fn told(endpoints: u64, Several { path, count, body }: Several, load: &Load) -> 
     let target = Target { address: node.address(), path, batch: count as usize, body };
     let measured = load.run(&[target], &[&node])?;
 
-    // Every request is one command's part at least, so the counts of all endpoints say when all are there.
+    // Mirroring is complete when the counters of all endpoints add up to the requests sent.
     let all = asked.load(Ordering::Relaxed);
     while counted(redis.port, endpoints)? < all {
-        ensure!(begun.elapsed() < TOLD_WITHIN, "Redis was not told of all {all} requests");
+        ensure!(begun.elapsed() < TOLD_WITHIN, "timed out mirroring {all} requests to Redis");
         thread::sleep(COUNTED_EVERY);
     }
     let told = all as f64 / begun.elapsed().as_secs_f64();
@@ -193,7 +194,7 @@ fn counted(port: u16, endpoints: u64) -> Result<u64> {
     let script = "local all = 0 for n = 0, ARGV[1] - 1 do \
                   all = all + (redis.call('HGET', 'app:e' .. n .. ':metrics', 'total_requests') or 0) end return all";
     let answer = cli(port, &["EVAL", script, "0", &endpoints.to_string()])?;
-    answer.parse().with_context(|| format!("Redis answers {answer:?}"))
+    answer.parse().with_context(|| format!("unexpected Redis reply {answer:?}"))
 }
 
 fn node(redis: Option<u16>) -> Result<Server> {
@@ -218,7 +219,7 @@ impl RedisServer {
         let port = free_ports(1)[0];
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", "/tmp"]);
-        let child = command.stdout(Stdio::null()).spawn().context("redis-server: see `cargo xtask test`")?;
+        let child = command.stdout(Stdio::null()).spawn().context("failed to start redis-server; `cargo xtask test` installs it")?;
         let redis = Self { child, port };
         while cli(port, &["PING"])? != "PONG" {
             thread::sleep(Duration::from_millis(20));
@@ -237,7 +238,7 @@ impl RedisServer {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("a child has a number")?;
+        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("invalid process ID")?;
         Ok(kill_process(pid, signal)?)
     }
 }

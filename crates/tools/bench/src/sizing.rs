@@ -1,4 +1,4 @@
-//! `cargo xtask bench sizing`: CPU time and bytes of a cluster of three, for capacity planning.
+//! `cargo xtask bench sizing`: measures the CPU, memory and disk usage of three nodes for capacity planning.
 #![expect(clippy::disallowed_methods, reason = "a measurement takes real time")]
 
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ const BATCH: usize = 100;
 /// Numbers of buckets at which memory and disk are read.
 const BUCKETS: [u64; 4] = [0, 250_000, 500_000, 1_000_000];
 
-/// Buckets that do not refill during the measurement, no tier that requests meet as well, and nodes that shed nothing on a busy machine.
+/// Adds a limit that does not refill during the run, disables tiers, and raises the deadline to prevent shedding.
 const MORE_CONFIG: &str = "  - {name: kept, match: {endpoint: kept}, by: [user], rate: 1, per: 24h, burst_limit: 10}
 rate_limits: {}
 cluster: {deadline: 4s}
@@ -46,13 +46,13 @@ const LOADS: [(Traffic, u32); 7] = [
 /// Options of `cargo xtask bench sizing`.
 #[derive(Args)]
 pub(crate) struct SizingArgs {
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// Measure this binary, and build none.
+    /// Measure this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// File to write a plot of the cores in use to, as SVG.
+    /// Write an SVG plot of CPU usage to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }
@@ -127,7 +127,7 @@ fn bytes(cluster: &Cluster) -> Result<()> {
         rows.push([buckets.to_string(), largest(Server::resident_bytes)?, largest(Server::disk_bytes)?]);
     }
 
-    let columns = ["buckets", "memory of a node, MiB", "disk of a node, MiB"].map(Column::Number);
+    let columns = ["buckets", "memory per node, MiB", "disk per node, MiB"].map(Column::Number);
     println!("{}", tollgate_table::render(columns, rows, Style::Markdown));
     Ok(())
 }

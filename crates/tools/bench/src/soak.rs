@@ -12,7 +12,7 @@ use crate::load::{ACQUIRE, ACQUIRE_MANY, Load, Target, batches_of, bodies_of, bo
 use crate::plot;
 use crate::process::Server;
 
-/// Limits whose keys each come once, and are to be forgotten a minute later.
+/// Limits for single-use keys, whose buckets should expire after a minute.
 const MORE_CONFIG: &str = "  - {name: paced, match: {endpoint: once}, by: [user], rate: 1, per: 1m, burst_limit: 10}
   - {name: window, match: {endpoint: once}, by: [user], rate: 10, per: 1m, algorithm: sliding_window}
 rate_limits: {}
@@ -22,7 +22,7 @@ const USERS: u64 = 10_000;
 const BATCH: usize = 50;
 const SAMPLES_PER_MINUTE: u64 = 4;
 
-/// Each connection asks ten times a second. All are made anew for each sample.
+/// Each connection sends ten requests a second. Connections are reopened for each sample.
 const LOAD: Load =
     Load { connections: 36, duration: Duration::from_secs(60 / SAMPLES_PER_MINUTE), pace: Duration::from_millis(100) };
 
@@ -58,7 +58,7 @@ pub(crate) fn soak(SoakArgs { minutes, svg }: &SoakArgs) -> Result<()> {
     for sample in 1..=samples {
         let measured = LOAD.run(&targets, &servers)?;
         let mut row =
-            format!("{:.0} decisions/s, {:.1} % refused", measured.requests_per_second(), measured.refused_percent());
+            format!("{:.0} decisions/s, {:.1} % shed", measured.requests_per_second(), measured.refused_percent());
         for ((name, read, unit), (_, points)) in FIGURES.into_iter().zip(&mut lines) {
             let value = cluster.largest(read)? as f64 / f64::from(unit);
             points.push((sample as f64 / samples as f64, value));

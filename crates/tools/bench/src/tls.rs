@@ -1,4 +1,4 @@
-//! `cargo xtask bench tls`: what TLS costs a node and its clients, beside plain HTTP.
+//! `cargo xtask bench tls`: compares the cost of TLS and mutual TLS with plain HTTP.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,18 +20,18 @@ use xtask::command::build_release;
 /// Options of `cargo xtask bench tls`.
 #[derive(Args)]
 pub(crate) struct TlsArgs {
-    /// Connections at once, each with one request under way.
+    /// Concurrent connections, each with one request in flight.
     #[arg(long, default_value_t = 32)]
     connections: usize,
-    /// Seconds that each measurement lasts.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Rounds: each way is measured once in each, and the median of all is shown.
+    /// Number of rounds. The median is reported.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
 }
 
-/// The year until which the certificates are good.
+/// The year in which the certificates expire.
 pub(crate) const GOOD_UNTIL: i32 = 2100;
 
 /// Measures the ways in turns: over connections that stay open, and with one for each request.
@@ -46,12 +46,12 @@ pub(crate) fn tls(args: &TlsArgs) -> Result<()> {
     let ways = [
         ("HTTP", &[][..], None),
         ("TLS", &by_tls[..], Some(connector(&ca, None)?)),
-        ("TLS, clients with certificates", &for_clients[..], Some(connector(&ca, Some(&client))?)),
+        ("mutual TLS", &for_clients[..], Some(connector(&ca, Some(&client))?)),
     ];
 
     let load =
         Load { connections: args.connections, duration: Duration::from_secs(args.seconds), pace: Duration::ZERO };
-    for (is_brief, title) in [(false, "connections that stay open"), (true, "a connection for each request")] {
+    for (is_brief, title) in [(false, "persistent connections"), (true, "a connection for each request")] {
         let mut measured = ways.each_ref().map(|_| Vec::new());
         for _ in 0..args.rounds {
             for ((_, files, tls), measured) in ways.iter().zip(&mut measured) {

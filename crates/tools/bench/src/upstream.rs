@@ -1,5 +1,5 @@
-//! `cargo xtask bench upstream`: items that an upstream does in time while it slows down, fails and gets a wall, in calls of the size that
-//! three nodes advise.
+//! `cargo xtask bench upstream`: measures goodput at the batch sizes that three nodes advise, while an upstream slows
+//! down, fails in bursts and develops a latency cliff.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "an upstream takes real time")]
 
 use std::path::PathBuf;
@@ -19,17 +19,17 @@ use xtask::command::build_release;
 /// Options of `cargo xtask bench upstream`.
 #[derive(Args)]
 pub(crate) struct UpstreamArgs {
-    /// Seconds that each algorithm has, a fifth of them for each state of the upstream.
+    /// Duration for each algorithm, in seconds. Each of the five upstream states takes a fifth.
     #[arg(long, default_value_t = 150)]
     seconds: u64,
-    /// File to write a plot of the items done in time, a second, to, as SVG.
+    /// Write an SVG plot of the goodput to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }
 
 /// The algorithms, and the size of their first call.
 const SIZINGS: [(&str, &str, u32); 4] =
-    [("50 always", "fixed", 50), ("AIMD", "aimd", 10), ("Gradient2", "gradient2", 10), ("SAGE", "sage", 10)];
+    [("fixed 50", "fixed", 50), ("AIMD", "aimd", 10), ("Gradient2", "gradient2", 10), ("SAGE", "sage", 10)];
 
 /// Latency up to which an item counts.
 const LIMIT: Duration = Duration::from_millis(250);
@@ -49,22 +49,22 @@ enum State {
 
 /// The states in their order, each for as long as the others.
 const STATES: [(&str, State); 5] = [
-    ("usual", State::Usual),
+    ("normal", State::Usual),
     ("twice as slow", State::Slow),
     ("fails in bursts", State::Failing),
-    ("a wall at 60 items", State::Walled),
-    ("usual again", State::Usual),
+    ("slow above 60 items", State::Walled),
+    ("recovered", State::Usual),
 ];
 
 /// Items done in time, by when their call ended.
 type Done = Vec<(Duration, u64)>;
 
-/// Has three nodes advise sizes by each algorithm.
+/// Measures each sizing algorithm on its own cluster of three nodes.
 pub(crate) fn upstream(args: &UpstreamArgs) -> Result<()> {
     build_release()?;
     let length = Duration::from_secs(args.seconds);
 
-    // All at once: they wait for the upstream most of the time.
+    // The algorithms run concurrently, because they mostly wait for the upstream.
     let done: Vec<Result<Done>> = std::thread::scope(|scope| {
         let callers = SIZINGS.map(|(_, sizing, first)| scope.spawn(move || call_upstream(sizing, first, length)));
         callers.into_iter().map(|caller| caller.join().expect("a caller does not panic")).collect()
@@ -75,10 +75,10 @@ pub(crate) fn upstream(args: &UpstreamArgs) -> Result<()> {
     let lines: Vec<_> = done.iter().map(|(name, done)| ((*name).to_owned(), by_time(done, length))).collect();
 
     let columns = [Column::Name(""); 1].into_iter().chain(STATES.map(|(state, _)| Column::Number(state)));
-    let columns: [Column<'_>; STATES.len() + 1] = columns.collect::<Vec<_>>().try_into().ok().context("the columns")?;
-    println!("Items done in time, a second\n\n{}", render(columns, rows, Style::Markdown));
+    let columns: [Column<'_>; STATES.len() + 1] = columns.collect::<Vec<_>>().try_into().ok().context("wrong column count")?;
+    println!("Goodput, items/s\n\n{}", render(columns, rows, Style::Markdown));
     if let Some(file) = &args.svg {
-        std::fs::write(file, plot::lines("Items done in time, a second", &lines))?;
+        std::fs::write(file, plot::lines("Goodput, items/s", &lines))?;
     }
     Ok(())
 }
@@ -108,13 +108,13 @@ fn call_upstream(sizing: &str, first: u32, length: Duration) -> Result<Done> {
             break;
         }
         let granted = ask(call, "/v1/acquire_batch", &json!({"endpoint": "embeddings", "count": size}))?;
-        let id = granted["batch_id"].as_str().context("nothing is granted")?;
+        let id = granted["batch_id"].as_str().context("the response has no batch_id")?;
         let (latency, has_failed) = outcome(since, length, size, &mut random);
         std::thread::sleep(latency);
         let (succeeded, failed) = if has_failed { (0, size) } else { (size, 0) };
         let latency_ms = latency.as_secs_f64() * 1e3;
         let report = json!({"batch_id": id, "succeeded": succeeded, "failed": failed, "latency_ms": latency_ms});
-        size = ask(call + 1, "/v1/report", &report)?["batch_size"].as_u64().context("no size is advised")?;
+        size = ask(call + 1, "/v1/report", &report)?["batch_size"].as_u64().context("no batch_size in response")?;
         done.push((started.elapsed(), if latency <= LIMIT { succeeded } else { 0 }));
     }
     Ok(done)

@@ -1,4 +1,4 @@
-//! A controller for the workloads of another program.
+//! Lets an external program drive a batch size controller over standard input and output.
 
 use std::io::{BufRead, Write};
 
@@ -12,7 +12,7 @@ pub(super) fn parse_sizing(name: &str) -> Result<Sizing, Error> {
     Sizing::deserialize(StrDeserializer::new(name))
 }
 
-/// Answers the limits of a lane, and each outcome, with the size of the next call; a line each.
+/// Reads the lane's limits and then one outcome per line. Writes the next batch size after each line.
 pub(super) fn drive(sizing: Sizing, input: impl BufRead, mut output: impl Write) -> Result<()> {
     let mut lines = input.lines();
     let limits = lines.next().context("the first line must be the limits of the lane")??;

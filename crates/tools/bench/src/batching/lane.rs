@@ -1,4 +1,4 @@
-//! Runs a controller on a workload, beside an oracle that knows the upstream and not the noise.
+//! Runs a controller on a workload, and compares it with an oracle that knows the upstream but not its noise.
 
 use std::f64::consts::TAU;
 
@@ -8,7 +8,7 @@ use tollgate_adaptive::{Controller, LaneLimits, Outcome};
 use super::upstream::{MAX_SIZE, exponential};
 use super::workload::{Call, Kind, Workload};
 
-/// The most calls of a run, for controllers that stay at tiny sizes.
+/// The maximum number of calls in a run. It bounds controllers that stay at tiny sizes.
 const MOST_CALLS: u32 = 60_000;
 
 /// Size of the first call.
@@ -23,7 +23,7 @@ pub(crate) struct Run {
     pub(crate) goodput: f64,
     /// The part of items that were late.
     pub(crate) late: f64,
-    /// The latency that 99 in 100 items had at most, of what counts as in time.
+    /// The p99 item latency, as a fraction of the latency limit.
     pub(crate) p99: f64,
 }
 
@@ -84,8 +84,8 @@ pub(crate) fn sizes(kind: Kind, make: Make, seed: u64) -> Vec<(f64, f64)> {
     sizes
 }
 
-/// Calls until a controller has found a good size: from the start, after the upstream has become slower, and after it has become faster.
-/// Good is a size of which the upstream does 90 % of the most items that it can, on the mean of five calls.
+/// Counts the calls until a controller converges: from the start, after a slowdown and after a speedup. It has
+/// converged when five consecutive calls average 90% of the maximum goodput.
 pub(crate) fn calls_to_settle(make: Make, seed: u64) -> [u32; 3] {
     let mut workload = Workload::new(Kind::Step, seed);
     let mut controller = make(limits(workload.upstream.limit_s));
@@ -102,7 +102,7 @@ pub(crate) fn calls_to_settle(make: Make, seed: u64) -> [u32; 3] {
     })
 }
 
-/// The value that 99 in 100 are at most, by weight.
+/// The weighted 99th percentile.
 fn percentile(mut values: Vec<(f64, f64)>) -> f64 {
     values.sort_by(|(left, _), (right, _)| left.total_cmp(right));
     let all: f64 = values.iter().map(|(_, weight)| weight).sum();
@@ -114,15 +114,15 @@ fn percentile(mut values: Vec<(f64, f64)>) -> f64 {
     at.map_or(0.0, |(value, _)| *value)
 }
 
-/// Items that arrive by themselves: a queue of bounded length, from which each call takes what waits.
+/// Runs an open-loop workload. Items arrive in a bounded queue, and each call takes a batch from it.
 fn run_open(workload: &Workload, make: Make, seed: u64) -> Run {
     let (in_time, late, p99) = serve_queue(workload.clone(), Some(make(limits(workload.upstream.limit_s))), seed);
     let (best, _, _) = serve_queue(workload.clone(), None, seed);
     Run { regret: 1.0 - in_time / best, goodput: in_time / workload.length_s, late, p99 }
 }
 
-/// Items done in time, the part that was late or turned away, and the 99th percentile of the time that items were there. Without a
-/// controller, each call has the best size.
+/// Returns the number of on-time items, the fraction that was late or rejected, and the p99 time in the system. Without
+/// a controller, each call uses the optimal size.
 fn serve_queue(mut workload: Workload, mut controller: Option<Box<dyn Controller>>, seed: u64) -> (f64, f64, f64) {
     let mut arrivals = Rng::with_seed(seed + 555);
     let (best_size, goodput) = workload.best();

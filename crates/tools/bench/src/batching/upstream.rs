@@ -1,4 +1,4 @@
-//! An upstream: how long a call takes, and what becomes of its items.
+//! Models the latency, capacity and failures of an upstream.
 
 use fastrand::Rng;
 use tollgate_adaptive::normal::cumulative;
@@ -9,11 +9,11 @@ pub(super) const MAX_SIZE: u32 = 512;
 /// Growth of latency with the number of items.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Growth {
-    /// By the same for each item.
+    /// Linear.
     Even,
-    /// Hardly at all up to so many items, and evenly beyond them.
+    /// Almost constant up to this size, then linear.
     Saturating(f64),
-    /// Evenly, and by as much again at so many items.
+    /// Linear plus a quadratic term. The two are equal at this size.
     Convex(f64),
     /// With this power of the number of items.
     Power(f64),
@@ -24,13 +24,13 @@ pub(super) enum Growth {
 /// Rate at which whole calls fail.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Failure {
-    /// This part of them.
+    /// A constant failure rate.
     Rate(f64),
-    /// The more often, the larger they are: two in three at this size.
+    /// A failure rate that grows with the batch size, and is about two thirds at this size.
     BySize(f64),
 }
 
-/// Everything that the outcome of a call depends on, but chance.
+/// The parameters of a simulated upstream.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Upstream {
     /// Latency of every call, and of each item, in seconds.
@@ -46,10 +46,10 @@ pub(super) struct Upstream {
     pub(super) stragglers: (f64, f64),
     /// The part of calls that are held up, and for how long, in seconds.
     pub(super) stalls: (f64, f64),
-    /// Items that are taken of a call: their median, and the deviation of their logarithm.
+    /// The items accepted per call: the median, and the standard deviation of the logarithm.
     pub(super) room: Option<(f64, f64)>,
     pub(super) failure: Failure,
-    /// Latency up to which an item counts, and the pause after a refusal, in seconds.
+    /// The latency limit and the backoff after a rejection, in seconds.
     pub(super) limit_s: f64,
     pub(super) pause_s: f64,
 }
@@ -94,7 +94,7 @@ impl Upstream {
         (items * in_time * (1.0 - stalls) * (1.0 - self.failure_rate(items)), latency_s)
     }
 
-    /// Items done in time a second, by calls of this size forever.
+    /// The steady-state goodput at this batch size, in items per second.
     pub(super) fn goodput(&self, size: f64) -> f64 {
         let Some((median, deviation)) = self.room else {
             let (in_time, latency_s) = self.means(size);

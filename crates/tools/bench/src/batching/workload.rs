@@ -1,4 +1,4 @@
-//! The workloads that controllers are compared on: upstreams that change.
+//! The workloads for comparing controllers. Each defines how an upstream changes during a run.
 
 use std::f64::consts::TAU;
 
@@ -6,7 +6,7 @@ use fastrand::Rng;
 
 use super::upstream::{Failure, Growth, MAX_SIZE, Upstream, exponential, log_uniform, normal, uniform};
 
-/// Calls of the best size that a run lasts.
+/// The length of a run, in calls of the optimal size.
 const CALLS: f64 = 1_500.0;
 
 /// The kinds of workloads.
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
     Convex,
     /// Capacity and overhead walk at random.
     RandomWalk,
-    /// Items arrive by themselves, three times in the course of the run more than can be done.
+    /// Open-loop arrivals that exceed the capacity three times in a run.
     OpenDiurnal,
     /// Latency grows in steps, as on a processor that works on so many items at once.
     Stairs,
@@ -54,7 +54,7 @@ pub(crate) enum Kind {
     WarmUp,
     /// Half of all calls reach a slower replica.
     TwoReplicas,
-    /// Little time remains beside what each call costs.
+    /// The latency limit is barely above the fixed cost of a call.
     Tight,
     /// Capacity falls little by little to a third, and comes back at once.
     Decay,
@@ -63,7 +63,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Those that controllers were made for.
+    /// The workloads used to tune the controllers.
     pub(crate) const KNOWN: [Self; 16] = [
         Self::Stationary,
         Self::Step,
@@ -83,7 +83,7 @@ impl Kind {
         Self::OpenDiurnal,
     ];
 
-    /// Those that no parameter was chosen by.
+    /// The held-out workloads, which were not used for tuning.
     pub(crate) const OTHER: [Self; 8] = [
         Self::Stairs,
         Self::Concave,
