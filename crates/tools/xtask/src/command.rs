@@ -1,4 +1,4 @@
-//! Runs other programs and says which failed.
+//! Runs external commands, and includes the command line in errors.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, ExitStatus, Stdio};
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 /// dependencies and compile them again. The simulation is built apart, because it plants bugs in the product crates.
 pub(crate) const WORKSPACE: [&str; 4] = ["--workspace", "--exclude", "tollgate-simulations", "--locked"];
 
-/// A cargo command, by the cargo that runs us.
+/// A command for the same cargo binary that started this process.
 pub fn cargo<const N: usize>(args: [&str; N]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(args);
@@ -29,11 +29,11 @@ pub fn run(mut command: impl AsMutCommand) -> Result<()> {
     ended(command, status)
 }
 
-/// Runs a command to its end and prints only those lines of its output that are of a table.
+/// Runs a command, and prints only the Markdown table rows of its output.
 pub(crate) fn run_for_table(command: &mut Command) -> Result<()> {
     println!("$ {}", shown(command));
     let mut child = command.stdout(Stdio::piped()).spawn().with_context(|| cannot_start(command))?;
-    let output = child.stdout.take().context("its output is piped")?;
+    let output = child.stdout.take().context("the command's output is not piped")?;
     for line in BufReader::new(output).lines() {
         let line = line?;
         if line.starts_with('|') {
@@ -44,7 +44,7 @@ pub(crate) fn run_for_table(command: &mut Command) -> Result<()> {
 }
 
 fn cannot_start(command: &Command) -> String {
-    format!("{} cannot be started", shown(command))
+    format!("failed to start {}", shown(command))
 }
 
 fn ended(command: &Command, status: ExitStatus) -> Result<()> {

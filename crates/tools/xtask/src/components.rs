@@ -1,4 +1,4 @@
-//! The list of components that a binary is made of (SBOM).
+//! `cargo xtask sbom`: generates the binary's software bill of materials.
 
 use std::fs;
 use std::process::Command;

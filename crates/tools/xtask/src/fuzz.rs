@@ -1,4 +1,4 @@
-//! Fuzzing: what others can send is varied for a while, and must neither panic nor hang.
+//! `cargo xtask fuzz`: fuzzes the parsers of untrusted input for panics and hangs.
 
 use std::process::Command;
 
@@ -20,10 +20,10 @@ pub struct FuzzArgs {
     /// Seconds for each target
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Build without optimisation: faster to start, for a run of seconds
+    /// Build without optimization, which is faster for short runs
     #[arg(long)]
     unoptimized: bool,
-    /// Only this target, such as handshakes
+    /// Run only this target
     #[arg(long, value_parser = TARGETS)]
     target: Option<String>,
 }
@@ -33,7 +33,7 @@ impl FuzzArgs {
     pub(crate) const BRIEF: Self = Self { seconds: 10, unoptimized: true, target: None };
 }
 
-/// Runs the targets one after the other. Inputs that led somewhere new are kept in `target/fuzz`, and are where the next run begins.
+/// Runs the targets in sequence. The corpus in `target/fuzz` seeds the next run.
 pub fn fuzz(args: &FuzzArgs) -> Result<()> {
     let program = CARGO_FUZZ.installed()?;
     let target_dir = std::path::absolute("target/fuzz")?;

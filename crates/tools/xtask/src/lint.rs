@@ -1,4 +1,4 @@
-//! Checks that read the sources and run none of them.
+//! `cargo xtask lint`: static checks of formatting, licences, lints and documentation.
 
 use std::process::Stdio;
 

@@ -9,7 +9,7 @@ use crate::command::run;
 use crate::prepare::{self, workspace};
 use crate::skipped::SkipLog;
 
-/// Variable by which the tests know the program of the node that they start.
+/// The environment variable that gives the tests the path of the server binary.
 pub(crate) const NODE: &str = "TOLLGATE_BIN";
 
 /// The programs that record the fixtures of a release.
@@ -22,7 +22,7 @@ const CHECKS: [&[&str]; 4] = [&["ruff", "format", "--check", "-q"], &["ruff", "c
 pub(crate) fn test(node: &Path, skips: &SkipLog) -> Result<()> {
     let package = workspace().join("crates/python");
     let python = prepare::python_package(&package)?;
-    let node = node.canonicalize().with_context(|| format!("{} is no program of a node", node.display()))?;
+    let node = node.canonicalize().with_context(|| format!("cannot find the server binary {}", node.display()))?;
     for check in CHECKS {
         run(Command::new(&python).arg("-m").args(check).current_dir(&package).env(NODE, &node).envs(skips.variable()))?;
     }

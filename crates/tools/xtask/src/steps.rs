@@ -63,10 +63,10 @@ impl Steps {
         let mut text = String::new();
         for Step { name, duration, has_passed } in &self.ended {
             let outcome = if *has_passed { "ok" } else { "FAILED" };
-            writeln!(text, "{:>6}  {outcome:<6}  {name}", minutes(*duration)).expect("a string takes any text");
+            writeln!(text, "{:>6}  {outcome:<6}  {name}", minutes(*duration)).expect("writing to a string succeeds");
         }
         let total = self.ended.iter().map(|step| step.duration).sum();
-        format!("{text}{:>6}  in all\n{}", minutes(total), self.notes)
+        format!("{text}{:>6}  total\n{}", minutes(total), self.notes)
     }
 }
 
@@ -100,6 +100,6 @@ mod tests {
         let step = |name, seconds, has_passed| Step { name, duration: Duration::from_secs(seconds), has_passed };
         let mut steps = Steps { ended: vec![step("build", 605, true), step("tests", 59, false)], ..Steps::default() };
         steps.note("0 skipped\n");
-        assert_eq!(steps.summary(), " 10:05  ok      build\n  0:59  FAILED  tests\n 11:04  in all\n0 skipped\n");
+        assert_eq!(steps.summary(), " 10:05  ok      build\n  0:59  FAILED  tests\n 11:04  total\n0 skipped\n");
     }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade`: tests against the binary of the release with which compatibility begins.
+//! `cargo xtask upgrade`: tests a rolling upgrade from the oldest compatible release.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ const BASELINE: &str = "0.2.0";
 /// Options of `cargo xtask upgrade`.
 #[derive(Args, Default)]
 pub struct UpgradeArgs {
-    /// Take this baseline binary, and build none.
+    /// Use this baseline binary instead of building one.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
@@ -46,7 +46,7 @@ fn baseline_binary() -> Result<PathBuf> {
 fn baseline_commit() -> Result<String> {
     // In a shallow clone the oldest commit seems to add every line.
     let is_whole = git(&["rev-parse", "--is-shallow-repository"])?.trim() == "false";
-    ensure!(is_whole, "the history is cut off: run `git fetch --unshallow`, or name a binary with --binary");
+    ensure!(is_whole, "this is a shallow clone; run `git fetch --unshallow` or pass --binary");
     let commits = git(&["log", "--format=%H", &format!("-G^version = \"{BASELINE}\"$"), "--", "Cargo.toml"])?;
     commits
         .lines()

@@ -1,4 +1,4 @@
-//! The canary: a planted bug that shows at every hundredth seed. A sweep that cannot report it can report nothing.
+//! Checks that failures are reported at all, using a planted bug (the canary) that triggers on every hundredth seed.
 
 use anyhow::{Result, ensure};
 
@@ -6,25 +6,25 @@ use super::ended::Ended;
 use super::program::Program;
 use super::run::Run;
 
-/// By which name it is planted.
+/// The canary's name for `--planted`.
 pub(super) const NAME: &str = "canary";
 
-/// It shows at seeds that are divisible by this.
+/// The canary triggers on multiples of this number.
 pub(super) const EVERY: u64 = 100;
 
-/// Runs one seed at which it shows and one at which it does not.
+/// Runs one seed that triggers the canary and one that does not.
 ///
 /// # Errors
-/// Either ends as it must not.
+/// Either run has an unexpected outcome.
 pub(super) fn check(program: &Program) -> Result<()> {
     let shows = program.run(&Run::with_planted(EVERY, NAME))?;
     let is_reported = matches!(shows, Ended::Violated(_));
-    ensure!(is_reported, "the pipeline is broken: the canary shows at seed {EVERY}, and what is reported is: {shows}");
+    ensure!(is_reported, "canary check failed: expected a violation at seed {EVERY}, got: {shows}");
     let hides = program.run(&Run::with_planted(EVERY + 1, NAME))?;
     let is_clean = !hides.has_failed();
     ensure!(
         is_clean,
-        "the pipeline is broken: the canary does not show at seed {}, and what is reported is: {hides}",
+        "canary check failed: expected a clean run at seed {}, got: {hides}",
         EVERY + 1
     );
     Ok(())
@@ -39,11 +39,11 @@ mod tests {
     fn a_pipeline_is_sound_only_if_the_canary_shows_where_it_must_and_nowhere_else() {
         let cases = [
             ("[ $planted$seed = canary100 ] && violated 'canary: it sings'; clean", Ok(())),
-            ("clean", Err("the pipeline is broken: the canary shows at seed 100, and what is reported is: clean")),
-            ("exit 2", Err("the pipeline is broken: the canary shows at seed 100, and what is reported is: a crash")),
+            ("clean", Err("canary check failed: expected a violation at seed 100, got: clean")),
+            ("exit 2", Err("canary check failed: expected a violation at seed 100, got: a crash")),
             (
                 "violated 'a: b'",
-                Err("the pipeline is broken: the canary does not show at seed 101, and what is reported is: a: b"),
+                Err("canary check failed: expected a clean run at seed 101, got: a: b"),
             ),
         ];
         for (script, expected) in cases {

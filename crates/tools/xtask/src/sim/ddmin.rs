@@ -1,13 +1,13 @@
-//! Finds what of an input makes it fail.
+//! Minimizes a failing input by delta debugging.
 
 use std::collections::BTreeSet;
 
-/// A part of a failing input that fails as well and of which no single item can be left out, if the answers are true: ddmin
-/// (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002). No question is asked twice, and the first
-/// is about the empty input, which the paper takes to pass.
+/// Returns a failing subset from which no single item can be removed, provided that `still_fails` is accurate. This is
+/// ddmin (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002). No subset is tested twice.
+/// The empty input is tested first, although the paper assumes that it passes.
 ///
 /// # Errors
-/// Result of `still_fails`.
+/// Any error from `still_fails`.
 pub(super) fn ddmin<T: Clone + Ord, E>(
     failing: Vec<T>,
     mut still_fails: impl FnMut(&[T]) -> Result<bool, E>,

@@ -1,4 +1,4 @@
-//! End of a run.
+//! Classifies the outcome of a simulation run from its exit status and output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// Most lines of a failure that are shown, and characters of each: enough to tell it from others, since a replay shows all.
+/// The maximum lines, and characters per line, of a failure excerpt. A replay shows the full output.
 const SHOWN_LINES: usize = 12;
 const SHOWN_CHARACTERS: usize = 240;
 
@@ -27,18 +27,18 @@ pub(super) struct Summary {
     pub(super) simulated_ms: u64,
     /// Number of faults of each kind.
     pub(super) faults: BTreeMap<String, u64>,
-    /// Promises that were broken: `promise: how`.
+    /// The violations, each as `guarantee: details`.
     pub(super) violations: Vec<String>,
 }
 
-/// End of a run.
+/// The outcome of a run.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Ended {
-    /// Every promise was kept.
+    /// All guarantees held.
     Clean(Summary),
-    /// A promise was broken.
+    /// A guarantee was violated.
     Violated(Summary),
-    /// As no run should: by a panic, by a signal, or without a summary that fits.
+    /// The run panicked, died from a signal, or printed no valid summary.
     Crashed {
         /// By which exit status, and what is wrong with its output.
         how: String,
@@ -74,13 +74,13 @@ impl Ended {
         }
     }
 
-    /// In which ways it failed: the promises that were broken, or what else was wrong. Empty when it is clean.
+    /// The kinds of failure: the violated guarantees, a crash or a timeout. Empty for a clean run.
     pub(super) fn failures(&self) -> BTreeSet<&str> {
         match self {
             Self::Clean(_) => BTreeSet::new(),
             Self::Violated(summary) => summary.violations.iter().map(|violation| promise(violation)).collect(),
             Self::Crashed { .. } => BTreeSet::from(["a crash"]),
-            Self::TimedOut { .. } => BTreeSet::from(["a time-out"]),
+            Self::TimedOut { .. } => BTreeSet::from(["a timeout"]),
         }
     }
 
@@ -89,7 +89,7 @@ impl Ended {
         !self.failures().is_empty()
     }
 
-    /// True if it failed in a way in which another run did, so that both may have one cause.
+    /// Returns true if both runs share a kind of failure, which suggests a common cause.
     pub(super) fn fails_like(&self, other: &Self) -> bool {
         !self.failures().is_disjoint(&other.failures())
     }
@@ -101,9 +101,9 @@ fn promise(violation: &str) -> &str {
 }
 
 fn summary(seed: u64, stdout: &str) -> Result<Summary> {
-    let line = stdout.lines().next_back().context("it printed no summary")?;
-    let summary: Summary = serde_json::from_str(line).context("its last line is no summary")?;
-    ensure!(summary.seed == seed, "its summary is of seed {}", summary.seed);
+    let line = stdout.lines().next_back().context("no summary in the output")?;
+    let summary: Summary = serde_json::from_str(line).context("failed to parse the summary")?;
+    ensure!(summary.seed == seed, "the summary is for seed {}", summary.seed);
     Ok(summary)
 }
 
@@ -115,7 +115,7 @@ impl fmt::Display for Ended {
             Self::Violated(summary) => f.write_str(&first_lines(&summary.violations.join("\n"))),
             Self::Crashed { how, stderr } => write!(f, "a crash: {how}\n{}", last_lines(stderr)),
             Self::TimedOut { limit, stderr } => {
-                write!(f, "a time-out: no end within {limit:?}\n{}", last_lines(stderr))
+                write!(f, "a timeout: still running after {limit:?}\n{}", last_lines(stderr))
             }
         }
     }
@@ -125,7 +125,7 @@ fn first_lines(text: &str) -> String {
     let hidden = text.lines().count().saturating_sub(SHOWN_LINES);
     let mut shown: Vec<String> = text.lines().take(SHOWN_LINES).map(cut).collect();
     if hidden > 0 {
-        shown.push(format!("… and {hidden} lines more"));
+        shown.push(format!("… and {hidden} more lines"));
     }
     shown.join("\n")
 }
@@ -181,11 +181,11 @@ mod tests {
         let of_another = CLEAN.replace("\"seed\":7", "\"seed\":8");
         let cut_off = &CLEAN[..40];
         let cases = [
-            (1 << 8, "", "exit status: 1, it printed no summary"),
-            (101 << 8, "  0.001 node 1: Started", "exit status: 101, its last line is no summary: "),
-            (0, cut_off, "exit status: 0, its last line is no summary: EOF"),
-            (9, "", "signal: 9 (SIGKILL), it printed no summary"),
-            (0, &of_another, "exit status: 0, its summary is of seed 8"),
+            (1 << 8, "", "exit status: 1, no summary in the output"),
+            (101 << 8, "  0.001 node 1: Started", "exit status: 101, failed to parse the summary: "),
+            (0, cut_off, "exit status: 0, failed to parse the summary: EOF"),
+            (9, "", "signal: 9 (SIGKILL), no summary in the output"),
+            (0, &of_another, "exit status: 0, the summary is for seed 8"),
             (0, VIOLATED, "exit status: 0 after 3 violations"),
             (1 << 8, CLEAN, "exit status: 1 after 0 violations"),
             (101 << 8, VIOLATED, "exit status: 101 after 3 violations"),
@@ -229,7 +229,7 @@ mod tests {
         let many: Vec<String> = (0..100).map(|number| format!("a: {number}")).collect();
         let long = "é".repeat(1_000);
         let cases = [
-            (violated(&many.iter().map(String::as_str).collect::<Vec<_>>()), "a: 0\n", "a: 11\n… and 88 lines more"),
+            (violated(&many.iter().map(String::as_str).collect::<Vec<_>>()), "a: 0\n", "a: 11\n… and 88 more lines"),
             (violated(&[&long]), "éé", "é…"),
             (
                 Ended::Crashed { how: "exit status: 101".into(), stderr: many.join("\n") },

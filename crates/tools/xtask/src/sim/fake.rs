@@ -1,4 +1,4 @@
-//! A simulation that a test writes: a shell script.
+//! A shell script that replaces the simulation in tests.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::program::Program;
 
-/// Reads the words as the simulation does, and gives the test's part of the script words to use.
+/// Parses the simulation's arguments, and defines shell functions for the test's script.
 const PRELUDE: &str = r#"
 seed=0 without= planted= plan= list=
 while [ $# -gt 0 ]; do
@@ -60,7 +60,7 @@ impl Fake {
         let path = folder.path().join("simulate");
         std::fs::write(&path, format!("{PRELUDE}\n{script}\n")).expect("a script can be written");
 
-        // By the shell: a script that was just written is busy while another test's process starts.
+        // Run it through the shell. Executing a new file can fail with ETXTBSY while another test forks.
         let program = Program { start: vec!["/bin/sh".into(), path.into()], limit: Duration::from_secs(60) };
         Self { program, _folder: folder }
     }

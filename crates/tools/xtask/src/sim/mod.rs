@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: runs simulated clusters, one seed a process, and says which seeds break a promise.
+//! `cargo xtask sim`: simulates clusters, one process per seed, and reports the seeds that violate a guarantee.
 
 mod canary;
 mod ddmin;
@@ -37,33 +37,33 @@ const WITHIN: u64 = 2_000;
 #[derive(Args)]
 #[command(group = tasks(), group = replay_options())]
 pub struct SimArgs {
-    /// Runs so many seeds, shrinks what fails, and prints a summary.
+    /// Run this many seeds, shrink the failures, and print a summary.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(conflicts_with_all = ["seed", "hours", "planted"])]
     seeds: Option<u64>,
-    /// The first of these seeds.
+    /// First seed to run with --seeds.
     #[arg(long, value_name = "SEED", default_value_t = 1, conflicts_with_all = ["seed", "hours", "planted"])]
     first: u64,
-    /// Replays one seed: its trace goes to standard output, and it ends as the run does.
+    /// Replay one seed, print its trace, and exit with the run's status.
     #[arg(long, conflicts_with = "hours")]
     seed: Option<u64>,
-    /// Faults that the replay leaves out, by their numbers.
+    /// Numbers of the faults to omit from the replay.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     without: Vec<usize>,
-    /// Part of the replay's trace that is printed.
+    /// Level of detail of the replay's trace.
     #[arg(long, value_parser = ["none", "events", "frames"], default_value = "events")]
     trace: String,
-    /// Filter of the nodes' log, which goes to standard error.
+    /// Filter for the node logs, which go to standard error.
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// Looks for each planted bug, or for the one of this name; a replay has the one of this name.
+    /// Search for all planted bugs, or for the named one. With --seed, enable the named bug in the replay.
     #[arg(long, value_name = "NAME", num_args = 0..=1, conflicts_with = "hours")]
     planted: Option<Option<String>>,
-    /// In how many seeds a planted bug must be found.
+    /// Maximum number of seeds to try for each planted bug.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     #[arg(default_value_t = WITHIN, conflicts_with_all = ["seeds", "seed", "hours"])]
     within: u64,
-    /// Runs seeds that were never run before until so many hours are over, and goes on when one fails.
+    /// Run new seeds for this many hours, continuing after failures.
     #[arg(long, value_parser = hours)]
     hours: Option<Duration>,
 }
@@ -73,7 +73,8 @@ fn tasks() -> ArgGroup {
     ArgGroup::new("task").args(["seeds", "seed", "hours", "planted"]).required(true).multiple(true)
 }
 
-/// These are of a replay only. Beside an option that excludes `seed`, clap no longer asks for it.
+/// Options that require `--seed`. The conflicts are explicit, because clap drops the requirement when another option
+/// excludes `--seed`.
 fn replay_options() -> ArgGroup {
     let options = ArgGroup::new("replay").args(["without", "trace", "log"]).multiple(true);
     options.requires("seed").conflicts_with_all(["seeds", "hours"])
@@ -131,10 +132,9 @@ pub fn sim(args: &SimArgs) -> Result<()> {
     }
 }
 
-/// The run takes the place of this process, so nothing of ours can get between its trace and whoever reads it.
-/// Returns only if it cannot.
+/// Replaces this process with the simulation, so that the trace goes directly to the caller. Returns only on failure.
 fn replay(program: &Program, words: &[String]) -> anyhow::Error {
-    anyhow::Error::new(program.command(words).exec()).context("the simulation cannot be started")
+    anyhow::Error::new(program.command(words).exec()).context("failed to start the simulation")
 }
 
 fn task(args: &SimArgs) -> Result<Task> {
@@ -142,7 +142,7 @@ fn task(args: &SimArgs) -> Result<Task> {
         return Ok(Task::Replay(replayed(seed, args)?));
     }
     if let Some(count) = args.seeds {
-        let end = args.first.checked_add(count).context("there are no such seeds: they end at 2^64")?;
+        let end = args.first.checked_add(count).context("--first plus --seeds must be less than 2^64")?;
         return Ok(Task::Sweep(args.first..end));
     }
     if let Some(duration) = args.hours {
@@ -153,7 +153,7 @@ fn task(args: &SimArgs) -> Result<Task> {
 
 /// Arguments of a replay.
 fn replayed(seed: u64, args: &SimArgs) -> Result<Vec<String>> {
-    ensure!(args.planted != Some(None), "a replay has one planted bug: --planted NAME");
+    ensure!(args.planted != Some(None), "--planted requires a bug name when used with --seed");
     let run = Run { seed, without: args.without.clone(), planted: args.planted.clone().flatten() };
     let mut words = run.words();
     words.extend(["--trace".to_owned(), args.trace.clone()]);

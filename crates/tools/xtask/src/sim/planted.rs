@@ -1,4 +1,4 @@
-//! Looks for planted bugs: a simulation that misses one would miss others like it.
+//! Checks that the simulation detects each planted bug. If it misses one, it would miss similar real bugs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use tollgate_table::{Column, Style};
 /// For each planted bug, a seed that found it before.
 const KNOWN: &str = include_str!("../../../../../simulations/planted-seeds.txt");
 
-/// Looks for the planted bug of this name, or for all, in seeds 1, 2, 3 and so on, as many as `within`. Where all are looked for, the seed by which each was
-/// found before is tried first.
+/// Searches seeds 1 to `within` for the named bug, or for all bugs. A search for all bugs tries each bug's recorded
+/// seed first.
 ///
 /// # Errors
-/// One was not found.
+/// A bug was not detected.
 pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result<()> {
     let names = program.planted()?;
     let known = if name.is_none() { known_seeds(KNOWN)? } else { BTreeMap::new() };
@@ -28,7 +28,7 @@ pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result
         None => names,
         Some(name) => {
             let is_known = names.iter().any(|known| known == name);
-            ensure!(is_known, "no bug {name} is planted; there are {}", names.join(", "));
+            ensure!(is_known, "unknown planted bug {name}; expected one of {}", names.join(", "));
             vec![name.to_owned()]
         }
     };
@@ -39,7 +39,7 @@ pub(super) fn hunt(program: &Program, name: Option<&str>, within: u64) -> Result
 
     // A planted bug that no seed finds means that the simulation would miss a real one of its kind.
     let missed = hunts.missed();
-    ensure!(missed.is_empty(), "the simulation is too weak: it does not find {}", missed.join(", "));
+    ensure!(missed.is_empty(), "the simulation missed these planted bugs: {}", missed.join(", "));
     Ok(())
 }
 
@@ -103,13 +103,13 @@ impl Hunts {
     }
 }
 
-/// Runs a seed with a planted bug. What fails without it, too, was not found.
+/// Runs a seed with a planted bug. It is an error if the seed also fails without the bug.
 fn try_one(program: &Program, run: &Run) -> Result<Ended> {
     let ended = program.run(run)?;
     let seed = run.seed;
     if ended.has_failed() {
         let fails_anyway = program.run(&Run::of(seed))?.has_failed();
-        ensure!(!fails_anyway, "seed {seed} fails without a planted bug, too: cargo xtask sim --seed {seed}");
+        ensure!(!fails_anyway, "seed {seed} also fails without a planted bug: cargo xtask sim --seed {seed}");
     }
     Ok(ended)
 }
@@ -118,7 +118,7 @@ impl Queue for Hunts {
     type Job = (usize, Run);
     type Done = Ended;
 
-    /// Of the hunt with the fewest seeds under way, since the seeds beyond the one that finds the bug are tried in vain.
+    /// Picks the search with the fewest seeds in flight, because runs after the detecting seed are wasted.
     fn next(&mut self) -> Option<(usize, Run)> {
         let open = self.hunts.iter_mut().enumerate().filter(|(_, hunt)| !hunt.is_over());
         let (index, hunt) = open.min_by_key(|(_, hunt)| hunt.under_way)?;
@@ -225,7 +225,7 @@ mod tests {
             let mut hunt = Hunt::new(None, "bug".to_owned(), 3);
             order.iter().for_each(|_| drop(hunt.next()));
             order.iter().for_each(|seed| hunt.tried(*seed, &timed_out));
-            assert_eq!(hunt.row(), ["bug", "1", "a time-out"].map(str::to_owned), "ended in the order {order:?}");
+            assert_eq!(hunt.row(), ["bug", "1", "a timeout"].map(str::to_owned), "ended in the order {order:?}");
         }
     }
 
@@ -265,16 +265,16 @@ mod tests {
     fn a_hunt_fails_if_a_bug_is_missed_or_unknown_or_there_is_none() {
         let cases = [
             (BUGS, Some("seventh"), Ok(())),
-            (BUGS, Some("elusive"), Err("the simulation is too weak: it does not find elusive")),
-            (BUGS, None, Err("the simulation is too weak: it does not find elusive")),
-            (BUGS, Some("unheard-of"), Err("no bug unheard-of is planted; there are canary, at-once, seventh")),
+            (BUGS, Some("elusive"), Err("the simulation missed these planted bugs: elusive")),
+            (BUGS, None, Err("the simulation missed these planted bugs: elusive")),
+            (BUGS, Some("unheard-of"), Err("unknown planted bug unheard-of; expected one of canary, at-once, seventh")),
             (
                 "[ $list ] && { echo any; exit 0; }; [ $seed = 1 ] && violated 'admission: 3 too many'; clean",
                 None,
-                Err("seed 1 fails without a planted bug, too"),
+                Err("seed 1 also fails without a planted bug"),
             ),
             ("[ $list ] && exit 0", None, Err("no bugs are planted")),
-            ("exit 2", None, Err("the planted bugs are unknown")),
+            ("exit 2", None, Err("failed to list the planted bugs")),
         ];
         for (script, name, expected) in cases {
             let ended = hunt(&Fake::new(script).program, name, 10).map_err(|error| error.to_string());

@@ -1,4 +1,4 @@
-//! Does jobs on all cores.
+//! A worker pool that runs jobs on all cores.
 
 use std::num::NonZero;
 use std::sync::{Mutex, MutexGuard};
@@ -6,7 +6,7 @@ use std::thread;
 
 use anyhow::Result;
 
-/// Jobs that are given out one by one, and learn what came of each.
+/// A source of jobs that also receives their results.
 pub(super) trait Queue: Send {
     /// Task of a worker.
     type Job: Send;

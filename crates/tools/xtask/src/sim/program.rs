@@ -1,4 +1,5 @@
-//! The simulation, a program of its own: statics that outlive a run would tell one seed of another.
+//! Builds and runs the simulation binary. Each seed gets its own process, so that static state cannot leak between
+//! runs.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a task waits for processes, in real time")]
 
 use std::ffi::OsString;
@@ -15,13 +16,13 @@ use super::ended::Ended;
 use super::run::Run;
 use crate::command::cargo;
 
-/// Deadline of a run. The longest take a few seconds, so that this one hangs or no longer advances.
+/// The timeout of a run. The longest healthy runs take a few seconds.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Interval at which it is looked whether a run has ended: a run takes a hundred times as long.
+/// The interval for polling a run's exit status, about 1% of a run.
 const LOOKED_EVERY: Duration = Duration::from_millis(5);
 
-/// As much of standard error is kept: the panic and what led to it.
+/// The size of the retained tail of standard error, enough for a panic and its context.
 const STDERR_BYTES: u64 = 8 << 10;
 
 /// The simulation, built.
@@ -35,9 +36,9 @@ pub(super) struct Program {
 /// A fault of a run's plan.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct PlannedFault {
-    /// By which it can be left out.
+    /// The fault's number for `--without`.
     pub(super) number: usize,
-    /// Name of the task, after its number.
+    /// The fault's description.
     pub(super) line: String,
 }
 
@@ -46,13 +47,13 @@ impl Program {
     pub(super) fn build(arguments: &[&str]) -> Result<Self> {
         let mut command = cargo(["build"]);
         command.args(arguments).arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
-        let output = command.output().context("cargo cannot be started")?;
-        ensure!(output.status.success(), "the simulation cannot be built: {}", output.status);
+        let output = command.output().context("failed to start cargo")?;
+        ensure!(output.status.success(), "failed to build the simulation: {}", output.status);
         let path = executable(&String::from_utf8_lossy(&output.stdout)).context("cargo built no program `simulate`")?;
         Ok(Self { start: vec![path.into()], limit: LIMIT })
     }
 
-    /// It, with these words.
+    /// The command that runs the simulation with these arguments.
     pub(super) fn command(&self, words: &[String]) -> Command {
         let mut command = Command::new(&self.start[0]);
         command.args(&self.start[1..]).args(words);
@@ -61,11 +62,11 @@ impl Program {
 
     /// Runs a run to its end.
     pub(super) fn run(&self, run: &Run) -> Result<Ended> {
-        // Files rather than pipes: nobody need read them while it runs, and they outlive one who is killed.
+        // Unlike pipes, files need no concurrent reader, and keep the output of a killed process.
         let (mut stdout, mut stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let mut command = self.command(&run.words());
         command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-        let mut child = command.spawn().context("the simulation cannot be started")?;
+        let mut child = command.spawn().context("failed to start the simulation")?;
         let status = wait(&mut child, self.limit)?;
         let stderr = text_after(&mut stderr, |length| length.saturating_sub(STDERR_BYTES))?;
         Ok(match status {
@@ -78,20 +79,20 @@ impl Program {
     pub(super) fn planned(&self, run: &Run) -> Result<Vec<PlannedFault>> {
         let mut words = run.words();
         words.push("--plan".to_owned());
-        let plan = self.answer(&words).with_context(|| format!("the faults of seed {} are unknown", run.seed))?;
+        let plan = self.answer(&words).with_context(|| format!("failed to list the faults of seed {}", run.seed))?;
         Ok(plan.lines().filter_map(planned_fault).collect())
     }
 
     /// The names of the planted bugs.
     pub(super) fn planted(&self) -> Result<Vec<String>> {
-        let names = self.answer(&["--list-planted".to_owned()]).context("the planted bugs are unknown")?;
+        let names = self.answer(&["--list-planted".to_owned()]).context("failed to list the planted bugs")?;
         Ok(names.lines().map(str::to_owned).collect())
     }
 
     /// Output when it has nothing to run.
     fn answer(&self, words: &[String]) -> Result<String> {
         let output =
-            self.command(words).stderr(Stdio::inherit()).output().context("the simulation cannot be started")?;
+            self.command(words).stderr(Stdio::inherit()).output().context("failed to start the simulation")?;
         ensure!(output.status.success(), "the simulation failed: {}", output.status);
         Ok(String::from_utf8(output.stdout)?)
     }
@@ -184,7 +185,7 @@ mod tests {
     fn a_program_that_is_not_there_is_an_error_and_no_failing_seed() {
         let program = Program { start: vec!["/nowhere/simulate".into()], limit: LIMIT };
         let error = program.run(&Run::of(1)).expect_err("it is not there");
-        assert_eq!(error.to_string(), "the simulation cannot be started");
+        assert_eq!(error.to_string(), "failed to start the simulation");
     }
 
     #[test]

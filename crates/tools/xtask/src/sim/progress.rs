@@ -1,10 +1,10 @@
-//! Progress bars, on standard error while a terminal shows it.
+//! Progress bars, shown only if standard error is a terminal.
 
 use std::io::IsTerminal;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar over so many things, or a spinner where nobody knows how many; hidden unless standard error is a terminal.
+/// A progress bar, or a spinner if the length is unknown.
 pub(super) fn bar(length: Option<u64>, things: &str) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -1,4 +1,4 @@
-//! One run, as the simulation is asked for it and as a person repeats it.
+//! The arguments of one simulation run, and the command that reproduces it.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ impl Run {
         Self { planted: Some(name.to_owned()), ..Self::of(seed) }
     }
 
-    /// The words that say so, to the simulation and to `cargo xtask sim`.
+    /// The run's arguments, for both the simulation and `cargo xtask sim`.
     pub(super) fn words(&self) -> Vec<String> {
         let mut words = vec!["--seed".to_owned(), self.seed.to_string()];
         if !self.without.is_empty() {

@@ -1,4 +1,4 @@
-//! Finds which faults of a failing seed matter.
+//! Shrinks a failing seed to a minimal set of faults.
 #![expect(clippy::disallowed_types, reason = "a task has so much real time")]
 
 use std::fmt;
@@ -57,7 +57,7 @@ enum Search {
     NotReproduced,
 }
 
-/// Leaves out of a failing seed what it fails without.
+/// Removes the faults that are not needed to reproduce the failure.
 pub(super) fn shrink(program: &Program, failing: &Failing, effort: Effort) -> Result<Shrunk> {
     let planned = program.planned(&Run::of(failing.seed))?;
     let numbers: Vec<usize> = planned.iter().map(|fault| fault.number).collect();
@@ -91,13 +91,13 @@ struct Trials<'a> {
     effort: Effort,
     started: Instant,
     tried: usize,
-    /// True if a run was not tried for want of effort.
+    /// True if the budget ran out.
     is_cut_short: bool,
 }
 
 impl Trials<'_> {
-    /// True if the seed still fails in the same way with no other faults than these. Once the effort is spent nothing does, so the
-    /// search ends with the smallest that was found.
+    /// Returns true if the failure reproduces with only these faults. Returns false once the budget is spent, so the
+    /// search ends with the smallest set found.
     fn still_fails(&mut self, kept: &[usize]) -> Result<bool> {
         if self.tried == self.effort.runs || self.started.elapsed() >= self.effort.time {
             self.is_cut_short = true;
@@ -127,9 +127,9 @@ impl fmt::Display for Shrunk {
         match self.search {
             Search::Over => write!(f, "faults that matter: {left} of {planned}, after {tried} runs")?,
             Search::CutShort => {
-                write!(f, "faults that may matter: {left} of {planned}, when {tried} runs had spent the effort")?
+                write!(f, "faults that may matter: {left} of {planned}, budget exhausted after {tried} runs")?
             }
-            Search::NotReproduced => write!(f, "faults, with which it did not fail again: {planned}")?,
+            Search::NotReproduced => write!(f, "failure did not reproduce; planned faults: {planned}")?,
         }
         let faults: Vec<String> = self.faults.iter().map(|fault| format!("{}: {}", fault.number, fault.line)).collect();
         writeln!(f, "\n{}reproduce it: {}", indented(&faults.join("\n")), self.run)

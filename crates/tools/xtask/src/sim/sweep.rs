@@ -1,4 +1,4 @@
-//! Runs many seeds, and says which failed and why.
+//! Runs many seeds, and reports each failure with its cause.
 #![expect(clippy::disallowed_types, reason = "a task takes real time, and has so much of it")]
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use super::shrink::{EFFORT, Effort, Failing, Shrunk, shrink};
 use super::totals::Totals;
 use tollgate_table::{Column, Style};
 
-/// Failing seeds that are shrunk: most often they have one cause, and each may take minutes.
+/// The maximum number of failing seeds to shrink. They usually share a cause, and each can take minutes.
 const SHRUNK: usize = 3;
 
 /// Runs these seeds.
@@ -28,10 +28,10 @@ pub(super) fn sweep(program: &Program, seeds: Range<u64>) -> Result<()> {
     conclude(program, &Swept::run(program, seeds.start, Until::Seed(seeds.end), bar)?)
 }
 
-/// Runs new seeds for so long, and tells of those that fail as soon as they do.
+/// Runs new seeds for `duration`, and reports each failure immediately.
 pub(super) fn soak(program: &Program, duration: Duration) -> Result<()> {
-    let until = Instant::now().checked_add(duration).context("no clock counts so many hours")?;
-    // In milliseconds, more of which pass than seeds can be run: so a later soak repeats none of these.
+    let until = Instant::now().checked_add(duration).context("--hours is too large")?;
+    // Start at the current Unix millisecond. A seed takes longer than that, so a later soak never repeats these seeds.
     let first = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_millis() as u64;
     eprintln!("the first seed is {first}");
     conclude(program, &Swept::run(program, first, Until::Moment(until), progress::bar(None, "seeds"))?)
@@ -132,7 +132,7 @@ impl Queue for Seeds {
     }
 }
 
-/// Report of failing seeds: of the first few what matters, of the others in which way they fail.
+/// Reports the minimal faults of the first few failing seeds, and only the kind of failure for the rest.
 fn reports(program: &Program, failing: &[Failing], effort: Effort) -> Result<Vec<String>> {
     let (first, others) = failing.split_at(failing.len().min(SHRUNK));
     let mut shrinking = Shrinking { waiting: first.iter(), shrunk: BTreeMap::new() };
@@ -213,7 +213,7 @@ reproduce it: cargo xtask sim --seed 3 --without 0,1,3,4,6,7
             "[ $plan ] && plan 2; [ $seed = 4 ] && { echo lost >&2; exit 101; }; clean",
             EFFORT,
             &["seed 4 fails:
-  a crash: exit status: 101, it printed no summary
+  a crash: exit status: 101, no summary in the output
   lost
 faults that matter: 0 of 2, after 2 runs
 reproduce it: cargo xtask sim --seed 4 --without 0,1
@@ -227,7 +227,7 @@ reproduce it: cargo xtask sim --seed 4 --without 0,1
             "[ $plan ] && plan 2; [ $seed = 1 ] && has 1 && exec sleep 60; clean",
             EFFORT,
             &["seed 1 fails:
-  a time-out: no end within 2s
+  a timeout: still running after 2s
 faults that matter: 1 of 2, after 4 runs
   1: at 1.000 for 10 ms: Kill(Node(1))
 reproduce it: cargo xtask sim --seed 1 --without 0
@@ -242,7 +242,7 @@ reproduce it: cargo xtask sim --seed 1 --without 0
             Effort { runs: 4, ..EFFORT },
             &["seed 3 fails:
   admission: 3 too many
-faults that may matter: 4 of 8, when 4 runs had spent the effort
+faults that may matter: 4 of 8, budget exhausted after 4 runs
   4: at 4.000 for 10 ms: Kill(Node(1))
   5: at 5.000 for 10 ms: Kill(Node(1))
   6: at 6.000 for 10 ms: Kill(Node(1))
@@ -259,7 +259,7 @@ reproduce it: cargo xtask sim --seed 3 --without 0,1,2,3
             EFFORT,
             &["seed 3 fails:
   a: b
-faults, with which it did not fail again: 1
+failure did not reproduce; planned faults: 1
   0: at 0.000 for 10 ms: Kill(Node(1))
 reproduce it: cargo xtask sim --seed 3
 "],
@@ -283,7 +283,7 @@ reproduce it: cargo xtask sim --seed 3
             (format!("{SOUND}; clean"), Ok(())),
             (format!("{SOUND}; [ $seed = 3 ] && violated 'a: b'; clean"), Err("1 of 5 seeds failed")),
             (format!("{SOUND}; [ $seed = 3 ] && exit 101; clean"), Err("1 of 5 seeds failed")),
-            ("clean".to_owned(), Err("the pipeline is broken")),
+            ("clean".to_owned(), Err("canary check failed")),
         ];
         for (script, expected) in cases {
             let ended = sweep(&Fake::new(&script).program, 1..6).map_err(|error| error.to_string());

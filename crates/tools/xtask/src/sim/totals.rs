@@ -1,4 +1,4 @@
-//! Sums over many runs.
+//! Aggregates the statistics of many simulation runs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,8 +62,8 @@ impl Totals {
         let times = [
             ("seconds simulated".to_owned(), simulated_seconds),
             ("seconds of wall time".to_owned(), wall.as_secs_f64()),
-            (format!("seconds simulated a second, on {cores} cores"), rate),
-            ("seconds simulated a second and core".to_owned(), rate / cores as f64),
+            (format!("seconds simulated per second, on {cores} cores"), rate),
+            ("seconds simulated per second per core".to_owned(), rate / cores as f64),
         ];
         let counts = counts.map(|(name, count)| [name.to_owned(), count.to_string()]).into_iter();
         counts.chain(faults).chain(times.map(|(name, seconds)| [name, format!("{seconds:.1}")])).collect()
@@ -105,8 +105,8 @@ mod tests {
             ("  pause", "1"),
             ("seconds simulated", "60.0"),
             ("seconds of wall time", "0.5"),
-            ("seconds simulated a second, on 2 cores", "120.0"),
-            ("seconds simulated a second and core", "60.0"),
+            ("seconds simulated per second, on 2 cores", "120.0"),
+            ("seconds simulated per second per core", "60.0"),
         ];
         assert_eq!(
             totals.rows(Duration::from_millis(500), 2),
