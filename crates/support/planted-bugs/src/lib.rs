@@ -1,25 +1,25 @@
-//! Mistakes that the simulation plants to show that it would find them.
+//! Deliberate bugs that the simulation enables to prove that it can detect them.
 //!
-//! A crate lists its own with [`planted!`](planted), and has a feature of that name, which only the simulation turns on. Without the feature
-//! `Planted::is_made` is a constant, and nothing of the mistakes is compiled.
+//! A crate declares its bugs with [`planted!`](planted) and has a `planted` feature, which only the simulation enables.
+//! Without the feature, `Planted::is_made` is always false and the bugs are compiled out.
 
-/// Defines the enum `Planted` of mistakes that somebody could make, each with the name by which it is planted.
+/// Defines the enum `Planted`, with a variant and a command-line name for each bug.
 ///
-/// At most one is made in a process: the first that is planted stays.
+/// A process enables at most one bug. The first call to `plant` wins.
 #[macro_export]
 macro_rules! planted {
     ($($(#[$description:meta])+ $mistake:ident = $name:literal,)+) => {
-        /// A mistake that somebody could make.
+        /// A deliberate bug that the simulation can enable.
         #[derive(Clone, Copy, Debug, Eq, PartialEq)]
         pub enum Planted {
             $($(#[$description])+ $mistake,)+
         }
 
         impl Planted {
-            /// All of them, each with its name.
+            /// All bugs and their names.
             pub const ALL: &[(Self, &str)] = &[$((Self::$mistake, $name)),+];
 
-            /// True if this mistake is made.
+            /// Returns true if this bug is enabled.
             #[cfg(not(feature = "planted"))]
             #[inline]
             pub const fn is_made(self) -> bool {
@@ -32,12 +32,12 @@ macro_rules! planted {
 
         #[cfg(feature = "planted")]
         impl Planted {
-            /// Makes this mistake from here on.
+            /// Enables this bug for the rest of the process.
             pub fn plant(self) {
                 MADE.get_or_init(|| self);
             }
 
-            /// True if this mistake is made.
+            /// Returns true if this bug is enabled.
             pub fn is_made(self) -> bool {
                 MADE.get() == Some(&self)
             }

@@ -1,39 +1,39 @@
-//! Tables for people and for programs: with rules on a terminal, in plain columns in a pipe, as Markdown in a document.
+//! Renders tables for terminals, pipes and Markdown documents.
 
 #![warn(missing_docs)]
 
 use comfy_table::presets::{ASCII_MARKDOWN, NOTHING, UTF8_HORIZONTAL_ONLY};
 use comfy_table::{CellAlignment, Table};
 
-/// A column of a table, by its title.
+/// A column's title and alignment.
 #[derive(Clone, Copy, Debug)]
 pub enum Column<'a> {
-    /// Of text, to the left.
+    /// Left-aligned text.
     Name(&'a str),
-    /// To the right, so that digits of one weight are below each other.
+    /// Right-aligned numbers.
     Number(&'a str),
 }
 
-/// For whom a table is.
+/// The output format of a table.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Style {
     /// For a terminal: rules between the header and the rows.
     Terminal,
-    /// For a pipe, as for `awk`: plain columns, two spaces apart.
+    /// For tools such as `awk`: plain columns, two spaces apart.
     Plain,
-    /// For a document.
+    /// A Markdown table.
     Markdown,
 }
 
 impl Style {
-    /// The style of a terminal, or else of a pipe.
+    /// Returns `Terminal` for a terminal, and `Plain` otherwise.
     #[must_use]
     pub fn of_output(is_terminal: bool) -> Self {
         if is_terminal { Self::Terminal } else { Self::Plain }
     }
 }
 
-/// Lines of `rows` under a header.
+/// Renders a header followed by `rows`.
 #[must_use]
 pub fn render<const N: usize>(
     columns: [Column<'_>; N],

@@ -1,4 +1,4 @@
-//! An authority that gives nodes their certificates, in files.
+//! A certificate authority for tests, which writes PEM files.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -9,7 +9,7 @@ use rcgen::{
     KeyPair,
 };
 
-/// An authority that certifies who it is asked to.
+/// A self-signed certificate authority that issues certificates for any name.
 #[derive(Debug)]
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -26,10 +26,10 @@ pub struct CertificateFiles {
 }
 
 impl Authority {
-    /// Keeps its own certificate and those that it gives in `folder`.
+    /// Creates an authority that stores all its certificates under `folder`.
     ///
     /// # Panics
-    /// If the folder cannot be written to, or has an authority of this name.
+    /// If the folder is not writable, or already contains an authority with this name.
     #[must_use]
     pub fn new(name: &str, folder: &Path) -> Self {
         let mut params = CertificateParams::default();
@@ -44,16 +44,16 @@ impl Authority {
         authority
     }
 
-    /// File of its own certificate.
+    /// The path of the CA certificate.
     #[must_use]
     pub fn certificate(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
-    /// A certificate for these names, good until the beginning of a year, in files with the name of the first.
+    /// Issues a certificate for `names` that expires on January 1 of `until`. The files are named after the first name.
     ///
     /// # Panics
-    /// If there is no name, or one that is none.
+    /// If `names` is empty or contains an invalid name.
     #[must_use]
     pub fn certify(&self, names: &[&str], until: i32) -> CertificateFiles {
         let mut params = CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())

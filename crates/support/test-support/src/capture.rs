@@ -1,4 +1,4 @@
-//! A server in the place of all receivers: it answers as a test says, and remembers what it was sent.
+//! A mock server for all alert receivers. It records requests and sends scripted responses.
 #![expect(clippy::disallowed_types, reason = "a server is made of sockets")]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,18 +17,18 @@ use tokio::time::{Instant, sleep};
 
 use crate::Message;
 
-/// Behaviour of the server on a request.
+/// How the server responds to a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Answering {
-    /// Answer of the receiver when all is well.
+    /// Responds with success.
     Fine,
-    /// The same, this much later.
+    /// Responds with success after this delay.
     Late(Duration),
-    /// This status, these headers, each with its line break, and this body.
+    /// Responds with this status, headers and body. Each header ends with a line break.
     Says(u16, &'static str, &'static str),
-    /// This status, and all that it was sent.
+    /// Responds with this status, and echoes the request in the body.
     Echoes(u16),
-    /// Nothing, for as long as the sender waits.
+    /// Never responds.
     Holds,
     /// Closes the connection.
     HangsUp,
@@ -47,13 +47,13 @@ pub struct Seen {
     pub head: String,
     /// The body as it came.
     pub text: String,
-    /// The same as JSON; null if it is none.
+    /// The body as JSON, or null if it is not valid JSON.
     pub body: Value,
-    /// True if the sender was answered that it arrived.
+    /// True if the server acknowledged the request.
     pub is_taken: bool,
 }
 
-/// Paths begin with `/n<node>/<receiver>`, so each request says by whom it was sent and for whom. Ends when it is dropped.
+/// The mock server, which stops when dropped. Paths start with `/n<node>/<receiver>` to identify both parties.
 pub struct Capture {
     /// The port that it listens on.
     pub port: u16,
@@ -64,10 +64,10 @@ pub struct Capture {
 #[derive(Default)]
 struct Shared {
     seen: Mutex<Vec<Seen>>,
-    /// Behaviour of each receiver, one after the other and then always the last.
+    /// The scripted responses of each receiver. The last one repeats.
     answers: Mutex<BTreeMap<String, VecDeque<Answering>>>,
     is_deaf: AtomicBool,
-    /// Number of connections that were accepted of which nothing is read.
+    /// The number of connections that were accepted and never read.
     unread: AtomicUsize,
 }
 
@@ -81,27 +81,27 @@ impl Capture {
         Self { port, shared, accepting }
     }
 
-    /// Sets the behaviour of a receiver from now on, one after the other and then always the last.
+    /// Sets a receiver's next responses. The last one repeats.
     pub fn answers(&self, receiver: &str, answers: &[Answering]) {
         self.shared.answers().insert(receiver.to_owned(), answers.iter().copied().collect());
     }
 
-    /// Takes connections and reads nothing of them, as long as this is so; what came meanwhile is never read.
+    /// While set, the server accepts new connections but never reads from them.
     pub fn is_deaf(&self, is_deaf: bool) {
         self.shared.is_deaf.store(is_deaf, Ordering::Relaxed);
     }
 
-    /// Number of connections that were taken of which nothing is read.
+    /// The number of connections that were accepted and never read.
     pub fn unread(&self) -> usize {
         self.shared.unread.load(Ordering::Relaxed)
     }
 
-    /// All that was sent, in order.
+    /// All recorded requests, in order.
     pub fn seen(&self) -> Vec<Seen> {
         self.shared.seen().clone()
     }
 
-    /// All that was sent to one receiver, in order.
+    /// The requests to one receiver, in order.
     pub fn seen_by(&self, receiver: &str) -> Vec<Seen> {
         self.seen().into_iter().filter(|seen| seen.receiver == receiver).collect()
     }
@@ -146,7 +146,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
                 shared.unread.fetch_add(1, Ordering::Relaxed);
                 pending::<()>().await;
             }
-            // A sender that goes away while it is served is what some tests are about.
+            // Some tests disconnect the sender during a request.
             drop(serve(connection, &shared).await);
         });
     }
@@ -159,7 +159,7 @@ async fn serve(mut connection: TcpStream, shared: &Shared) -> std::io::Result<()
     let mut parts = path.trim_start_matches("/n").split('/');
     let node = parts.next().and_then(|node| node.parse().ok()).unwrap_or(0);
     let receiver = parts.next().unwrap_or_default().to_owned();
-    // What an Alertmanager is asked for before it is told of an end is no message.
+    // A node queries Alertmanager before it resolves an alert. That query is not a notification.
     if head.starts_with("GET ") {
         return write(&mut connection, 200, "", b"[]").await;
     }

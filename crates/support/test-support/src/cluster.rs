@@ -1,4 +1,4 @@
-//! A cluster of processes on loopback, each of which may be killed, paused, stopped and started anew.
+//! A cluster of node processes on loopback, which tests can kill, pause, stop and restart.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -19,29 +19,29 @@ use crate::http::{self, Answer, call, client_builder};
 use crate::member::{Launch, Member};
 use crate::wait::until;
 
-/// Deadline of a cluster to be ready, with a debug build on a machine that compiles beside it.
+/// The readiness timeout. It allows for a debug build on a busy machine.
 pub const READY: Duration = Duration::from_secs(30);
 
-/// Deadline of a cluster after a fault is over to answer exactly again.
+/// The maximum time from the end of a fault until decisions are exact again.
 pub const HEALED: Duration = Duration::from_secs(10);
 
-/// Deadline of any answer. Longer than a change of the limits waits for a node that is silent.
+/// The request timeout. It exceeds the time that a limit change waits for an unresponsive node.
 const ANSWER: Duration = Duration::from_secs(8);
 
-/// Buckets that are asked to see whether all shards answer: so many that each of the 16 shards has some, but for one chance in 10⁵.
+/// The number of probe buckets. The chance that they miss one of 16 shards is below 1 in 10⁵.
 const PROBES: u32 = 256;
 
 /// The key of the cluster, in its folder.
 const KEY_FILE: &str = "cluster.key";
 
-/// Nodes by their numbers, from 1.
+/// A test cluster. Nodes are numbered from 1.
 pub struct Cluster {
     members: Vec<Member>,
     client: Client,
     folder: TempDir,
 }
 
-/// Where a node is.
+/// A node's addresses, data directory and launch settings.
 #[derive(Clone, Debug)]
 pub struct Place {
     /// Host and port of its HTTP API.
@@ -54,7 +54,7 @@ pub struct Place {
     pub prefix: Vec<String>,
     /// Settings that only this node has.
     pub environment: Vec<(String, String)>,
-    /// Where its data is; `None`: in a folder of the cluster's.
+    /// The data directory. Defaults to one in the cluster's temporary folder.
     pub data: Option<PathBuf>,
 }
 
@@ -66,13 +66,13 @@ impl Place {
     }
 }
 
-/// Free places on loopback whose nodes are so patient that nothing is degraded only because a debug build has little of a busy machine.
+/// Free loopback addresses for nodes with a long deadline, so that a slow debug build causes no degraded decisions.
 pub fn patient_places(nodes: usize) -> Vec<Place> {
     places(nodes).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", "900ms")).collect()
 }
 
-/// Free places on loopback: an address of this test's own, so that nobody else's outgoing connection takes a port of it while a
-/// node is down, and ports that are free on it.
+/// Free ports on a random loopback address. The separate address keeps outgoing connections from taking a node's port
+/// while the node is down.
 pub fn places(nodes: usize) -> Vec<Place> {
     let host = Ipv4Addr::new(127, fastrand::u8(1..255), fastrand::u8(..), fastrand::u8(1..255));
     let bind = |_| TcpListener::bind((host, 0)).expect("there is a free port");
@@ -101,7 +101,7 @@ fn environment(place: &Place, folder: &Path) -> Vec<(String, String)> {
     [key].into_iter().chain(place.environment.iter().cloned()).collect()
 }
 
-/// Writes a key that nobody else can read.
+/// Writes a cluster key that only the owner can read.
 fn write_key(folder: &Path) {
     let bits = || fastrand::u128(..);
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(folder.join(KEY_FILE));
@@ -251,7 +251,7 @@ impl Cluster {
         self.members[node - 1].log_text()
     }
 
-    /// Where each node answers.
+    /// The base URL of each node.
     pub fn urls(&self) -> Vec<String> {
         self.members.iter().map(|member| format!("http://{}", member.http)).collect()
     }
@@ -275,17 +275,17 @@ impl Cluster {
         until("all nodes are ready", READY, all_are_ready).await
     }
 
-    /// A call that may not be answered.
+    /// Sends a request that may fail.
     pub async fn ask(&self, node: usize, method: Method, path: &str, body: Value) -> reqwest::Result<Answer> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let url = format!("http://{}{path}", self.members[node - 1].http);
         call(&self.client, method, url, body).await
     }
 
-    /// A call that must be answered.
+    /// Sends a request, and panics if it gets no response.
     pub async fn call(&self, node: usize, method: Method, path: &str, body: Value) -> Answer {
         let answer = self.ask(node, method.clone(), path, body).await;
-        answer.unwrap_or_else(|error| panic!("node {node} does not answer {method} {path}: {error:?}"))
+        answer.unwrap_or_else(|error| panic!("node {node} did not respond to {method} {path}: {error:?}"))
     }
 
     /// A GET request that must get a response.
@@ -309,12 +309,12 @@ impl Cluster {
         self.post(node, "/v1/acquire", json!({"endpoint": endpoint, "labels": {"user": user}})).await
     }
 
-    /// Number of units of a bucket that are left, as a node says.
+    /// A bucket's remaining units, as reported by `node`.
     pub async fn remaining(&self, node: usize, limit: &str, user: &str) -> Value {
         self.get(node, &format!("/v1/buckets/{limit}?user={user}")).await.body["remaining"].clone()
     }
 
-    /// By which second since 1970 a node dates its answers.
+    /// The `Date` header of a node's response, in Unix seconds.
     pub async fn date(&self, node: usize) -> i64 {
         let url = format!("http://{}/health", self.members[node - 1].http);
         let response = http::send(self.client.get(url)).await.expect("it answers");
@@ -327,7 +327,7 @@ impl Cluster {
         self.metric(node, "tollgate_shards_led").await as usize
     }
 
-    /// Value of a metric without labels at a node; 0 if it does not answer.
+    /// The value of an unlabeled metric, or 0 if the node does not respond.
     pub async fn metric(&self, node: usize, name: &str) -> f64 {
         let text = self.metrics(node).await.unwrap_or_default();
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -349,8 +349,8 @@ impl Cluster {
         busiest.1
     }
 
-    /// Waits until every node that was started has answered for every shard, not degraded; returns how long it took. What is shed, by
-    /// a machine that has too much to do, is asked for again.
+    /// Waits until every started node returns an exact decision for every shard, and returns the elapsed time. Retries
+    /// requests that are shed.
     pub async fn exact(&self) -> Duration {
         let begun = Instant::now();
         for node in self.started() {
@@ -358,15 +358,15 @@ impl Cluster {
             while let Some(problem) = self.inexact_at(node, &mut unanswered).await {
                 assert!(
                     begun.elapsed() < HEALED,
-                    "not every node answers exactly for every shard after {HEALED:?}: node {node}: {problem}"
+                    "decisions are still not exact after {HEALED:?}: node {node}: {problem}"
                 );
             }
         }
         begun.elapsed()
     }
 
-    /// The first answer of a node that is not exact; the exact ones are taken out of `unanswered`. It is asked for the limit `probe`, which comes with
-    /// those of the load.
+    /// Probes the users in `unanswered`, removes those with an exact decision, and describes the first other result.
+    /// Requires the limit `probe`, which the load generator creates.
     async fn inexact_at(&self, node: usize, unanswered: &mut Vec<u32>) -> Option<String> {
         let request = |user: &u32| json!({"endpoint": "probe", "labels": {"user": user.to_string()}});
         let requests: Vec<_> = unanswered.iter().map(request).collect();
@@ -379,7 +379,7 @@ impl Cluster {
         let first = results.iter().find(|result| !is_exact(result))?;
         let inexact = unanswered.iter().zip(results).filter(|(_, result)| !is_exact(result));
         *unanswered = inexact.map(|(user, _)| *user).collect();
-        Some(format!("{} of {PROBES} answers, the first: {first}", unanswered.len()))
+        Some(format!("{} of {PROBES} probes failed, first result: {first}", unanswered.len()))
     }
 }
 
@@ -387,7 +387,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for (index, member) in self.members.iter().enumerate() {
-                eprintln!("--- the log of node {} ({}) ends:\n{}", index + 1, member.http, member.log_tail());
+                eprintln!("--- log tail of node {} ({}):\n{}", index + 1, member.http, member.log_tail());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A node of a cluster that exists only on paper: it answers calls, and says of the cluster what the test tells it.
+//! A mock node that returns canned responses and a cluster map set by the test.
 #![expect(clippy::disallowed_types, reason = "a server needs sockets")]
 
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ struct Played {
     seen: Mutex<Vec<String>>,
     /// The answer to `GET /v1/cluster`.
     map: Mutex<Value>,
-    /// The status that every other call gets; `None` for the answer of a node that is well.
+    /// The error status for all other requests, or `None` to respond normally.
     refusal: Mutex<Option<StatusCode>>,
 }
 
@@ -44,12 +44,12 @@ impl FakeNode {
         format!("http://{}", self.http)
     }
 
-    /// Has the node say that the cluster is so.
+    /// Sets the cluster map that the node reports.
     pub fn tell(&self, map: &Value) {
         *self.played.map.lock().expect("no handler panics") = map.clone();
     }
 
-    /// Has the node answer every call but that for the map with `status`.
+    /// Rejects all requests with `status`, except those for the cluster map.
     pub fn refuse_with(&self, status: StatusCode) {
         *self.played.refusal.lock().expect("no handler panics") = Some(status);
     }
@@ -72,7 +72,7 @@ async fn play(State(played): State<Arc<Played>>, method: Method, uri: Uri, _body
         ("/v1/limits", None) => axum_json(&json!({"limits":[]})),
         ("/v1/acquire_many", None) => axum_json(&json!({"results":[]})),
         ("/v1/acquire" | "/v1/reserve", None) => axum_json(&allowed()),
-        (path, None) => panic!("the test does not play {method} {path}"),
+        (path, None) => panic!("the mock node does not implement {method} {path}"),
     }
 }
 
@@ -87,7 +87,7 @@ fn allowed() -> Value {
         "limits":[limit("first", 0), limit("second", 1)]})
 }
 
-/// A cluster of nodes at these addresses, numbered from 1, of which number `leader` leads shard 0 and nobody shard 1.
+/// A cluster map with these nodes, numbered from 1. `leader` leads shard 0, and shard 1 has no leader.
 pub fn map(addresses: &[&str], leader: u64) -> Value {
     let node = |(http, id): (&&str, u64)| json!({"id":id,"http":http,"peer":"127.0.0.1:1","alive":true,"leads":0,"duty":"serving"});
     let nodes: Vec<Value> = addresses.iter().zip(1..).map(node).collect();

@@ -1,4 +1,4 @@
-//! Nodes that proxy calls to a provider, and calls through them.
+//! Starts nodes for LLM proxy tests, and sends calls through them.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::wait::until;
 /// A master key for tests.
 pub const MASTER_KEY: &str = "7f3ac2d05be4496187d0f1a2c3b4e5968778695a4b3c2d1e0f00112233445566";
 
-/// Nodes with a master key, ready; and where they answer.
+/// Starts nodes with a master key and waits until they are ready. Returns the cluster and its URLs.
 pub async fn nodes(number: usize) -> (Cluster, Vec<String>) {
     nodes_with(number, &[]).await
 }
@@ -31,7 +31,7 @@ fn places_with(number: usize, variables: &[(&str, &str)]) -> (Vec<Place>, Vec<St
     (places, urls)
 }
 
-/// Adds a provider, or sets a route or a limit. A node that is busy may be without a lease for a moment, and is asked again.
+/// Adds a provider, or sets a route or a limit. Retries on 503, because a busy node can briefly lose its lease.
 pub async fn set(url: &str, method: Method, path: &str, document: &Value) {
     let is_set = async || {
         let answer = call(&client(), method.clone(), format!("{url}{path}"), document.to_string()).await;
@@ -49,7 +49,7 @@ pub async fn left(url: &str, limit: &str) -> u64 {
     bucket.body["remaining"].as_u64().unwrap_or_else(|| panic!("{bucket:?}"))
 }
 
-/// Asks a model something, in OpenAI's form; the answer is JSON.
+/// Sends an OpenAI chat completion request, and returns the JSON response.
 pub async fn ask(url: &str, model: &str, text: &str, more: Value) -> Answer {
     let mut body = json!({"model": model, "messages": [{"role": "user", "content": text}]});
     body.as_object_mut().expect("it is an object").extend(more.as_object().cloned().unwrap_or_default());

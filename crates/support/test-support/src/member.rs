@@ -1,4 +1,4 @@
-//! One node of a cluster: a process, how it is started, and what it logs.
+//! Manages the process and log file of one node in a test cluster.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use rustix::process::Signal;
 use crate::binary::{tell, tollgate};
 use crate::wait::until;
 
-/// Options of the start of a node.
+/// The command line and environment of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Launch {
-    /// Beginning of the command line: programs that set something up and become the node, so that signals reach it.
+    /// Wrapper commands that precede the binary. They must `exec` it, so that signals reach the node.
     pub prefix: Vec<String>,
     /// Arguments of the binary.
     pub arguments: Vec<String>,
@@ -38,7 +38,7 @@ impl Member {
 
     /// Starts its process without waiting for readiness.
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "it runs already");
+        assert!(self.child.is_none(), "the node is already running");
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log can be written");
         let mut command = self.command();
         command.args(&self.launch.arguments).envs(self.launch.environment.iter().cloned());
@@ -92,12 +92,12 @@ impl Member {
             code = status.map(|status| status.code());
             status.is_some()
         };
-        // Whatever comes of waiting, the process is still this one's to end.
+        // Kill the process on a timeout, so that it does not outlive the test.
         let waited = tokio::time::timeout(deadline, until("the node ends", deadline * 2, has_ended)).await;
         if waited.is_err() {
             drop(child.kill());
             drop(child.wait());
-            panic!("{} has not ended within {deadline:?}\n{}", self.http, self.log_tail());
+            panic!("{} did not exit within {deadline:?}\n{}", self.http, self.log_tail());
         }
         code.expect("it has ended")
     }

@@ -5,7 +5,7 @@
 pub struct Message<'a> {
     /// The first line and the headers, without the empty line behind them.
     pub head: &'a str,
-    /// As many bytes as the head says; none where it says nothing.
+    /// The body, of `Content-Length` bytes. Empty without that header.
     pub body: &'a [u8],
 }
 

@@ -1,5 +1,5 @@
-//! Nodes in network namespaces of their own, joined by a bridge in another, so that links can be cut. Beside it each has a link to
-//! this process alone, over which clients reach it whatever is cut between the nodes.
+//! Runs each node in its own network namespace, so that tests can partition them. A bridge connects the nodes. Each
+//! node also has a direct link to the test process, so clients can reach it during a partition.
 
 use std::process::Command;
 use std::time::Duration;
@@ -14,19 +14,18 @@ use crate::require;
 const HTTP_PORT: u16 = 8080;
 const PEER_PORT: u16 = 9101;
 
-/// Half a period of a link that comes and goes.
+/// The time that a flapping link stays up or down.
 const FLAP: Duration = Duration::from_millis(300);
 
 /// Random subnets to try, of 512. Only concurrent tests and killed ones hold any.
 const CLAIM_ATTEMPTS: usize = 8;
 
-/// Removed when dropped, and with them all links.
+/// The namespaces of one test. Dropping this removes them and their links.
 pub struct Namespaces {
-    /// Begins the name of every namespace and link of this test: at most 11 characters, for links have at most 15.
+    /// The prefix of all namespace and link names. At most 11 characters, because link names are limited to 15.
     name: String,
     nodes: usize,
-    /// The part that tells the addresses of the links to this process from those of other tests: a part of 198.18.0.0/15, which RFC 2544
-    /// keeps for tests.
+    /// This test's subnet for client links, within the benchmarking range 198.18.0.0/15 of RFC 2544.
     subnet: (u8, u8),
 }
 
@@ -88,7 +87,7 @@ impl Namespaces {
         (1..=self.nodes).map(place).collect()
     }
 
-    /// Nothing goes between a node and the others. Nobody is told: the link stays up.
+    /// Silently drops all traffic between a node and its peers. The link stays up.
     pub fn cut(&self, node: usize) {
         self.ip_at_bridge(&["link", "set", &format!("port{node}"), "nomaster"]);
     }
@@ -98,21 +97,21 @@ impl Namespaces {
         self.ip_at_bridge(&["link", "set", &format!("port{node}"), "master", "bridge"]);
     }
 
-    /// No other node hears a node for a while; it hears them.
+    /// Drops a node's outbound peer traffic for `span`.
     pub async fn make_unheard(&self, node: usize, span: Duration) {
         others(node).into_iter().for_each(|other| self.cut_one_way(node, other));
         sleep(span).await;
         others(node).into_iter().for_each(|other| self.mend_one_way(node, other));
     }
 
-    /// A node hears no other for a while; they hear it.
+    /// Drops a node's inbound peer traffic for `span`.
     pub async fn make_deaf(&self, node: usize, span: Duration) {
         others(node).into_iter().for_each(|other| self.cut_one_way(other, node));
         sleep(span).await;
         others(node).into_iter().for_each(|other| self.mend_one_way(other, node));
     }
 
-    /// The links of a node come and go, for six seconds.
+    /// Disconnects and reconnects a node repeatedly for six seconds.
     pub async fn flap(&self, node: usize) {
         for _ in 0..10 {
             self.cut(node);
@@ -122,7 +121,7 @@ impl Namespaces {
         }
     }
 
-    /// Nothing goes from one node to another any more; what goes the other way arrives.
+    /// Drops traffic in one direction only.
     fn cut_one_way(&self, from: usize, to: usize) {
         self.ip_at(from, &["route", "add", "blackhole", &format!("{}/32", peer_host(to))]);
     }

@@ -1,4 +1,4 @@
-//! A node in a process of its own, and calls to it.
+//! Runs a standalone node in a child process, and sends it requests.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -27,11 +27,11 @@ pub struct Node {
     pub home: Home,
 }
 
-/// A folder with a node's configuration, and where its data is.
+/// A node's configuration folder and data directory.
 pub struct Home {
     folder: TempDir,
     data: PathBuf,
-    /// The most files that the node may have open; `None` for as many as the test itself.
+    /// The node's open file limit, or `None` to inherit the test's.
     open_files: Option<u64>,
 }
 
@@ -54,7 +54,7 @@ impl Home {
         Self { data, ..Self::new() }
     }
 
-    /// With a node that may have so many files open.
+    /// Sets the node's open file limit.
     pub fn with_open_files(most: u64) -> Self {
         Self { open_files: Some(most), ..Self::new() }
     }
@@ -133,7 +133,7 @@ impl Home {
         Node { child, stderr, log, url, greeting, client: client(), home: self }
     }
 
-    /// Starts a node that is expected to refuse, and returns what it printed.
+    /// Starts a node that must fail at startup, and returns its standard error.
     pub fn refused(&self) -> String {
         let Output { status, stderr, .. } = self.command().output().expect("the binary starts");
         let errors = String::from_utf8(stderr).expect("errors are text");
@@ -193,7 +193,7 @@ impl Node {
             match self.acquire(user).await.status {
                 200 => admitted += 1,
                 429 => return admitted,
-                status => panic!("an answer of status {status}"),
+                status => panic!("unexpected response status {status}"),
             }
         }
     }
@@ -225,21 +225,21 @@ impl Node {
         }
     }
 
-    /// Kills it as a crash does, and starts it anew on the same data.
+    /// Sends SIGKILL, then restarts the node on the same data.
     pub fn kill_and_restart(mut self) -> Self {
         self.signal(Signal::KILL);
         self.child.wait().expect("it ends");
         self.into_home().start()
     }
 
-    /// Kills it, and gives back where its data is.
+    /// Sends SIGKILL and returns the node's folders.
     pub fn kill(mut self) -> Home {
         self.signal(Signal::KILL);
         self.child.wait().expect("it ends");
         self.into_home()
     }
 
-    /// Tells it to stop, waits until it has, and returns its exit code, what it logged, and where its data is.
+    /// Sends SIGTERM and waits for the exit. Returns the exit code, the log and the node's folders.
     pub fn stop(mut self) -> (Option<i32>, String, Home) {
         self.signal(Signal::TERM);
         let status = self.child.wait().expect("it ends");

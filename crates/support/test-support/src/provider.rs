@@ -1,4 +1,4 @@
-//! The example provider of AI models, as a process.
+//! Runs the example LLM provider in a child process.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
@@ -34,7 +34,7 @@ impl Provider {
         Self { child, url: url.to_owned() }
     }
 
-    /// The document of this provider, by OpenAI's form, with further fields.
+    /// The JSON that registers this provider as OpenAI-compatible, with the extra fields in `more`.
     pub fn document(&self, id: &str, more: &Value) -> Value {
         let mut document = json!({"id": id, "kind": "openai_compatible", "base_url": format!("{}/v1", self.url)});
         let fields = document.as_object_mut().expect("it is an object");

@@ -1,4 +1,4 @@
-//! A Redis in a process of its own, as the older limiters use it.
+//! Runs Redis in a child process, and accesses it as a legacy limiter does.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::free_port;
 use crate::node::Home;
 use crate::wait::until;
 
-/// Deadline for what takes milliseconds on a machine that is not busy.
+/// The timeout for operations that take milliseconds on an idle machine.
 pub const SOON: Duration = Duration::from_secs(30);
 
-/// A Redis of its own, killed when it is dropped.
+/// A Redis server that is killed when dropped.
 pub struct Redis {
     /// Its process.
     pub child: Child,
@@ -33,7 +33,7 @@ impl Redis {
         redis
     }
 
-    /// A server for those who know the password `secret`.
+    /// Starts a server that requires the password `secret`.
     pub async fn start_with_password() -> Self {
         let mut redis = Self::spawn(&["--requirepass", "secret", "--masterauth", "secret"]);
         redis.cli_options = owned(&["-a", "secret", "--no-auth-warning"]);
@@ -41,7 +41,7 @@ impl Redis {
         redis
     }
 
-    /// A server of a cluster that is to be.
+    /// Starts a server in cluster mode, without joining a cluster.
     pub async fn start_in_cluster() -> Self {
         let bus = free_port().to_string();
         let redis = Self::spawn(&[
@@ -70,7 +70,8 @@ impl Redis {
         sentinel
     }
 
-    /// A server that speaks TLS only, and to those only that show a certificate. The folder has `ca.pem`, and for both sides `node.pem` and `node.key`.
+    /// Starts a server that requires mutual TLS. `folder` must contain `ca.pem`, and the `node.pem` and `node.key` that
+    /// both sides use.
     pub async fn start_tls(folder: TempDir) -> Self {
         let path = |name: &str| folder.path().join(name).to_str().expect("it is text").to_owned();
         let (authority, certificate, key) = (path("ca.pem"), path("node.pem"), path("node.key"));
@@ -152,13 +153,13 @@ impl Redis {
         format!("{seconds}.{micros:0>6}").parse().expect("a time is a number")
     }
 
-    /// Number of requests that an older limiter counts within the last minute.
+    /// The number of requests that a legacy limiter counts in the last minute.
     pub fn requests(&self, endpoint: &str) -> u64 {
         let since = self.now() - 60.0;
         self.number(&format!("ZCOUNT app:{endpoint}:requests {since} +inf"))
     }
 
-    /// An older limiter admits a request: it writes its time in seconds as the score and as the member.
+    /// Records a request as a legacy limiter does, with the time in seconds as both score and member.
     pub fn admit(&self, endpoint: &str) {
         let at = self.now();
         assert_eq!(self.cli(&format!("ZADD app:{endpoint}:requests {at:.6} {at:.6}")), "1");

@@ -1,4 +1,4 @@
-//! A real HTTP server on loopback that answers from a script and remembers what it was asked.
+//! An HTTP server on loopback that records requests and sends scripted responses.
 #![expect(clippy::disallowed_types, reason = "a server needs sockets")]
 
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 
-/// One answer of the script.
+/// A scripted response.
 #[derive(Clone)]
 pub struct Answer {
     status: u16,
@@ -20,7 +20,7 @@ pub struct Answer {
     body: String,
 }
 
-/// The answer `status` with `body`; without one if it is null.
+/// A response with `status` and a JSON body, or with no body if `body` is null.
 pub fn answer(status: u16, body: &Value) -> Answer {
     Answer::text(status, &if body.is_null() { String::new() } else { body.to_string() })
 }
@@ -54,7 +54,7 @@ pub struct Scripted {
 }
 
 impl Scripted {
-    /// A server that gives these answers in turn, and then 500.
+    /// Starts a server that sends these responses in order, and then status 500.
     pub async fn start(script: impl IntoIterator<Item = Answer>) -> Self {
         let seen = Seen::default();
         let script: VecDeque<Answer> = script.into_iter().collect();
@@ -63,7 +63,7 @@ impl Scripted {
         Self { url, seen }
     }
 
-    /// A server that takes requests and never answers.
+    /// Starts a server that accepts requests and never responds.
     pub async fn silent() -> Self {
         let url = serve(Router::new().fallback(std::future::pending::<Response>)).await;
         Self { url, seen: Seen::default() }
@@ -84,7 +84,7 @@ impl Scripted {
     }
 }
 
-/// An address where nobody listens: port 1 is never given out to those who ask for any free port.
+/// A URL without a listener. The kernel never assigns port 1 as an ephemeral port.
 pub fn refusing_url() -> String {
     "http://127.0.0.1:1".to_owned()
 }

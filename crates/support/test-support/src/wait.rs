@@ -1,17 +1,17 @@
-//! Waiting for what is to come about.
+//! Polls a condition until it holds or times out.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// The pause between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Waits until `holds`, at most for `deadline`, and returns how long it took; fails with what did not come about.
+/// Waits until `holds` returns true, and returns the elapsed time. Panics with the description `what` after `deadline`.
 pub async fn until(what: &str, deadline: Duration, mut holds: impl AsyncFnMut() -> bool) -> Duration {
     let begun = Instant::now();
     while !holds().await {
-        assert!(begun.elapsed() < deadline, "{what}: not within {deadline:?}");
+        assert!(begun.elapsed() < deadline, "timed out after {deadline:?} waiting until: {what}");
         sleep(PAUSE).await;
     }
     begun.elapsed()
