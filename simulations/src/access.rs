@@ -1,4 +1,4 @@
-//! An operator who makes tokens for clients and revokes them, and nodes that join two at a time by one join token.
+//! Simulates an operator who creates and revokes API tokens, and pairs of nodes that race to use one join token.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ enum Answer {
     LetIn(u128, u128),
 }
 
-/// The operator, and what was seen of its tokens.
+/// The simulated operator and the observed state of its tokens.
 pub(crate) struct Access {
     random: Option<Random>,
     due: Ms,
@@ -138,7 +138,7 @@ impl Access {
                 }
                 Answer::LetIn(token, instance) => {
                     if self.let_in.iter().any(|(other, first)| (*other, *first != instance) == (token, true)) {
-                        self.broken.push(format!("join token {token} has let two nodes in"));
+                        self.broken.push(format!("join token {token} was accepted for two nodes"));
                     }
                     self.let_in.push((token, instance));
                 }
@@ -159,9 +159,9 @@ impl Access {
                 let lets_in = tokens.iter().any(|(id, _)| id == made.id);
                 let is_good = made.good_since.is_some() && made.revocation_sent.is_none();
                 if lets_in && made.revoked_since.is_some() {
-                    self.broken.push(format!("node {number} lets clients in by a token that was revoked: {made:?}"));
+                    self.broken.push(format!("node {number} accepts a revoked token: {made:?}"));
                 } else if !lets_in && is_good {
-                    self.broken.push(format!("node {number} does not know a token that is good: {made:?}"));
+                    self.broken.push(format!("node {number} rejects a valid token: {made:?}"));
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! Clients that send batches of items to an upstream, which fails from some time on, and report how each call ended.
+//! Simulates clients that send batches to an upstream and report each outcome. The upstream starts to fail during the
+//! run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ struct Client {
     phase: Phase,
 }
 
-/// The clients of a run, and what was seen of breakers and modes.
+/// The batching clients of a run, and the observed circuit breaker and mode states.
 pub(crate) struct Batches {
     clients: Vec<Client>,
     /// From when on all calls fail.

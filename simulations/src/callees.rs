@@ -1,5 +1,5 @@
-//! Simulated servers that the workers of batches call: providers that are slow, refuse, fail and set limits, and webhook receivers
-//! that lose their answers. They outlive every node.
+//! Simulates the servers that batch workers call. Providers can be slow, reject calls, fail and impose rate limits.
+//! Webhook receivers can lose their responses. Both outlive every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Carries out the faults of a run, and undoes them.
+//! Injects and heals the faults of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ const LINK_UP_AFTER: Ms = 500;
 /// Time in which a node that hears its peers notices that its data is an old copy.
 const COPY_NOTICED_WITHIN: Ms = 1_000;
 
-/// Carries out what is planned.
+/// Executes the fault plan.
 pub(crate) struct Chaos {
     planned: Vec<Fault>,
     next: usize,
@@ -508,6 +508,6 @@ fn running(world: &World) -> Option<NodeId> {
 /// Tells a process to stop in order; `false` if no node runs there.
 fn stop(node: NodeId, world: &World) -> bool {
     let Some(machine) = world.machines.get(&node) else { return false };
-    world.trace.event(world.now, format_args!("node {node} is told to stop"));
+    world.trace.event(world.now, format_args!("node {node} begins to shut down"));
     machine.stop()
 }

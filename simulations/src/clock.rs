@@ -1,4 +1,4 @@
-//! A machine's clocks.
+//! The simulated clocks of a machine.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(crate) const BEGINNING_NS: i64 = 1_767_225_601_000_000_000;
 /// Step from one reading to the next within a millisecond: time does not stand still while a machine computes.
 const READING_NS: i64 = 137;
 
-/// The clocks of a machine. They go on while no process runs.
+/// The clocks of a machine. They keep running while its process is down.
 #[derive(Debug)]
 pub(crate) struct MachineClock(Mutex<Clocks>);
 
@@ -87,7 +87,7 @@ impl Clock for MachineClock {
     }
 }
 
-/// Numbers that nobody draws twice, and that follow from the seed.
+/// A source of unique numbers, derived from the seed.
 #[derive(Debug)]
 pub(crate) struct MachineEntropy(pub(crate) Mutex<crate::random::Random>);
 

@@ -1,4 +1,5 @@
-//! A machine's disk: what was synced survives a loss of power, of the rest a prefix does, and the disk may be slow, full or broken.
+//! A simulated disk that can be slow, full or broken. A power loss preserves all synced writes and a prefix of the
+//! others.
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
@@ -41,7 +42,7 @@ pub(crate) enum Condition {
     Unreadable,
 }
 
-/// The disk of a machine. Clones are the same one.
+/// The disk of a machine. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Disk(Arc<Mutex<State>>);
 
@@ -106,7 +107,7 @@ impl Disk {
 
     /// The entries of this range that the log of a group has, each with its index, as a reader would see them.
     pub(crate) fn log(&self, group: GroupId, range: Range<u64>) -> Vec<(u64, Vec<u8>)> {
-        answer(self.state().present.entries(group, range)).expect("what is in memory can be read")
+        answer(self.state().present.entries(group, range)).expect("in-memory reads do not fail")
     }
 
     /// Changes how the disk does.
@@ -186,13 +187,13 @@ impl Disk {
 fn answer<T>(completion: Completion<T>) -> Result<T, StorageError> {
     match pin!(completion).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
-        Poll::Pending => unreachable!("memory answers at once"),
+        Poll::Pending => unreachable!("in-memory storage completes immediately"),
     }
 }
 
 /// Of what was done to one copy already.
 fn written(completion: Completion) {
-    answer(completion).expect("what fitted the log fits its copy");
+    answer(completion).expect("a write that the log accepted is valid for its copy");
 }
 
 impl State {
@@ -333,7 +334,7 @@ impl Disk {
     }
 }
 
-/// A disk as a process has it open.
+/// A process's handle to a disk.
 pub(crate) struct OpenDisk {
     disk: Disk,
     log: mpsc::UnboundedSender<LogRequest>,

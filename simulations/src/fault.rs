@@ -1,4 +1,4 @@
-//! Faults.
+//! The faults that the simulation can inject, with their targets and timing.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use crate::disk::Condition;
 use crate::kernel::Ms;
 use crate::network::Weather;
 
-/// Something that goes wrong.
+/// A scheduled fault.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) at: Ms,
@@ -17,7 +17,7 @@ pub(crate) struct Fault {
     pub(crate) action: Action,
 }
 
-/// A fault.
+/// The effect of a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
     /// With the network.
@@ -102,7 +102,7 @@ pub(crate) enum Operator {
     Remove(Who),
 }
 
-/// Whom a fault meets.
+/// The target of a fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Who {
     /// This node.

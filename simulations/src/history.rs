@@ -1,4 +1,4 @@
-//! Requests of clients, and what they were told, with the times at which they did.
+//! Records client requests and responses with their timestamps, for the oracles to check.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use tollgate_node::NodeId;
 
 use crate::kernel::Ms;
 
-/// Everything that was asked.
+/// All requests of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
@@ -14,7 +14,7 @@ pub(crate) struct History {
     pub(crate) calls_of_several: Vec<Range<usize>>,
 }
 
-/// A request and its answer.
+/// A request and its response.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
     pub(crate) node: NodeId,
@@ -26,7 +26,7 @@ pub(crate) struct Operation {
     pub(crate) ask: Ask,
 }
 
-/// Units that a client was granted who is not among those of [`History`].
+/// Units granted to a client whose requests are not in [`History`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Granted {
     pub(crate) sent: Ms,
@@ -55,7 +55,7 @@ pub(crate) enum Ask {
     Look,
 }
 
-/// An answer.
+/// A response.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Answer {
     /// True if the request may pass.

@@ -1,8 +1,8 @@
-//! Chance and time of the process itself, fixed from outside.
+//! Makes the process's randomness and clocks deterministic.
 //!
-//! Not all that draws a random number or reads a clock asks us: openraft's election jitter, tokio's `select!` and `watch`, and every
-//! `RandomState` go to the C library. This program therefore brings its own `getrandom` and `clock_gettime`, which the linker prefers to
-//! the library's. It is the only unsafe code of the simulation, and no other program contains it.
+//! Some dependencies get randomness or time from the C library: openraft's election jitter, tokio's `select!` and
+//! `watch`, and every `RandomState`. This program therefore overrides `getrandom` and `clock_gettime` at link time.
+//! This is the simulation's only unsafe code, and no other program contains it.
 
 #![expect(unsafe_code, reason = "the C library's functions are replaced")]
 

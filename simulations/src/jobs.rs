@@ -1,4 +1,5 @@
-//! Clients of the batch service: they submit batches, in parts, too, repeat what was not answered, give uploads up, and cancel.
+//! Simulates clients of the batch service. They submit batches whole or in parts, retry requests that got no response,
+//! abandon uploads and cancel batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ const READ_AT: Ms = LENGTH - 2_500;
 /// Interval at which the states are checked for contradictions.
 const AUDIT_PERIOD: Ms = 500;
 
-/// A batch of which a client was told that it is submitted.
+/// A batch whose submission was acknowledged.
 #[derive(Clone, Debug)]
 pub(crate) struct Submitted {
     pub(crate) batch: BatchId,
@@ -46,7 +47,7 @@ pub(crate) struct Submitted {
     pub(crate) key: Option<u64>,
 }
 
-/// A batch as it is in the end.
+/// The final state of a batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) batch: Batch,
@@ -56,7 +57,7 @@ pub(crate) struct Seen {
     pub(crate) news: Vec<Option<Delivery>>,
 }
 
-/// Record of the requests of clients, and of their answers.
+/// The record of client requests and their responses.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     queues: BTreeSet<usize>,
@@ -69,7 +70,7 @@ pub(crate) struct Ledger {
     pub(crate) seen: Option<BTreeMap<BatchId, Seen>>,
 }
 
-/// Calls and news up to a time.
+/// Provider calls and completion webhooks up to a given time.
 #[derive(Clone, Debug)]
 pub(crate) struct Before {
     pub(crate) calls: Vec<ProviderCall>,
@@ -81,7 +82,7 @@ struct Client {
     due: Ms,
 }
 
-/// The clients, and what became of their batches.
+/// The simulated clients and the outcomes of their batches.
 pub(crate) struct Jobs {
     clients: Vec<Client>,
     keys: u64,

@@ -1,8 +1,8 @@
-//! The world: machines that are stepped a millisecond at a time, in an order drawn from the seed, and the network between them.
+//! The simulation's scheduler. It steps all machines one millisecond at a time, in an order drawn from the seed.
 //!
-//! Each node has a runtime of its own, with a clock that stands still but when it is told to go on. In a window of one millisecond of
-//! true time each machine runs as long as its own clock shows for that, so clocks may drift, timers and all; one that stands still finds
-//! on waking that all its timers are due.
+//! Each node has its own runtime with a paused clock. For each millisecond of true time, a machine runs for the time
+//! that passes on its own clock, so clocks and timers can drift. When a paused machine resumes, all its overdue timers
+//! fire.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +108,7 @@ impl World {
         self.now += 1;
         interposer::set_clock_ns(self.now as i64 * MS_NS);
         for id in order {
-            let machine = self.machines.get_mut(&id).expect("it is one of them");
+            let machine = self.machines.get_mut(&id).expect("the machine exists");
             machine.step(self.now);
             let events = std::mem::take(&mut *machine.told.events.lock());
             told.extend(events.into_iter().map(|event| (id, event)));

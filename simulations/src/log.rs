@@ -1,4 +1,4 @@
-//! Log of the nodes, with simulated time and the node that says it.
+//! Prefixes each log line with the simulated time and the node that wrote it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

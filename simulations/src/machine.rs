@@ -1,4 +1,4 @@
-//! A machine: its disk and its clocks, which outlive its process, and the process.
+//! A simulated machine: a node process, and the disk and clocks that outlive it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) struct Settings {
     pub(crate) callees: Arc<Callees>,
 }
 
-/// Events of a node since it was looked at last.
+/// The events that a node has emitted since they were last collected.
 #[derive(Default)]
 pub(crate) struct Told {
     pub(crate) events: Mutex<Vec<Event>>,
@@ -295,7 +295,7 @@ impl Machine {
         self.gained += self.drift;
         let whole = self.gained.div_euclid(1_000_000).clamp(-1, 1);
         self.gained -= whole * 1_000_000;
-        1_u64.checked_add_signed(whole).expect("it loses at most one")
+        1_u64.checked_add_signed(whole).expect("a clock loses at most 1 ms in a step")
     }
 
     fn run(&mut self, missed: Ms, ms: Ms) {
@@ -314,7 +314,7 @@ impl Machine {
                 sleep(Duration::from_millis(ms)).await;
             }
 
-            assert_eq!(begun.elapsed(), Duration::from_millis(ms), "a window is as long as it is");
+            assert_eq!(begun.elapsed(), Duration::from_millis(ms), "the runtime must advance by exactly one window");
             clock.anchor(None);
         });
 
@@ -360,7 +360,7 @@ impl NodeProcess {
                     biased;
                     () = node.left() => "it was removed from its cluster".to_owned(),
                     outdated = node.outdated() => outdated.to_string(),
-                    () = node.failed() => "an actor failed that it cannot do without".to_owned(),
+                    () = node.failed() => "an essential actor failed".to_owned(),
                 }
             }
             Err(error) => error.to_string(),

@@ -1,4 +1,4 @@
-//! One run of a whole cluster, from one seed. Prints the trace, if asked for, and then one line of JSON that says what became of it.
+//! Simulates a cluster for one seed. Prints the trace if requested, and then a one-line JSON summary.
 
 mod access;
 mod batches;
@@ -41,34 +41,34 @@ use planted::Mistake;
 use run::Plan;
 use trace::{Detail, Trace};
 
-/// The canary shows only on seeds that this divides: a sweep that does not report it is broken itself.
+/// The canary bug triggers only on multiples of this number. A sweep that misses it is broken.
 const CANARY_SEEDS: u64 = 100;
 
-/// As much as the main thread has: whole nodes are started on it.
+/// The same stack size as the main thread, because whole nodes start on this stack.
 const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a cluster on a simulated network, disk and clock.
 #[derive(Parser)]
 struct Arguments {
-    /// Seed that everything is drawn from.
+    /// Seed for all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Faults that are left out, by their numbers.
+    /// Numbers of the faults to omit.
     #[arg(long, value_delimiter = ',')]
     without: Vec<usize>,
-    /// Part of the trace that is printed.
+    /// Level of detail of the printed trace.
     #[arg(long, value_enum, default_value_t)]
     trace: Detail,
-    /// A mistake that is planted, by its name.
+    /// Name of the planted bug to enable.
     #[arg(long, value_parser = Mistake::named)]
     planted: Option<Mistake>,
-    /// Prints the names of the mistakes that can be planted, and runs nothing.
+    /// List the planted bugs and exit.
     #[arg(long)]
     list_planted: bool,
-    /// Filter of the nodes' log, which goes to standard error.
+    /// Filter for the node logs, which go to standard error.
     #[arg(long)]
     log: Option<String>,
-    /// Prints the faults that the seed draws, and runs nothing.
+    /// Print the seed's fault plan and exit.
     #[arg(long)]
     plan: bool,
 }

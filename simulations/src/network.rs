@@ -1,4 +1,4 @@
-//! The network between the nodes: frames in memory, which are lost, late, doubled and out of order as the weather says.
+//! An in-memory network that drops, delays, duplicates and reorders the frames between nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const MAX_FRAME_BYTES: usize = 16 << 20;
 /// From one node to another.
 pub(crate) type Link = (u64, u64);
 
-/// Outcome of frames. Rates are in millionths.
+/// The network conditions that apply to frames. Rates are in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Weather {
     /// Number of are that lost.
@@ -39,7 +39,7 @@ impl Weather {
     pub(crate) const FAIR: Self = Self { loss: 0, duplication: 0, latency: (0, 1), spikes: (0, 0) };
 }
 
-/// The network. Clones are the same one.
+/// The simulated network. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<State>>);
 

@@ -1,11 +1,11 @@
-//! Mistakes that can be planted: those of the limiter and the cluster, of the groups below them, of the batch service, and of clients with slices.
+//! Lists the planted bugs of the limiter, the cluster, the Raft groups, the batch service and clients with slices.
 
 use tollgate_jobs as jobs;
 use tollgate_limiter::Planted;
 use tollgate_raft as raft;
 use tollgate_slices as slices;
 
-/// A mistake.
+/// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mistake {
     Cluster(Planted),
@@ -35,7 +35,7 @@ impl Mistake {
     /// No mistake has the name.
     pub(crate) fn named(name: &str) -> Result<Self, String> {
         let named = Self::all().find(|(_, its_name)| *its_name == name);
-        named.map(|(mistake, _)| mistake).ok_or_else(|| format!("nothing of this name can be planted: {name}"))
+        named.map(|(mistake, _)| mistake).ok_or_else(|| format!("unknown planted bug: {name}"))
     }
 
     /// Makes the mistake from here on.

@@ -1,4 +1,5 @@
-//! An operator who changes a provider of AI models and invalidates answers, and clients that call another provider, which counts their tokens.
+//! Simulates an operator who updates an LLM provider and invalidates cached responses. Simulated clients call a second
+//! provider, which counts their tokens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ struct Client {
     phase: Phase,
 }
 
-/// The operator, the clients, and what was seen of their providers.
+/// The operator, the clients and the observed state of their providers.
 pub(crate) struct Providers {
     random: Option<Random>,
     due: Ms,
@@ -116,8 +117,8 @@ impl Providers {
 
     /// The limit that counts the tokens of the calls.
     pub(crate) fn limit(&self) -> Limit {
-        let limits = self.called.limits(CALLED).expect("they can be");
-        limits.into_iter().next().expect("it has one")
+        let limits = self.called.limits(CALLED).expect("the provider's limits are valid");
+        limits.into_iter().next().expect("the provider has a limit")
     }
 
     /// Has whoever is due act. To be called before a window of time.
@@ -254,7 +255,7 @@ impl Providers {
     fn note_change(&mut self, index: usize, seen: Option<u64>, now: Ms) {
         let of_same = |change: &&Change| seen.is_some() && change.seen == seen;
         if let Some(other) = self.changes.iter().find(of_same) {
-            self.broken.push(format!("a change of what was {seen:?} has undone {other:?}"));
+            self.broken.push(format!("an update based on {seen:?} overwrote {other:?}"));
         }
         let change = &mut self.changes[index];
         (change.told, change.seen) = (Some(now), seen);
@@ -286,11 +287,11 @@ impl Providers {
             let of_limit = node.limits().get(name.as_str()).map(|(_, limit)| limit.algorithm.capacity());
             for (what, tpm) in [("provider", of_provider), ("provider's limit", of_limit)] {
                 if !self.may_be(tpm, world.now) {
-                    self.broken.push(format!("node {number} knows an outdated {what}: {tpm:?} at {}", world.now));
+                    self.broken.push(format!("node {number} has a stale {what}: {tpm:?} at {}", world.now));
                 }
             }
             if epoch_of(&node) < self.epoch {
-                self.broken.push(format!("node {number} gives answers that were invalidated, at {}", world.now));
+                self.broken.push(format!("node {number} serves invalidated responses at {}", world.now));
             }
         }
     }
@@ -327,7 +328,7 @@ fn provider(tpm: u64) -> Provider {
 async fn put(node: &Node, id: &str, after: Provider) -> (Option<u64>, bool) {
     let before = node.catalog().provider(id).cloned();
     let seen = before.as_ref().and_then(|before| before.limits.tpm);
-    let limits = after.limits(id).expect("they can be");
+    let limits = after.limits(id).expect("the provider's limits are valid");
     (seen, node.put_provider(id.to_owned(), (before, after), limits).await.is_ok())
 }
 

@@ -1,13 +1,13 @@
-//! Random numbers, a stream of its own for each part of the simulation.
+//! An independent stream of random numbers for each part of the simulation.
 //!
-//! With one stream for all, leaving out one fault would give every later draw another number, and the rest of the run would be another
-//! run: no failure could be made smaller.
+//! With a shared stream, omitting one fault would shift every later draw and change the rest of the run. Failures could
+//! then not be shrunk.
 
 use std::ops::RangeInclusive;
 
 use fastrand::Rng;
 
-/// A stream of random numbers that follows from the seed and its own name.
+/// A stream of random numbers, derived from the seed and the stream's name.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(Rng);
 

@@ -1,4 +1,4 @@
-//! Whom the cluster tells of alerts, and how they answer: as people's services do, which refuse, are slow, and lose answers.
+//! Simulated alert receivers that can reject notifications, respond slowly or lose their responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ struct State {
     arrivals: Vec<Arrival>,
 }
 
-/// A message that a receiver has got.
+/// A notification that reached a receiver.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
     /// The sender, and when that was begun.
@@ -129,7 +129,7 @@ impl Answer {
     }
 }
 
-/// Carries the messages of one node.
+/// Delivers the notifications of one node.
 pub(crate) struct NodeCourier {
     pub(crate) node: NodeId,
     pub(crate) receivers: Arc<Receivers>,

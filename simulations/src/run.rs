@@ -1,4 +1,5 @@
-//! One run: the cluster forms, faults and requests come for a while, all heals, and what clients were told is judged.
+//! Executes one run: forms the cluster, sends requests while injecting faults, heals all faults, and checks the
+//! responses.
 
 use std::collections::BTreeMap;
 

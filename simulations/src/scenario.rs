@@ -1,4 +1,4 @@
-//! The scenario of a run: how many nodes, which limits, who asks for what, and what goes wrong. All of it is drawn from the seed.
+//! Generates a run's scenario from its seed: the cluster size, limits, client workload and faults.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -43,7 +43,8 @@ const MANY_USERS: u64 = 40;
 /// When the clients of such a run stop to ask: so long before the end that every bucket is whole by then.
 const QUIET_FROM: Ms = FAULTS_UNTIL + 500;
 
-/// Focus of a run. Most runs are of everything; some defects need so much at once that few of those would meet them.
+/// The focus of a run. Most runs mix everything, but some bugs need a combination of events that such runs rarely
+/// produce.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Profile {
     /// Anything.

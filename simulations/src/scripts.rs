@@ -1,4 +1,5 @@
-//! Clients that are written as one sequence of calls, each at a node of its own, and that check what they are told as they go.
+//! Scripted clients. Each makes a sequence of calls, chooses a node for each call, and checks the responses as they
+//! arrive.
 
 mod crowd;
 mod editor;

@@ -1,4 +1,4 @@
-//! Clients that are granted slices of a limit, and decide by themselves. They die, pause and come back, with clocks that run fast or slow.
+//! Simulates clients that decide locally from slices. They crash, pause and resume, and their clocks drift.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ struct Client {
     drift: i64,
 }
 
-/// The clients, and what they let pass.
+/// The simulated clients and the requests that they admitted.
 pub(crate) struct SlicedClients {
     pub(crate) limit: Option<Limit>,
     clients: Vec<Client>,

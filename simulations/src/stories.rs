@@ -1,4 +1,4 @@
-//! Runs that follow one sequence of steps which random faults would hardly ever produce. The seed varies their details.
+//! Stories: scripted runs for sequences of events that random faults rarely produce. The seed varies their details.
 
 mod busy_inline;
 mod busy_quota;

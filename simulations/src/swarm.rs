@@ -1,4 +1,4 @@
-//! Which faults a run has, drawn from its seed before it begins, so that any of them can be left out.
+//! Generates the fault plan from the seed before the run starts, so that shrinking can omit any fault.
 
 use crate::disk::Condition;
 use crate::fault::{Action, Down, Fault, Machine, Network, Operator, Point, Who};

@@ -1,4 +1,4 @@
-//! Trace of a run, in order: readable lines, and one fingerprint over everything.
+//! Records the events of a run as readable lines, and hashes them into one fingerprint.
 
 use std::fmt;
 use std::io::{self, BufWriter, Write};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::kernel::Ms;
 use crate::network::Link;
 
-/// Part of a trace that is printed.
+/// The level of detail of the printed trace.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd, clap::ValueEnum)]
 pub(crate) enum Detail {
     /// Nothing.
@@ -25,9 +25,9 @@ pub(crate) enum Detail {
 /// Bytes that are hashed at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-const HASHED: &str = "a hasher takes everything";
+const HASHED: &str = "writing to a hasher cannot fail";
 
-/// The trace of a run. Clones are the same one.
+/// The trace of a run. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Trace(Arc<Mutex<Recording>>);
 

@@ -1,5 +1,5 @@
-//! Events that must not happen in any run, and show nowhere else: a panic in a task, which its runtime catches, and a thread, which no seed
-//! commands.
+//! Detects two failures that no oracle sees: a task panic that the runtime catches, and an extra thread, which breaks
+//! determinism.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, panic};
@@ -41,6 +41,6 @@ pub(crate) fn tripped() -> Vec<String> {
     let panics = PANICS.lock();
     let panics = panics.iter().map(|how| format!("nothing panics: {how}"));
     let threads = MOST_THREADS.load(Ordering::Relaxed);
-    let stray = format!("one thread runs all: there were {threads}, of which {THREADS} are ours");
+    let stray = format!("one thread runs all: found {threads} threads, expected {THREADS}");
     panics.chain((threads != THREADS).then_some(stray)).collect()
 }

@@ -1,4 +1,4 @@
-//! Troubles in what nodes measure: the alerts of a run.
+//! Injects abnormal measurements into nodes to trigger alerts.
 
 use tollgate_alerts::sample::{Disk, Redis, Sample};
 use tollgate_alerts::{AlertOptions, Policy, Rule, Severity, Signal};
@@ -17,7 +17,7 @@ pub(crate) const LAST_RULE: &str = "redis_latency";
 /// The receivers.
 pub(crate) const RECEIVERS: [&str; 2] = ["slack", "pagerduty"];
 
-/// Something that is wrong for a while.
+/// A temporary condition that triggers an alert.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trouble {
     /// The rule that it breaks.
@@ -28,7 +28,7 @@ pub(crate) struct Trouble {
     pub(crate) until: Ms,
 }
 
-/// All of a run.
+/// All alert conditions of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Troubles(pub(crate) Vec<Trouble>);
 

@@ -1,4 +1,4 @@
-//! The clients: they ask, settle, change limits, and write down when they asked and what they were told.
+//! Simulates clients that acquire units, settle reservations and change limits. They record every request and response.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -132,7 +132,7 @@ impl Workload {
     pub(crate) fn take_answers(&mut self, world: &World) {
         let answers = std::mem::take(&mut *self.answers.lock());
         for (index, answer, token) in answers {
-            world.trace.event(world.now, format_args!("#{index} is told {answer:?}"));
+            world.trace.event(world.now, format_args!("#{index} receives {answer:?}"));
             self.history.answer(index, world.now, answer);
             if let Some(token) = token {
                 self.tokens.insert(index, token);
@@ -148,7 +148,7 @@ impl Workload {
             _ => String::new(),
         };
 
-        world.trace.event(world.now, format_args!("#{} asks node {node}: {ask:?}", self.history.operations.len()));
+        world.trace.event(world.now, format_args!("#{} is sent to node {node}: {ask:?}", self.history.operations.len()));
         let index = self.history.ask((node, machine.starts), world.now, ask.clone());
         let answers = Arc::clone(&self.answers);
         machine.spawn(move |node| async move {
@@ -300,7 +300,7 @@ impl Workload {
                 .filter_map(|(acquire, (labels, tokens, limit))| acquire.request((labels, tokens), limit.as_ref()))
                 .collect();
             let verdicts = node.acquire_many(&requests).await;
-            assert_eq!(verdicts.len(), operations.len(), "each request has an answer");
+            assert_eq!(verdicts.len(), operations.len(), "each request has a response");
             for ((operation, acquire), verdict) in operations.into_iter().zip(&acquires).zip(verdicts) {
                 let (answer, token) = judged(&node, verdict, acquire);
                 answers.lock().push((operation, answer, token));
@@ -457,7 +457,7 @@ fn nodes(node: &Node) -> Answer {
     let had_lease = node.has_lease();
     let status = node.cluster_status();
     let nodes = status.nodes.iter().map(|node| (node.id, node.duty != Duty::Serving)).collect();
-    if had_lease { Answer::Nodes(nodes) } else { Answer::Failed("it does not know the latest".to_owned()) }
+    if had_lease { Answer::Nodes(nodes) } else { Answer::Failed("the node has no lease".to_owned()) }
 }
 
 fn told(verdict: &Verdict) -> Told {

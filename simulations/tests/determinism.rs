@@ -1,4 +1,4 @@
-//! The same seed gives the same run, byte for byte. Everything else that the simulation says rests on this, so it is asked first.
+//! Tests that a seed always produces the same run, byte for byte. All other simulation results depend on this.
 
 use std::process::{Command, Output};
 
@@ -26,13 +26,13 @@ fn two_processes_of_one_seed_print_the_same_trace() {
 fn a_log_changes_nothing() {
     let seed = SEEDS[0];
     let (silent, logged) = (run(seed, &[]), run(seed, &["--log", "tollgate=debug"]));
-    assert!(silent.stdout == logged.stdout, "seed {seed} with a log is another run");
-    assert!(!logged.stderr.is_empty(), "there is a log");
+    assert!(silent.stdout == logged.stdout, "seed {seed} runs differently with logging enabled");
+    assert!(!logged.stderr.is_empty(), "the log is empty");
 }
 
 #[test]
 fn other_seeds_are_other_runs() {
     let one = run(SEEDS[0], &[]);
     let other = run(SEEDS[1], &[]);
-    assert!(one.stdout != other.stdout, "seeds {} and {} are one run", SEEDS[0], SEEDS[1]);
+    assert!(one.stdout != other.stdout, "seeds {} and {} produce the same run", SEEDS[0], SEEDS[1]);
 }

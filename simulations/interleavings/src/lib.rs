@@ -1,5 +1,6 @@
-//! The state that request threads share, compiled from its own sources with the locks and atomics of shuttle, which tries every order of the steps
-//! of threads. The simulation cannot: a node has one thread there. Shuttle takes all atomics for sequentially consistent.
+//! Compiles the state that request threads share against the locks and atomics of shuttle, which explores every thread
+//! interleaving. The simulation cannot find such races, because its nodes are single-threaded. Shuttle treats all
+//! atomics as sequentially consistent.
 
 // `--lib` overrides `test = false`, and the modules' own tests cannot run outside shuttle.
 #![cfg(not(test))]

@@ -1,4 +1,4 @@
-//! `tollgate_peers::sync`, with a switch of threads at each step.
+//! A replacement for `tollgate_peers::sync` that lets shuttle switch threads at each operation.
 
 use std::sync::Arc;
 

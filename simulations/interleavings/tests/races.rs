@@ -1,4 +1,4 @@
-//! Two threads at once, in every order of their steps.
+//! Tests pairs of concurrent threads under every interleaving.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

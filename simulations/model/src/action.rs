@@ -1,8 +1,8 @@
-//! Actions that are possible next.
+//! The actions that move the model from one state to the next.
 
 use crate::{Entry, Ticks};
 
-/// One step. Leaders, orphans, buckets and receipts go by their places in the state before it.
+/// One transition. Leaders, orphans, buckets and receipts are identified by their index in the preceding state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Action {
     /// A tick passes.
@@ -75,7 +75,7 @@ pub struct Spend {
     pub end: Ticks,
 }
 
-/// Something is given back.
+/// A refund of admitted units.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Refund {
     /// By whom.

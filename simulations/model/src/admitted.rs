@@ -1,12 +1,12 @@
-//! Units admitted from a bucket, in true time and whoever admitted it. Nobody in the model sees it.
+//! Tracks the units that all leaders admitted from a bucket, in true time. The modeled protocol cannot read this state.
 
 use crate::Ticks;
 
-/// The history of one bucket, as far as the invariant needs it.
+/// The part of a bucket's history that the invariant needs.
 ///
-/// Every window `[a, b]` has admitted at most `burst + (b − a)/T` units if and only if a limiter that knows of all admissions would
-/// have let them pass, that is if its arrival never was more than `burst · T` ahead. So of all that cannot be given back any more,
-/// one number is enough. What is given back no longer counts at the time at which it was taken.
+/// Every window `[a, b]` admits at most `burst + (b − a)/T` units if and only if an ideal limiter that sees all
+/// admissions would allow them. That is, its arrival time is never more than `burst · T` ahead. One number therefore
+/// summarizes all admissions that cannot be refunded. A refund removes units at the time of their admission.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 pub(crate) struct Admitted {
     /// That limiter's arrival before `recent`.
@@ -32,7 +32,7 @@ impl Admitted {
     /// So many of those that were taken then come back.
     pub(crate) fn give_back(&mut self, then: Ticks, back: Ticks) {
         let entry = self.recent.iter_mut().find(|(at, _)| *at == then);
-        entry.expect("what may be given back is not forgotten").1 -= back;
+        entry.expect("refundable admissions are retained").1 -= back;
     }
 
     pub(crate) fn pass(&mut self) {

@@ -1,4 +1,4 @@
-//! Size of the model.
+//! The bounds that keep the model's state space finite.
 
 use crate::{Rule, Ticks};
 
@@ -30,7 +30,7 @@ pub struct Bounds {
 impl Bounds {
     /// A little of everything.
     pub const SMALL: Self = Self {
-        name: "a little of everything",
+        name: "all actions, small bounds",
         buckets: 1,
         interval: 1,
         burst: 2,
@@ -47,11 +47,11 @@ impl Bounds {
 
     /// Clocks that are late by more than a bucket takes to fill.
     pub const LATE: Self =
-        Self { name: "clocks that are very late", horizon_lead: 2, lateness: 3, receipts: 0, ..Self::SMALL };
+        Self { name: "large clock lag", horizon_lead: 2, lateness: 3, receipts: 0, ..Self::SMALL };
 
     /// Three admissions at a time that may be given back, in any order.
     pub const OVERLAPS: Self = Self {
-        name: "refunds that overlap",
+        name: "overlapping refunds",
         burst: 3,
         cost: 3,
         horizon_lead: 2,
@@ -71,7 +71,7 @@ impl Bounds {
 
     /// Fractions that overlap: minutes.
     pub const LARGE: Self =
-        Self { name: "fractions that overlap", burst: 3, cost: 1, lateness: 0, receipts: 3, ..Self::FRACTIONS };
+        Self { name: "overlapping fractions", burst: 3, cost: 1, lateness: 0, receipts: 3, ..Self::FRACTIONS };
 
     /// Bounds within which it shows that the protocol needs a rule. Whole units leave nothing to be trimmed.
     pub fn to_miss(rule: Rule) -> Self {

@@ -1,10 +1,10 @@
-//! Looks at every state, or for the shortest way to break the invariant.
+//! Explores every state of the model, or searches for the shortest counterexample to the invariant.
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 use crate::{Action, Bounds, EXACT, Protocol, Rule};
 
-/// Findings about the protocol with all of its rules.
+/// The result of checking the protocol with all of its rules.
 #[derive(Debug)]
 pub struct Verified {
     /// States that differ.
@@ -19,7 +19,7 @@ pub struct Verified {
     pub unreached: Vec<&'static str>,
 }
 
-/// Trace by which the invariant breaks without a rule.
+/// A trace that violates the invariant when a rule is removed.
 #[derive(Debug)]
 pub struct Counterexample {
     /// States that differ, as many as were looked at until it broke.

@@ -1,10 +1,10 @@
-//! Knowledge of one leader: what it was granted, and what it has spent of that.
+//! A leader's in-memory state: its grants and its usage of them.
 
 use crate::refunds::{Receipt, Refunds};
 use crate::shard::{Entry, Proposal, Rights, Shard};
 use crate::{Bounds, Protocol, Rule, Ticks};
 
-/// The memory of one leadership.
+/// The in-memory state of one leadership.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) struct Leader {
     /// True if its leadership is the present one. It does not know.
@@ -18,7 +18,7 @@ pub(crate) struct Leader {
     pub(crate) in_flight: Option<InFlight>,
 }
 
-/// Proposal of a leader that it has not heard of since.
+/// A proposal whose outcome the leader does not know yet.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) enum InFlight {
     /// It may commit, late or never.

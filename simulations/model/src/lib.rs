@@ -1,12 +1,12 @@
-//! The protocol by which no bucket ever admits more than its limit allows, as a model that is small enough to look at every state of it.
+//! A model of the grant protocol, which keeps every bucket within its limit. It is small enough to check exhaustively.
 //!
-//! Leaders of one shard spend from what their group has granted them, are deposed without knowing it, crash, hand over and give
-//! back, in any order, for any length of time. Consensus is assumed: entries commit in one order, those of a leadership that is over
-//! are void. The invariant [`EXACT`] holds in every state as long as all rules are followed, and whichever [`Rule`] is taken away,
-//! it breaks. `docs/internals/testing.md` says what is assumed.
+//! The leaders of one shard spend their grants, are deposed without noticing, crash, hand over and refund, in any
+//! order. The model assumes consensus: entries commit in one order, and those of a past leadership are void. The
+//! invariant [`EXACT`] holds in every state, and removing any [`Rule`] violates it. `docs/internals/testing.md` lists
+//! the assumptions.
 //!
-//! Every instant in a state is counted from the present, and what can change nothing any more is forgotten. So neither time nor
-//! the number of leaderships is bounded, and yet there are finitely many states.
+//! Times are relative to the present, and a state drops data that cannot affect the future. The state space is
+//! therefore finite, although time and the number of leaderships are unbounded.
 
 mod action;
 mod admitted;

@@ -1,14 +1,14 @@
-//! Checks the protocol, and prints a table of what was found.
+//! Runs the model checker and prints a table of the results.
 #![expect(clippy::print_stdout, reason = "a command for people prints")]
 
 use tollgate_model::{Bounds, Counterexample, Rule, Verified, falsify, verify};
 
 fn main() {
-    println!("| with all rules | states | steps to the farthest | invariant |");
+    println!("| with all rules | states | maximum depth | invariant |");
     println!("| --- | --- | --- | --- |");
     Bounds::ALL.into_iter().for_each(|bounds| println!("{}", verified(bounds.name, &verify(bounds))));
     println!();
-    println!("| without this rule | states looked at | steps to a violation | invariant |");
+    println!("| without this rule | states explored | steps to a violation | invariant |");
     println!("| --- | --- | --- | --- |");
     Rule::ALL.into_iter().for_each(|rule| println!("{}", falsified(rule, falsify(Bounds::to_miss(rule), rule))));
 }

@@ -1,4 +1,4 @@
-//! Steps from each state, and invariants of all states.
+//! Defines the model's transitions and invariants for the model checker.
 
 use stateright::{Model, Property};
 

@@ -1,4 +1,4 @@
-//! The checked protocol: the rules, within bounds.
+//! The protocol variant to check: its enabled rules and its bounds.
 
 use crate::{Bounds, Rule, Ticks};
 

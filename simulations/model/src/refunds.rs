@@ -1,8 +1,8 @@
-//! Refunds, and how far they have moved what was spent behind them: the rule of the limiter's `leader/refunds.rs`.
+//! Models how a refund shifts later admissions, as the limiter's `leader/refunds.rs` does.
 
 use crate::Ticks;
 
-/// Proof of an admission that may still be given back.
+/// The receipt of an admission that can still be refunded.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) struct Receipt {
     /// Where its interval would end had nothing ever been given back to the bucket.
@@ -12,7 +12,7 @@ pub(crate) struct Receipt {
     pub(crate) taken: Ticks,
 }
 
-/// Refunds to one bucket, as far as a receipt depends on it.
+/// The part of a bucket's refund history that affects open receipts.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
 pub(crate) struct Refunds {
     /// The earliest end first.

@@ -1,4 +1,4 @@
-//! The rules that exactness rests on.
+//! The protocol rules that keep limits exact.
 
 /// A rule of the protocol. Without it, some bucket admits more than its limit allows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

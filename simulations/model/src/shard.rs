@@ -1,8 +1,8 @@
-//! State that the replicas of the shard agree on.
+//! The replicated state of the modeled shard.
 
 use crate::{Bounds, Protocol, Rule, Ticks};
 
-/// Command of a leader to its group. Figures are absolute, so a later one may be lower.
+/// A command that a leader proposes to its Raft group. Values are absolute, so a later one may be lower.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub enum Entry {
     /// Every bucket may be spent up to here.
@@ -15,7 +15,7 @@ pub enum Entry {
     HandOver,
 }
 
-/// An entry on its way into the log.
+/// A proposed entry that is not committed yet.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) struct Proposal {
     /// Reading of its leader's clock.
@@ -23,7 +23,7 @@ pub(crate) struct Proposal {
     pub(crate) entry: Entry,
 }
 
-/// Up to where buckets may be spent.
+/// The bounds up to which a leader may spend from buckets.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) struct Rights {
     /// Of all.

@@ -1,4 +1,4 @@
-//! Witnesses, each of which some state must be: an invariant of a model in which nothing happens holds, too.
+//! Properties that some reachable state must satisfy. They show that the invariant does not hold vacuously.
 
 use stateright::Property;
 

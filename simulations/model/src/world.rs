@@ -1,4 +1,4 @@
-//! A state of everything, and what each action makes of it.
+//! The complete state of the model, and the effect of each action on it.
 
 use crate::admitted::Admitted;
 use crate::leader::{InFlight, Leader};

@@ -1,14 +1,14 @@
-//! In every state the protocol is exact, and it needs every rule for that.
+//! Checks that the invariant holds in every state, and that each rule of the protocol is necessary.
 //!
-//! Nothing but the bounds themselves limits what is looked at: no depth, no time, no number of states.
+//! Only the model's bounds restrict the search. It has no limit on depth, time or number of states.
 #![expect(clippy::print_stdout, reason = "how many states there are is worth a look")]
 
 use tollgate_model::{AllowanceBug, AllowanceModel, Bounds, Rule, falsify, verify};
 
 fn holds(bounds: Bounds) {
     let found = verify(bounds);
-    println!("{}: {} states, the farthest after {} steps", bounds.name, found.states, found.steps);
-    assert!(found.is_exhausted, "some states were not looked at");
+    println!("{}: {} states, maximum depth {}", bounds.name, found.states, found.steps);
+    assert!(found.is_exhausted, "some states were not explored");
     assert_eq!(found.violation, None);
     assert!(found.unreached.is_empty(), "never seen: {:?}", found.unreached);
 }

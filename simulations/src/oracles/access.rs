@@ -1,5 +1,5 @@
-//! A token lets clients in at every node from the answer that it is made to the request that it be revoked, and nobody from the answer on that it
-//! is; a join token lets one node in.
+//! Checks that every node accepts a token from its acknowledged creation until its revocation is requested, and rejects
+//! it once the revocation is acknowledged. A join token must admit only one node.
 
 use super::Violation;
 use crate::access::Access;

@@ -1,18 +1,20 @@
-//! For every bucket and every window of time: admitted ≤ burst + rate × time.
+//! Checks that `admitted ≤ burst + rate × time` for every bucket and every time window.
 //!
-//! A decision was made at an unknown instant between the request and its answer. So of a window exactly those requests were certainly
-//! decided within it that were sent in it and answered in it; others are not counted, nor is what was not answered. What was settled
-//! for less is counted for what it was settled for, from when the settlement was asked for: it may have been given back by then. What was
-//! settled for more is charged by when that was told, and counts in every window with a request that was sent later and was decided by a
-//! leader that nobody had deposed.
+//! A decision happens at an unknown instant between the request and its response. A request therefore counts toward a
+//! window only if both fall inside it. Requests without a response are ignored.
 //!
-//! A bucket that may have been reset within a window may have admitted as much as it holds once more, for each reset.
+//! A reservation that is settled for less counts at the lower amount once the settlement is sent, because the refund
+//! may apply from then on. Debt is charged by the time the settlement is acknowledged. It counts in every window with a
+//! later request whose leader had not been deposed.
 //!
-//! A limit whose consistency is eventual may admit more when a leader is lost: of such, times without a change of leaders are judged.
+//! Each reset that may fall within a window allows one more full bucket.
 //!
-//! A limit that changes is accounted for by the most that it can have allowed: the greatest burst of all versions that may have held
-//! within the window, and at each instant the greatest rate. Nodes' clocks may run fast by `d` and slow by `d`: then what refills in a
-//! span is at most `(1 + d) / (1 − d)` of what would.
+//! An eventually consistent limit may over-admit after a leader is lost, so only periods without a leader change are
+//! checked.
+//!
+//! A limit that changes gets its most permissive bound: the largest burst of any version that may apply in the window,
+//! and the highest rate at each instant. If clocks drift by up to `d`, the refill bound is multiplied by `(1 + d) / (1
+//! − d)`.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

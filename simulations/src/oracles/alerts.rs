@@ -1,4 +1,5 @@
-//! Messages that are written down arrive: once, or again where nobody could know that it had, which it then says.
+//! Checks that every committed notification is delivered once. A duplicate is allowed only if the first delivery was
+//! unconfirmed, and must be marked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +90,7 @@ impl Alerts {
         for arrival in arrivals {
             // An attempt that was slow may come after the next one, which says that it may be a repeat.
             if !arrival.may_be_repeat && !unmarked.insert(arrival.number) {
-                wrong.push(format!("{} came again, and none says so", named(arrival)));
+                wrong.push(format!("{} is an unmarked duplicate", named(arrival)));
             }
             if self.receipts.get(&arrival.number).is_some_and(|receipt| arrival.began > *receipt) {
                 wrong.push(format!("{} was sent again after its receipt", named(arrival)));
@@ -134,7 +135,7 @@ fn stuck(ledger: &Ledger, arrivals: &[Arrival]) -> Vec<String> {
     // An attempt of a leader that was lost is waited out, which takes longer than a run goes on after all has healed.
     let stuck = stuck.filter(|(_, waiting)| !waiting.is_under_way);
     let stuck = stuck.filter(|(_, waiting)| !busy.contains(waiting.message.receiver.as_str()));
-    stuck.map(|(number, waiting)| format!("message {number} still waits: {waiting:?}")).collect()
+    stuck.map(|(number, waiting)| format!("message {number} is still pending: {waiting:?}")).collect()
 }
 
 /// Content of a message: its episode, and when it was written.
@@ -160,7 +161,7 @@ fn disordered(ledger: &Ledger, arrivals: &[Arrival]) -> Vec<String> {
             of_episode().any(|(_, before, before_ms)| *before == status && at_ms - before_ms < MORE_AFTER_MS);
         let is_headless = is_first && status == Status::Resolved && !given_up.contains(&episode);
         if is_late || is_over || is_again || is_headless {
-            wrong.push(format!("{} came after {told:?}", named(arrival)));
+            wrong.push(format!("{} arrived after {told:?}", named(arrival)));
         }
 
         told.push((episode, status, at_ms));
@@ -187,7 +188,7 @@ fn unfounded(arrivals: &[Arrival], troubles: &Troubles) -> Vec<String> {
         Content::Undelivered { .. } => false,
         Content::Digest(_) | Content::Test => true,
     };
-    arrivals.iter().filter(is_unfounded).map(|arrival| format!("{} is of nothing", named(arrival))).collect()
+    arrivals.iter().filter(is_unfounded).map(|arrival| format!("{} has no cause", named(arrival))).collect()
 }
 
 /// Receivers that were not told of what is wrong in the end.
@@ -198,7 +199,7 @@ fn untold(arrivals: &[Arrival]) -> Vec<String> {
             .any(|arrival| arrival.message.receiver == **receiver && arrival.message.content.rule() == Some(LAST_RULE))
     };
     let untold = RECEIVERS.iter().filter(|receiver| !is_told(receiver));
-    untold.map(|receiver| format!("{receiver} was not told of {LAST_RULE}")).collect()
+    untold.map(|receiver| format!("{receiver} was not notified of {LAST_RULE}")).collect()
 }
 
 /// Alerts that still stand long after their cause was over.
@@ -206,7 +207,7 @@ fn unfounded_in_the_end(ledger: &Ledger, troubles: &Troubles) -> Vec<String> {
     let is_on = |rule: &str| troubles.0.iter().any(|trouble| trouble.rule == rule && trouble.until + SETTLED > LENGTH);
     // A node that was removed, or is slow to come back, is down by a fault.
     let standing = ledger.standing().filter(|(subject, _)| subject.rule != "node_down" && !is_on(&subject.rule));
-    standing.map(|(subject, standing)| format!("{subject:?} still stands: {standing:?}")).collect()
+    standing.map(|(subject, standing)| format!("{subject:?} is unresolved: {standing:?}")).collect()
 }
 
 fn named(arrival: &Arrival) -> String {

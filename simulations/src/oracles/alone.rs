@@ -1,5 +1,5 @@
-//! Nodes decide without the group as `on_unavailable` says: by a limit that denies then nothing passes, by one that
-//! allows everything, and by one that is shared no process lets more pass than one of so many nodes may.
+//! Checks that degraded decisions follow `on_unavailable`. `deny` admits nothing, `allow` admits everything, and
+//! `local` admits at most one node's share in each process.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) fn judge(scenario: &Scenario, history: &History, nodes: u64) -> Vec<V
         };
 
         if told.allowed && of_all(OnUnavailable::Deny) || !told.allowed && of_all(OnUnavailable::Allow) {
-            violations.push(violation(format!("#{index}, to {endpoint}, was told {told:?}")));
+            violations.push(violation(format!("#{index} to {endpoint} received {told:?}")));
         }
 
         if !told.allowed {
@@ -64,7 +64,7 @@ fn excess(share: &[(Ms, Ms, u64)], pace: Pace, nodes: u64) -> Option<String> {
             let span_ns = (until - from) as i64 * MS_NS;
             let refilled = (span_ns + span_ns / 1_000_000 * 2 * MAX_DRIFT) / pace.interval_ns() + 1;
             let allowed = (pace.burst() + refilled.unsigned_abs()) / nodes;
-            (admitted > allowed).then(|| format!("admitted {admitted} of {allowed} alone, from {from} to {until}"))
+            (admitted > allowed).then(|| format!("admitted {admitted} of {allowed} locally, from {from} to {until}"))
         })
     })
 }

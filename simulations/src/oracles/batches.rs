@@ -1,5 +1,5 @@
-//! Batches are granted within their limit; an upstream that fails is left alone but for a bounded number of probes, whichever node decides;
-//! and a mode that errors have led to is not lost.
+//! Checks that batches stay within their limit, that a failing upstream receives only a bounded number of probes across
+//! failovers, and that a mode triggered by errors is not lost.
 
 use tollgate_adaptive::BreakerState;
 use tollgate_node::GuardSubject;

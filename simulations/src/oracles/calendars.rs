@@ -1,4 +1,4 @@
-//! Days end at midnight of the wall clocks, some seconds after these have all stepped.
+//! Checks that daily windows end at wall-clock midnight, allowing a few seconds to adjust after all clocks step.
 
 use tollgate_node::Clock;
 
@@ -20,7 +20,7 @@ pub(super) fn judge(scenario: &Scenario, world: &World, history: &History) -> Op
         let (received, told) = operation.verdict()?;
         let limit = told.limits.iter().find(|limit| limit.reset_after_ns > 0)?;
         let end_ms = (wall_lead_ms + received as i64 + limit.reset_after_ns / MS_NS).rem_euclid(DAY_MS);
-        let how = format!("at {received} a day was to end {end_ms} ms after midnight");
+        let how = format!("at {received} a daily window was due to end {end_ms} ms after midnight");
         (end_ms.min(DAY_MS - end_ms) > TOLERANCE_MS)
             .then_some(Violation { promise: "calendars follow the wall clock", how })
     })

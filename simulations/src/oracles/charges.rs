@@ -1,4 +1,4 @@
-//! Units that may have been taken from each bucket, and changes of its leaders: what the oracles of single answers start from.
+//! Collects each bucket's possible charges and leader changes, for the oracles that check individual responses.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +76,7 @@ impl Leaders {
     }
 }
 
-/// A bucket, and all that met it.
+/// A bucket and all requests that matched it.
 pub(super) struct Bucket<'a> {
     pub(super) limit: &'a Limit,
     /// Whose it is; `None` where all share it.
@@ -86,7 +86,7 @@ pub(super) struct Bucket<'a> {
     pub(super) charges: Vec<Charge>,
 }
 
-/// Units that somebody may have taken.
+/// Units that a request may have spent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charge {
     /// The request that took them.

@@ -1,5 +1,6 @@
-//! A shard commits entries for requests that take or give something, for changes of limits, and a few a second beside: denials need no
-//! consensus, and an idle shard does not keep its disks busy. Judged while all is well.
+//! Checks the number of log entries during fault-free periods. A shard may commit entries for charges, refunds and
+//! limit changes, and a few more each second. Denials must not need consensus, and an idle shard must not keep its
+//! disks busy.
 
 use tollgate_limiter::Consistency;
 use tollgate_node::Event;

@@ -1,5 +1,6 @@
-//! A group ends for good only where its disk has failed: one that is slow or full is waited for. And no start finds data missing, for which an
-//! operator would wipe the node: these disks keep what they have acknowledged.
+//! Checks that a Raft group stops permanently only on a failed disk, not on a slow or full one. Also checks that no
+//! node reports missing data at startup: simulated disks keep acknowledged writes, and an operator would wipe such a
+//! node.
 
 use tollgate_node::{Event, NodeId};
 
@@ -9,7 +10,7 @@ use crate::kernel::World;
 /// Words by which a start reports a lost snapshot or lost entries.
 const DATA_LOST: [&str; 3] = ["is lost", "is missing", "Failed to get log entries"];
 
-/// Groups that have ended in the present window of time.
+/// Raft groups that stopped in the current time step.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     ended: Vec<(NodeId, u32)>,

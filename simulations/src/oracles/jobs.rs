@@ -1,5 +1,10 @@
-//! The promises of the batch service: an acknowledged batch is there and ends, each message once, by the call that had its lease; a provider is
-//! called no more often than a message says; what was given up is not run; and whoever waits for news is told.
+//! Checks the guarantees of the batch service:
+//!
+//! - An acknowledged batch is stored and completes.
+//! - Each message completes once, with the result of the call that held its lease.
+//! - Provider calls do not exceed a message's recorded attempts.
+//! - An abandoned upload never runs.
+//! - Completion webhooks are sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +26,7 @@ pub(super) fn judge(world: &World, jobs: &Jobs, chaos: &Chaos) -> Vec<Violation>
     let callees = &world.settings.callees;
     let (calls, news) = (callees.calls(), callees.news());
     let (Some(seen), Some(before)) = (&ledger.seen, &ledger.before) else {
-        return vec![violation("jobs answer after all has healed", "no group told its batches".to_owned())];
+        return vec![violation("jobs answer after all has healed", "no group listed its batches".to_owned())];
     };
 
     let mut violations: Vec<Violation> =
@@ -100,12 +105,12 @@ fn untold(
     let problem = (1..).zip(&seen.news).find_map(|(ending, delivery)| {
         let arrived = before.get(&(id, ending)).copied().unwrap_or_default();
         match delivery {
-            None => Some(format!("nobody is told of ending {ending} of {id}")),
+            None => Some(format!("no webhook for completion {ending} of {id}")),
             Some(delivery) if arrived > delivery.attempts => {
-                Some(format!("ending {ending} of {id} was told {arrived} times in {} attempts", delivery.attempts))
+                Some(format!("webhook {ending} of {id} arrived {arrived} times in {} attempts", delivery.attempts))
             }
             Some(delivery) => (delivery.phase == DeliveryPhase::Delivered && !news.contains_key(&(id, ending)))
-                .then(|| format!("ending {ending} of {id} is delivered, and never arrived")),
+                .then(|| format!("webhook {ending} of {id} is marked delivered but never arrived")),
         }
     });
     problem.map(|how| violation("whoever waits for a batch is told", how))
@@ -114,7 +119,7 @@ fn untold(
 /// No message is run before all of its batch is there.
 fn uploads(ledger: &Ledger, calls: &[ProviderCall]) -> Option<Violation> {
     let early = calls.iter().find(|call| !ledger.completed.contains(&call.message.batch))?;
-    let how = format!("{} was called at {}, and its upload was given up", early.message, early.began);
+    let how = format!("{} was called at {}, but its upload was abandoned", early.message, early.began);
     Some(violation("an upload is run once it is complete", how))
 }
 
@@ -131,7 +136,7 @@ fn answers(seen: &BTreeMap<BatchId, Seen>, calls: &[ProviderCall]) -> Option<Vio
         let fits = |call: &ProviderCall| call.message == found.id && call.attempt == found.message.attempts;
         end.outcome == Outcome::Succeeded && !call.is_some_and(fits)
     })?;
-    let how = format!("{} has another answer than that of its attempt {}", wrong.id, wrong.message.attempts);
+    let how = format!("{} does not have the response of its attempt {}", wrong.id, wrong.message.attempts);
     Some(violation("only who has the lease reports", how))
 }
 
@@ -155,7 +160,7 @@ fn attempts(seen: &BTreeMap<BatchId, Seen>, before: &[ProviderCall], calls: &[Pr
         let explained = message.lost_attempts + u32::from(has_open_lease) + of(&calls);
         (of(&before) > message.attempts || message.attempts > explained).then(|| (found, of(&calls)))
     })?;
-    let how = format!("{} was called {calls} times, and says {:?}", wrong.id, wrong.message);
+    let how = format!("{} was called {calls} times, but its record is {:?}", wrong.id, wrong.message);
     Some(violation("attempts are what they count", how))
 }
 
@@ -173,7 +178,7 @@ fn keys(seen: &BTreeMap<BatchId, Seen>, calls: &[ProviderCall]) -> Option<Violat
         let together =
             calls.windows(2).find(|pair| pair[0].answered.is_none_or(|answered| answered > pair[1].began))?;
         let (one, other) = (together[0].message, together[1].message);
-        let how = format!("{one} and {other} have one key, and were run at the same time");
+        let how = format!("{one} and {other} share a key but ran concurrently");
         Some(violation("messages of one key are run one after the other", how))
     })
 }

@@ -1,4 +1,4 @@
-//! After all faults have healed, every bucket answers within ten seconds, exactly, at every node.
+//! Checks that every node serves exact decisions for every bucket within ten seconds after all faults heal.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub(super) fn judge(world: &World, history: &History, chaos: &Chaos) -> Vec<Viol
     };
     for (index, operation) in judged.filter(|(_, operation)| !is_excused(operation)) {
         let problem =
-            problem(operation).map(|problem| violation(format!("#{index}, of {}, {problem}", operation.sent)));
+            problem(operation).map(|problem| violation(format!("#{index}, sent at {}, {problem}", operation.sent)));
         violations.extend(problem);
     }
 
@@ -115,10 +115,10 @@ fn may_be_full(scenario: &Scenario, history: &History, at: Ms) -> bool {
 fn problem(operation: &Operation) -> Option<String> {
     let Ask::Acquire { patience: 0, .. } = operation.ask else { return None };
     match &operation.answered {
-        None => Some("was not answered".to_owned()),
-        Some((_, Answer::Verdict(told))) => told.degraded.then(|| "was answered without the group".to_owned()),
+        None => Some("got no response".to_owned()),
+        Some((_, Answer::Verdict(told))) => told.degraded.then(|| "got a degraded response".to_owned()),
         Some((_, Answer::Failed(reason))) if reason.contains(NEVER_FITS) => None,
-        Some((_, answer)) => Some(format!("was told {answer:?}")),
+        Some((_, answer)) => Some(format!("received {answer:?}")),
     }
 }
 

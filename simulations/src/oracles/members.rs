@@ -1,8 +1,8 @@
-//! A client that looks at the cluster's nodes, at one that is in touch with the others, sees every change that was answered some seconds before,
-//! and none that was not asked for.
+//! Checks the membership that a connected node reports. It must include every change acknowledged a few seconds
+//! earlier, and no change that was never requested.
 //!
-//! Changes of nodes are made in the order of group 0's log, and, unlike those of limits, wait for no node to know of them. While a
-//! change is being made, or one that was not answered may still be made, either state may be seen.
+//! The metadata group's log orders membership changes. Unlike limit changes, they do not wait for nodes to apply them.
+//! While a change is in flight or its outcome is unknown, either state is valid.
 
 use tollgate_node::NodeId;
 
@@ -63,7 +63,7 @@ pub(super) fn judge(founders: u64, history: &History) -> Vec<Violation> {
     let wrong = looks.filter_map(|(index, sent, received, nodes)| {
         let changes: Vec<Change> = changes.iter().filter(|change| change.sent <= received).copied().collect();
         let how = (1..=founders).find_map(|node| wrong(node, sent, nodes, &changes))?;
-        let how = format!("#{index}, of {sent}, saw {how}");
+        let how = format!("#{index}, sent at {sent}, saw {how}");
         Some(Violation { promise: "changes of nodes are seen", how })
     });
     wrong.collect()
@@ -85,7 +85,7 @@ fn wrong(node: NodeId, sent: Ms, seen: &[(NodeId, bool)], changes: &[Change]) ->
         other => *other == seen,
     };
 
-    (!possible.iter().any(fits)).then(|| format!("node {node} {seen:?}, which had to be one of {possible:?}"))
+    (!possible.iter().any(fits)).then(|| format!("node {node} {seen:?}, expected one of {possible:?}"))
 }
 
 /// Duties that a node may have for a client that looks at `sent` or later.

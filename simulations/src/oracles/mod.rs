@@ -1,4 +1,5 @@
-//! The oracles: one promise a file. Checkers must be sound: what they report is a defect, of the code or of a promise.
+//! The oracles, each of which checks one guarantee. They must be sound: every violation is a bug in the code or in the
+//! stated guarantee.
 
 mod access;
 mod admission;
@@ -41,7 +42,7 @@ use crate::troubles::Troubles;
 /// After how long a change that was not answered is not made any more: what a node takes to give it up, and a leader that it waits for.
 const GIVEN_UP_AFTER: Ms = 30_000;
 
-/// A promise that was broken.
+/// A violation of a guarantee.
 #[derive(Debug)]
 pub(crate) struct Violation {
     /// Which promise.

@@ -1,9 +1,9 @@
-//! The cost of a failover is no more than is stated: every bucket loses at most a horizon's lead of refill and what its ceiling was
-//! ahead, and without a failover nothing is lost at all.
+//! Checks the documented cost of a failover. A bucket loses at most the refill of one horizon lead, plus the unspent
+//! units below its ceiling. Without a failover, it loses nothing.
 //!
-//! Each answer is looked at. Every request before it that may have been decided counts as charged, as late as it can have been, at each
-//! change of leaders the bucket loses all that it can have been granted, and nothing comes back. If a request would fit even so, and was
-//! denied, or if fewer units are said to remain than do even so, something was lost for nothing.
+//! Each response is compared with the worst case: every earlier request that may have been decided is charged as late
+//! as possible, each leader change loses the largest possible grant, and nothing is refunded. It is a violation to deny
+//! a request that still fits, or to report fewer remaining units.
 
 use tollgate_limiter::{Algorithm, Limit, Pace};
 
@@ -48,7 +48,7 @@ fn judge_bucket(scenario: &Scenario, bucket: &Bucket<'_>, pace: Pace, leaders: &
     let judged = bucket.operations.iter().filter(|(_, operation)| is_judged(operation));
     let how = judged.into_iter().find_map(|(index, operation)| {
         let how = losses.lost_for_nothing(bucket.limit, operation)?;
-        Some(format!("{name} of user {user:?} told #{index}, of {}, {how}", operation.sent))
+        Some(format!("{name} of user {user:?} on #{index}, sent at {}: {how}", operation.sent))
     });
 
     how.map(|how| Violation { promise: "a failover costs what is stated", how })
@@ -118,11 +118,11 @@ impl<'a> Losses<'a> {
         if told.allowed {
             let remaining = room_ns / self.price.interval_ns;
             return (remaining > limit.remaining as i64)
-                .then(|| format!("that {} units remained, and there were {remaining}", limit.remaining));
+                .then(|| format!("reported {} units remaining, expected at least {remaining}", limit.remaining));
         }
         // A request that takes nothing asks for one unit.
         let spare_ns = room_ns - units(of, cost).max(1) as i64 * self.price.interval_ns;
-        (!limit.allowed && spare_ns > 0).then(|| format!("no, {} ms after it had to pass", spare_ns / MS_NS))
+        (!limit.allowed && spare_ns > 0).then(|| format!("denied {} ms after it had capacity", spare_ns / MS_NS))
     }
 
     /// Least room that there was for a request, in nanoseconds of refill. What may have been taken before it was told is

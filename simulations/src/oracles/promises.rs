@@ -1,7 +1,6 @@
-//! Answers to clients are not contradicted: a reservation is settled once.
+//! Checks that each reservation is settled at most once.
 //!
-//! One that was given without the group, and says so, is remembered by nobody: it may be settled as often as one likes, and nothing
-//! comes back.
+//! Degraded reservations are exempt, because no node stores them. They can be settled repeatedly and refund nothing.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,7 @@ pub(super) fn judge(history: &History) -> Vec<Violation> {
     twice
         .map(|(acquired, times)| Violation {
             promise: "a reservation is settled once",
-            how: format!("what #{acquired} reserved was settled {} times: {times:?}", times.len()),
+            how: format!("the reservation of #{acquired} was settled {} times: {times:?}", times.len()),
         })
         .collect()
 }

@@ -1,5 +1,8 @@
-//! Calls to a provider cost no more tokens than it allows, whoever dies between the reservation and the settlement; every node that may decide
-//! knows each change of a provider from the answer on, and gives no answer that was invalidated; and of two changes of the same provider one is made.
+//! Checks the guarantees of the LLM proxy:
+//!
+//! - Calls stay within a provider's token limit, despite crashes between reservation and settlement.
+//! - Every node that may decide has all acknowledged provider changes, and serves no invalidated response.
+//! - Only one of two conflicting updates to a provider succeeds.
 
 use super::Violation;
 use super::admission;

@@ -1,4 +1,5 @@
-//! Requests that wait for their turn pass in their order, and are answered when their patience ends. Judged while all is well.
+//! Checks that queued requests are admitted in order and get a response within their maximum wait, during fault-free
+//! periods.
 
 use super::Violation;
 use super::charges::{Bucket, CALM, Leaders};
@@ -32,7 +33,7 @@ pub(super) fn judge(
         let how = waiting.iter().find_map(|(index, operation)| {
             let answered = operation.answered.as_ref().map_or(LENGTH, |(received, _)| *received);
             if answered > operation.sent + patience(operation) + ANSWERED_WITHIN {
-                return Some(format!("#{index}, of {}, waited until {answered}", operation.sent));
+                return Some(format!("#{index}, sent at {}, waited until {answered}", operation.sent));
             }
             let (later, _) = waiting.iter().find(|(_, other)| overtakes(other, operation))?;
             Some(format!("#{later} passed before #{index}"))

@@ -1,13 +1,13 @@
-//! The limits are linearizable: the limit `changing` is a register, which changes write and decisions read.
+//! Checks that limits are linearizable. The limit `changing` acts as a register that updates write and decisions read.
 //!
-//! No two changes write the same burst, and a decision tells which one it was made by. For such registers there is a simple test
-//! (Gibbons and Korach, "Testing shared memories", 1997): the operations of one value are a cluster, which took effect somewhere from
-//! the first end to the last beginning of any of them. If that zone has a length (forward), no other may take effect within it.
+//! Each update writes a unique burst, so a decision reveals the version that it used. This allows the test of Gibbons
+//! and Korach ("Testing shared memories", 1997). The operations on one value form a cluster, whose zone runs from their
+//! earliest end to their latest start. If the zone runs forward in time, no other cluster may take effect inside it.
 //!
-//! While a change is being made, nodes count by the limit of before or by the new one, by turns if need be: a leader that was deposed
-//! and does not know it may decide by the old one until its lease ends, for which the answer to the change waits. So the test is made
-//! with decisions that no change overlaps; and of every decision it is asked that its version had not been overwritten, and the
-//! overwriting answered, before it was asked for.
+//! During an update, decisions may alternate between the old and the new limit. A deposed leader can use the old one
+//! until its lease expires, and the update's response waits for that. The test therefore uses only decisions that
+//! overlap no update. In addition, no decision may use a version whose replacement was acknowledged before the request
+//! was sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,7 +120,7 @@ fn wrong(version: u64, (sent, received): (Ms, Ms), changes: &[Change]) -> Option
     }
     let written = of.map_or(0, |change| change.answered);
     let later = changes.iter().find(|change| change.sent > written && change.answered < sent)?;
-    Some(format!("at {sent} was decided by version {version}, and {later:?} had been answered"))
+    Some(format!("at {sent} was decided by version {version} after {later:?} was acknowledged"))
 }
 
 fn contradiction(clusters: &[Cluster]) -> Option<String> {

@@ -1,7 +1,9 @@
-//! The replicas of a group have equal states at equal positions of their log, for ever: what was committed once is not replaced, and
-//! all apply it alike. The logs themselves have equal entries as far as they were applied. Of the leaders of a shard no two have the
-//! same number, and no node votes for less than it voted for before: by openraft's order of leaders, a later term first, and within a
-//! term the higher node.
+//! Checks Raft safety:
+//!
+//! - Replicas have equal states at equal log positions, and committed entries are never replaced.
+//! - Logs have equal entries up to the applied position.
+//! - No two leaders of a shard have the same leadership number.
+//! - A node's vote never decreases in openraft's order, which compares the term and then the node ID.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +83,7 @@ impl Replicas {
             for (index, bytes) in entries {
                 let (entry, first) = self.entries.entry((*group, index)).or_insert_with(|| (bytes.clone(), *node));
                 if *entry != bytes {
-                    let how = format!("nodes {first} and {node} have other entries in group {group} at {index}");
+                    let how = format!("nodes {first} and {node} have different entries in group {group} at {index}");
                     violations.push(Violation { promise: "replicas are equal", how });
                 }
             }

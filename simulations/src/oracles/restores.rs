@@ -1,4 +1,4 @@
-//! A node whose data was put back from a copy stores no entry, and ends as soon as it hears a peer.
+//! Checks that a node restored from a stale copy stores no entry, and exits on its first contact with a peer.
 
 use tollgate_node::{Event, NodeId};
 

@@ -1,8 +1,8 @@
-//! A client that waits as long as it was told, and asks for no more than it did, passes, if nobody took anything meanwhile and the same leader
-//! decides.
+//! Checks that a retry after the advised delay is admitted. This applies if the cost is no higher, the leader is the
+//! same, and no other request spent units in between.
 //!
-//! A node remembers what was denied and says so again, so what a denial tells may be as old as the first one there that told the same.
-//! And whoever is behind a request that waits for its grant is denied what that one is about to take, though a charge may yet overtake it.
+//! Nodes cache denials, so a denial may be as old as the first identical one on that node. A request that waits for its
+//! grant also makes its units unavailable to later requests, although a charge can still overtake it.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ fn judge_bucket(bucket: &Bucket<'_>, leaders: &Leaders) -> Option<Violation> {
         Some(Violation {
             promise: "who waits as long as he was told passes",
             how: format!(
-                "{name} of user {:?} told #{} to wait until {}, and denied #{}",
+                "{name} of user {:?} advised #{} to retry at {}, but denied #{}",
                 bucket.user, first.index, first.passes_at, again.index
             ),
         })

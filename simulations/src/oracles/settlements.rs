@@ -1,5 +1,5 @@
-//! A settlement tells what it did: no more comes back than was unused, and all of a debt is charged. To a day's quota, which does not refill, all
-//! that was unused comes back as long as leaderships are only handed over.
+//! Checks settlement responses: a refund never exceeds the unused units, and debt is charged in full. A daily quota
+//! does not refill, so it must refund all unused units if every leader change was a handover.
 
 use super::Violation;
 use crate::history::{Answer, Ask, History, Operation};

@@ -1,4 +1,4 @@
-//! Clients that decide by themselves let no more pass than their limit allows, whether they die, pause or come back.
+//! Checks that clients with slices stay within their limit when they crash, pause or resume.
 
 use super::Violation;
 use super::admission;

@@ -1,4 +1,4 @@
-//! More buckets in one shard than an entry holds, so that a handover goes in parts. None of them may be forgotten.
+//! Fills a shard with more buckets than fit in one log entry, and checks that a multi-part handover loses none of them.
 
 use tollgate_limiter::{Algorithm, Quota};
 

@@ -1,4 +1,4 @@
-//! An operator who changes everything of a limit, or deletes it. From the answer on, every node has to decide by what it is then.
+//! Simulates an operator who replaces or deletes a limit. Every node must enforce a change once it is acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,7 @@ async fn try_out(
             };
             if !is_right {
                 return Err(format!(
-                    "user {user} of {prefix} {endpoint} was told {} by {:?}",
+                    "user {user} of {prefix} {endpoint} received {} from {:?}",
                     verdict.allowed,
                     Vec::from_iter(capacities())
                 ));

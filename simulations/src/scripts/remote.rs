@@ -1,4 +1,4 @@
-//! The way of a script to the nodes. Scripts are polled each millisecond, so nothing here wakes them.
+//! Sends a script's calls to the nodes. Scripts are polled every millisecond, so no wakers are needed.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use crate::random::Random;
 
 type Call = Box<dyn FnOnce(Arc<Node>) -> BoxFuture<'static, ()>>;
 
-/// Calls that wait to be sent, and the time. Clones are the same.
+/// The pending calls and the current time. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct Remote {
     calls: Rc<RefCell<Vec<Call>>>,

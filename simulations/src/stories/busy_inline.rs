@@ -1,5 +1,5 @@
-//! Many users keep an inline limit busy, so its leaders spend under its horizon. Nodes lose power, and right before and after
-//! that some users take all that they can get.
+//! Many users keep an inline limit busy, so its leaders spend under its horizon. Nodes then lose power. Some users
+//! exhaust their buckets immediately before and after that.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,5 @@
-//! Requests match several quotas on other nodes. Some are denied, and the message that ends the holds of others is lost.
+//! Requests match several quotas on remote nodes. Some requests are denied. For others, the message that releases their
+//! holds is lost.
 
 use tollgate_limiter::{Algorithm, CalendarUnit, Pace};
 

@@ -1,4 +1,4 @@
-//! The cluster of a story. Its methods let time pass until their work is done.
+//! The cluster that a story runs on. Each method advances simulated time until its operation completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Stage {
             if self.world.now >= deadline {
                 return Err(Violation {
                     promise: "the cluster makes progress",
-                    how: format!("timed out until {what}"),
+                    how: format!("timed out waiting until {what}"),
                 });
             }
             self.pass(1);

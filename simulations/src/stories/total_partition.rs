@@ -1,5 +1,5 @@
-//! All three nodes are cut off from each other, and restart meanwhile. Under `on_unavailable: local`, each may admit a third
-//! of what was left, and the bucket is charged for it afterwards.
+//! All three nodes are partitioned from each other, and restart during the partition. Under `on_unavailable: local`,
+//! each may admit a third of the remaining units. The bucket is charged for them afterwards.
 
 use tollgate_limiter::{Algorithm, CalendarUnit, Pace, Quota};
 

@@ -1,4 +1,4 @@
-//! One tenant creates buckets until it gets no more. Another one, with the same labels, must still get its whole limit.
+//! One tenant creates buckets until it is rejected. Another tenant with the same labels must still get its full limit.
 
 use tollgate_limiter::{Algorithm, CalendarUnit, Pace, TenantId};
 use tollgate_node::Request;
