@@ -1,4 +1,4 @@
-//! Side by side with the Alertmanager of Prometheus, at a Slack that says once that it is asked too often.
+//! Compares alert delivery with Prometheus Alertmanager's when a mock Slack responds with a single 429.
 
 use std::process::{Child, Stdio};
 use std::time::Duration;

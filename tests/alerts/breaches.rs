@@ -1,4 +1,4 @@
-//! Alerts of what is counted over a minute. They take one, so one test has both run at once.
+//! Tests alerts on rates that are measured over a minute. Each scenario takes that long, so both run concurrently.
 
 use std::time::Duration;
 

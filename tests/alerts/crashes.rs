@@ -1,5 +1,5 @@
-//! `kill -9` of the node that evaluates, at each step of what it does with an alert: every receiver is told of it once, and a second
-//! time only if the first may not have arrived, which the second says.
+//! Kills the alert evaluator at each step of a delivery. Each receiver must get one notification. A duplicate is
+//! allowed only if the first may have been lost, and must be marked as a possible duplicate.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A data directory that is deleted under a node is told of once: by the others, or by the node itself where they are no quorum.
+//! Deletes the data directory of a running node. The other nodes must send one alert. If they have no quorum, the
+//! affected node must send it.
 
 use reqwest::Method;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Thousands of alerts of one rule at once.
+//! Checks the evaluator while one rule fires thousands of alerts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! All receivers take connections and never answer: the node decides as ever.
+//! Tests that a node keeps serving while all alert receivers accept connections and never respond.
 #![expect(clippy::print_stdout, reason = "the table is what the measurement is for")]
 
 use std::time::Duration;
@@ -169,7 +169,7 @@ async fn latencies_are_these_while_all_receivers_hang() {
         }
     }
     println!(
-        "| quantile, of {ROUNDS} rounds of {REQUESTS} requests the middle one | {RULES} alerts, and all is told, µs | all receivers hang, µs | ratio |"
+        "| median of {ROUNDS} × {REQUESTS} requests | {RULES} alerts delivered, µs | receivers hang, µs | ratio |"
     );
     println!("|---|---|---|---|");
     for (index, name) in ["p50", "p99"].into_iter().enumerate() {

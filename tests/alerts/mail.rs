@@ -1,4 +1,4 @@
-//! Mail servers that take no mail.
+//! Mock SMTP servers on which every delivery fails.
 #![expect(clippy::disallowed_types, reason = "a server is made of sockets")]
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -1,4 +1,5 @@
-//! Alerts of real processes, told to real receivers: whatever fails, each receiver is told once, by one node, and no secret is said.
+//! Tests alerting with real node processes. Under faults, one node must notify each receiver once, and no secret may
+//! leak.
 
 mod mail;
 mod scene;

@@ -1,4 +1,5 @@
-//! An evaluator that is cut off from the other nodes and still reaches the receivers: it tells nobody of anything.
+//! Tests that an alert evaluator that is partitioned from its cluster sends no notifications, even if it can reach the
+//! receivers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! SIGHUP, and starts, with other settings of alerts.
+//! Tests changed and invalid alert settings, at startup and on SIGHUP.
 
 use rustix::process::Signal;
 use serde_json::json;

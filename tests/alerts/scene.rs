@@ -1,4 +1,4 @@
-//! A cluster whose nodes are configured to tell of alerts, and one that a test begins and ends.
+//! A test cluster with alert receivers, and an alert that tests can fire and resolve.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! No secret of a receiver is said anywhere, however sending fails: not in the logs, the API, the metrics, nor on the disks.
+//! Tests that failed deliveries never leak a receiver's secret into logs, API responses, metrics or data files.
 
 use std::fs;
 use std::path::Path;

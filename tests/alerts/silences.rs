@@ -1,4 +1,4 @@
-//! Silences of the cluster.
+//! Tests that a silence survives a crash of the alert evaluator.
 
 use std::time::Duration;
 

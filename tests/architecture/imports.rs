@@ -1,4 +1,4 @@
-//! Imports between the modules of a crate, and the rings among them.
+//! Finds import cycles between the modules of a crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 

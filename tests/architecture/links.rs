@@ -1,4 +1,4 @@
-//! The links of the manual lead to files and headings that exist. Links to other sites are not fetched.
+//! Checks that links in the manual point to existing files and headings. External links are not fetched.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The boundaries between folders, crates and modules, as `docs/internals/architecture.md` describes them.
+//! Enforces the boundaries between folders, crates and modules that `docs/internals/architecture.md` describes.
 
 mod first_build;
 mod imports;

@@ -1,4 +1,4 @@
-//! Every recorder of metrics has a caller. The compiler does not report unused public methods.
+//! Checks that every method that records a metric is called. The compiler does not report unused public methods.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The middleware and the client while a real cluster loses its nodes.
+//! Tests the middleware and the client through a leader election and a cluster outage.
 
 use axum::Router;
 use axum::routing::get;

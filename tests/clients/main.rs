@@ -1,4 +1,4 @@
-//! The Rust client and the middleware against a real node, as their examples use them.
+//! Tests the Rust client, the middleware and their examples against a real node.
 
 #[path = "../../crates/client/examples/acquire.rs"]
 #[allow(dead_code, reason = "the test calls what `main` does")]

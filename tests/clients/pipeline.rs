@@ -1,4 +1,4 @@
-//! The binary pipelined protocol.
+//! Tests the pipelined binary protocol.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Clients that decide out of slices.
+//! Tests clients that decide locally from slices.
 
 use std::time::Duration;
 

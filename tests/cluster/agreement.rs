@@ -1,4 +1,4 @@
-//! Any node answers any request, and all nodes answer as one.
+//! Tests that limits hold across the cluster, regardless of which node receives a request.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Batches that reach buckets on all nodes: each request is decided as if it were alone, and answered at its place.
+//! Tests batches whose buckets span all nodes. Each request is decided independently, and results keep the request
+//! order.
 
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, patient_places};

@@ -1,4 +1,4 @@
-//! A changed limit holds on every node from the next decision after the answer.
+//! Tests that every node enforces a limit change as soon as the change is acknowledged.
 
 use std::time::Duration;
 

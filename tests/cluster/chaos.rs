@@ -86,22 +86,22 @@ impl Fault {
     fn name(self) -> &'static str {
         match self {
             Self::Nothing => "none",
-            Self::KillLeader => "`kill -9` of the node that leads most",
-            Self::KillTwo => "`kill -9` of two of three; gap since they were started again",
-            Self::KillAll => "`kill -9` of all three; gap since they were started again",
-            Self::StopLeader => "SIGSTOP of the node that leads most for 30 s, SIGCONT",
-            Self::CutLeader { with_clients: false } => "the node that leads most is cut off",
-            Self::CutLeader { with_clients: true } => "the same, with clients that go on asking it",
-            Self::Unheard => "it hears the others, and they do not hear it",
-            Self::Deaf => "the others hear it, and it does not hear them",
-            Self::Flapping => "its links come and go, ten times in 6 s",
-            Self::FullDisk => "the disk of one node is full for 5 s",
-            Self::WallClocks => "wall clocks step by ±1 h, and the leader is killed and boots anew",
-            Self::SlowDisk => "each sync of one node takes 20 ms longer",
-            Self::Suspend => "the node that leads most stands still for 5 s with its links down, as in a suspend",
-            Self::Clone => "a clone of it is started beside it, then in its place",
-            Self::Drain => "a drain",
-            Self::RollingRestart => "a rolling restart (SIGTERM)",
+            Self::KillLeader => "`kill -9` of the busiest leader",
+            Self::KillTwo => "`kill -9` of two nodes (gap measured from restart)",
+            Self::KillAll => "`kill -9` of all nodes (gap measured from restart)",
+            Self::StopLeader => "busiest leader paused for 30 s (SIGSTOP)",
+            Self::CutLeader { with_clients: false } => "busiest leader partitioned",
+            Self::CutLeader { with_clients: true } => "busiest leader partitioned, still receiving requests",
+            Self::Unheard => "busiest leader's outbound peer traffic dropped",
+            Self::Deaf => "busiest leader's inbound peer traffic dropped",
+            Self::Flapping => "busiest leader's links flap ten times in 6 s",
+            Self::FullDisk => "one node's disk full for 5 s",
+            Self::WallClocks => "wall clocks step by ±1 h, then the busiest leader reboots",
+            Self::SlowDisk => "one node's disk syncs delayed by 20 ms",
+            Self::Suspend => "busiest leader suspended for 5 s, with its links down",
+            Self::Clone => "busiest leader cloned, then the original killed",
+            Self::Drain => "busiest leader drained",
+            Self::RollingRestart => "rolling restart (SIGTERM)",
         }
     }
 
@@ -329,7 +329,7 @@ async fn cost(fault: Fault) -> Option<Cost> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it measures, for three minutes: cargo xtask chaos"]
 async fn faults_cost_what_this_table_says() {
-    println!("| fault | over-admitted | tokens lost, of 10 a second | of 1 a day | gap in ms, warm | cold |");
+    println!("| fault | over-admitted | tokens lost at 10/s | tokens lost at 1/day | warm gap, ms | cold gap, ms |");
     println!("|---|---|---|---|---|---|");
     let mut exceeded_in_all = 0;
     for fault in FAULTS {

@@ -1,23 +1,24 @@
-//! Proves of a history that no bucket ever admitted more than its limit says.
+//! Checks a request history for buckets that admitted more than their limit.
 //!
-//! **What is known.** A client knows when it sent a request and when it received the answer, on one monotonic clock for all
-//! clients. The decision happened at an unknown instant between. So of a window `[a, b]` exactly those requests were certainly
-//! decided within it that were sent at `a` or later and received at `b` or earlier; others may have been, and are not counted.
-//! Requests without an answer are not counted either: it may have been charged or not.
+//! **Observations.** Clients record the time of each request and response on a shared monotonic clock. The decision
+//! happened at an unknown instant in between. A request therefore counts toward a window `[a, b]` only if it was sent
+//! at or after `a`, and its response arrived by `b`. Requests without a response are ignored, because they may not have
+//! been charged.
 //!
-//! **The rule.** For every bucket of a paced limit and *every* window, the admitted units certainly decided within it are at
-//! most `burst + rate × (b − a)`. It is sound: a limiter that keeps its promise never breaks it, however slow the network. To look at
-//! all windows, those are enough that begin when a request was sent and end when one was received: any other holds the same
-//! requests as a shorter one of these.
+//! **Invariant.** For every bucket of a paced limit and *every* window, the admitted units are at most `burst + rate ×
+//! (b − a)`. The check is sound: a correct limiter passes it however slow the network is. It is enough to check windows
+//! that start at a request and end at a response. Any other window contains the same requests as a shorter window of
+//! that kind.
 //!
-//! **The sweep.** Windows begin ever earlier: admitted requests are taken from the last sent to the first. Each opens its own end `b`
-//! (at `−rate × b`) and adds its units to all ends from there on; the highest end, plus `rate × a`, is what the worst window that
-//! begins at `a` admitted beyond its refill. That must not exceed the burst. `O(n log n)` by [`Peaks`]; integers throughout, so
-//! rates of fractions are exact: everything is multiplied by the nanoseconds of `per`.
+//! **Algorithm.** The sweep visits admitted requests from the last sent to the first. Each request activates its own
+//! end `b` with the value `−rate × b`, and adds its units to that end and all later ones. The highest end plus `rate ×
+//! a` is the most that a window starting at `a` admitted beyond its refill. It must not exceed the burst. [`Peaks`]
+//! makes the sweep `O(n log n)`. All values are multiplied by `per` in nanoseconds, so fractional rates are exact in
+//! integer arithmetic.
 //!
-//! **Windows and permits.** A sliding window admits at most its quota in any span shorter than its length (`docs/internals/architecture.md`):
-//! the same sweep, with a refill of nothing, over windows that are short enough. A permit is certainly out from when it was received
-//! until its return was sent or it could have expired at the earliest; at no instant may more be out than there are.
+//! **Windows and permits.** A sliding window admits at most its quota in any span shorter than its length
+//! (`docs/internals/architecture.md`). The same sweep checks those spans, with no refill. A permit counts as held from
+//! its response until its release is sent or it can first expire. Held permits must never exceed the limit.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Wall clocks that step by an hour on machines that fail and boot anew, under load.
+//! Tests a loaded cluster whose wall clocks step by an hour while machines crash and reboot.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `kill -9` under load: nothing is admitted twice, and who comes back is taken in without anybody's help.
+//! Kills nodes under load. No unit may be admitted twice, and restarted nodes must rejoin automatically.
 
 use tollgate_test_support::cluster::Cluster;
 

@@ -1,4 +1,5 @@
-//! The disk of one node fills up or fails: the others go on, nothing is admitted twice, and all is well when there is space again.
+//! Tests a full or failed disk on one node. The other nodes keep serving, no unit is admitted twice, and the node
+//! recovers when space is freed.
 
 use std::time::Duration;
 

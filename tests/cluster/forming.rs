@@ -1,4 +1,4 @@
-//! Forming a cluster, and refusing those that do not belong.
+//! Tests cluster formation, and the rejection of duplicate or misconfigured nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Requests of clients, and the answers to them.
+//! Records of client requests and their responses.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,5 @@
-//! Lanes of a cluster: asked for and reported at any node, decided by one, and taken over when that dies.
+//! Tests batching lanes in a cluster. Any node accepts requests and reports, one node decides, and lane state survives
+//! its crash.
 
 use std::collections::BTreeSet;
 

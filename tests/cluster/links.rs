@@ -1,4 +1,4 @@
-//! Slow, half-open and dropped connections between nodes: each is reached by the others through a proxy.
+//! Tests slow, half-open and dropped peer connections, with a proxy in front of each node.
 
 use std::time::Duration;
 

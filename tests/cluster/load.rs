@@ -1,4 +1,4 @@
-//! Many clients at once, over all nodes, that record everything they are answered.
+//! A load generator whose concurrent clients call all nodes and record every response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

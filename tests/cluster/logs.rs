@@ -1,4 +1,4 @@
-//! Nodes whose log cannot be written.
+//! Tests that nodes keep running when they cannot write their log output.
 
 use serde_json::json;
 use tollgate_test_support::cluster::{Cluster, HEALED, Place, places};

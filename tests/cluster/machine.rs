@@ -1,4 +1,4 @@
-//! A node's machine, as far as it tells the time: a wall clock that steps, and a boot of its own.
+//! Fakes a node's machine, so that tests can step its wall clock and simulate a reboot.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Clusters of real processes: crashes, pauses, restarts, partitions and slow links, under load. What clients were answered is
-//! then checked by [`checker`]: never more than `burst + rate × time`.
+//! Tests clusters of real processes under load, with crashes, pauses, restarts, partitions and slow links. [`checker`]
+//! then verifies that no bucket admitted more than `burst + rate × time`.
 
 mod checker;
 mod history;

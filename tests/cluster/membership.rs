@@ -1,4 +1,4 @@
-//! Nodes that join, drain and leave under load, as an operator does it: nobody is answered wrongly, and no token is lost.
+//! Adds, drains and removes nodes under load. Decisions must stay correct, and no token may be lost.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Two of three nodes are gone: what each `on_unavailable` says, and that all is exact again when they are back.
+//! Tests each `on_unavailable` policy with two of three nodes down, and that decisions are exact again after they
+//! return.
 
 use std::time::Duration;
 

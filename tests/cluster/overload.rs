@@ -1,4 +1,4 @@
-//! More requests than three nodes on this machine can decide: what is late is refused, and nothing is decided without a quorum.
+//! Overloads three nodes. They must shed requests that miss the deadline, and make no degraded decisions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Networks that fall apart, under load: never over, and exact again when they are whole.
+//! Tests network partitions under load. Limits must hold, and decisions must be exact again after the network heals.
 
 use std::time::Duration;
 

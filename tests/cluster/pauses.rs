@@ -1,4 +1,4 @@
-//! A node whose process stands still, as of a machine that is moved: when it goes on, it does not know how much time has passed.
+//! Pauses node processes, as a VM migration does. A resumed node is unaware of the pause, and must not exceed a limit.
 
 use std::time::Duration;
 

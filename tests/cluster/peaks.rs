@@ -1,4 +1,5 @@
-//! A segment tree over positions that are opened one by one: adds to all positions from one on, and finds the highest open one.
+//! A segment tree whose positions are activated one at a time. It adds a value to a suffix, and finds the maximum over
+//! the active positions.
 
 /// The height of a position that is not open: lower than any sum of adds can lift it to.
 const CLOSED: i128 = -(1 << 120);

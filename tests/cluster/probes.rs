@@ -1,7 +1,7 @@
-//! Clients that each ask for one unit until they are answered exactly, and time how long that takes.
+//! Probe clients that measure the availability gap during a fault.
 //!
-//! A client of a service asks again, at another node, when it is not answered, or answered without the shard. So the gap that a fault
-//! makes is the longest that any such client waited: it is as exact as the pause between two of them is short.
+//! Each probe requests one unit. Like a real client, it retries on another node if it gets no response or a degraded
+//! one. The gap is the longest wait of any probe. Its resolution is the interval between probes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

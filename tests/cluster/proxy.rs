@@ -1,4 +1,4 @@
-//! A TCP proxy in front of a node, which delays what goes through it, or falls silent without closing anything.
+//! A TCP proxy in front of a node. It can delay traffic, or stop forwarding without closing connections.
 #![expect(clippy::disallowed_types, reason = "a proxy is made of sockets")]
 
 use std::sync::Arc;

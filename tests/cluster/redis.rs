@@ -1,4 +1,4 @@
-//! A Redis that all nodes tell of what they admit.
+//! Tests that a leader crash neither loses nor duplicates the usage that a cluster mirrors to Redis.
 
 use serde_json::json;
 use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};

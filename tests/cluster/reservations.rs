@@ -1,4 +1,4 @@
-//! Reserve on one node, settle on another.
+//! Tests reservations that are made on one node and settled on another.
 
 use std::time::Duration;
 

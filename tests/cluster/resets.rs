@@ -1,4 +1,4 @@
-//! A bucket that is reset is whole on every node at once.
+//! Tests that a bucket reset takes effect on every node immediately, despite cached denials.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Data directories that are put back from a copy.
+//! Tests nodes that start from a copied or moved data directory.
 
 use std::io::Write;
 use std::time::Duration;

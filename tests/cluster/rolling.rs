@@ -1,4 +1,4 @@
-//! A rolling restart: every node is told to stop and started anew, one after the other, and no client notices.
+//! Tests that a rolling restart fails no request and loses no token.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A node as systemd, probes and backup jobs see it, with and without a quorum.
+//! Tests systemd notifications, readiness probes and backups, with and without a quorum.
 
 use rustix::process::Signal;
 use serde_json::json;

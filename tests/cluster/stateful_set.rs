@@ -1,4 +1,4 @@
-//! Nodes that are configured as the pods of a StatefulSet: all alike but for their names.
+//! Tests nodes that differ only in their names, like the pods of a StatefulSet.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The commands, arguments, flags, values and environment variables in the output of `-h`.
+//! Checks that the commands, arguments, flags, values and environment variables in `-h` stay compatible.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! Configuration keys and environment variables.
+//! Checks that configuration keys and environment variables stay compatible.
 //!
-//! A node rejects unknown keys and values, so a recorded configuration is valid only while all of its own exist.
+//! A node rejects unknown keys and values, so removing one makes a recorded configuration invalid.
 
 use std::fs;
 use std::path::Path;

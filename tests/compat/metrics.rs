@@ -1,4 +1,4 @@
-//! The names, types and label names of metrics.
+//! Checks that metric names, types and label names stay compatible.
 
 use crate::fixture::{Fixture, replaced};
 use crate::surface::{Surface, assert_reported};

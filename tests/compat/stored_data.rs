@@ -1,7 +1,7 @@
-//! Data directories and a backup, opened with the current binary.
+//! Tests that the current binary opens recorded data directories and restores a recorded backup.
 //!
-//! The nodes run under libfaketime, half an hour after the recording, and the data names a boot that no machine has. So
-//! reservations, permits, tokens, silences and calendar windows have the same age on any date and any machine.
+//! The nodes run under libfaketime, half an hour after the recording, and the recorded boot ID matches no machine.
+//! Reservations, permits, tokens, silences and calendar windows therefore have the same age in every run.
 
 mod raft_log;
 

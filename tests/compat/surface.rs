@@ -1,4 +1,4 @@
-//! An interface as a set of statements, and the comparison of two versions of it.
+//! Represents an interface as a set of statements, and finds breaking changes between two versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

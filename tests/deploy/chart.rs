@@ -1,4 +1,4 @@
-//! The Helm chart and the kustomization, as their tools see them.
+//! Validates the Helm chart and the kustomization with their own tools.
 
 use serde_json::{Value, json};
 use tollgate_test_support::programs::{find, tool};

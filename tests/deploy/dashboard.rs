@@ -1,4 +1,4 @@
-//! The dashboard for Grafana: whole, laid out, and drawn at the thresholds of the alerts.
+//! Checks the Grafana dashboard's panels and layout, and that its thresholds match the alert rules.
 
 use std::collections::BTreeSet;
 

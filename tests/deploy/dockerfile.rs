@@ -1,4 +1,4 @@
-//! The Dockerfile, read and run without an engine.
+//! Parses and runs the Dockerfile without a container engine.
 
 use std::collections::BTreeMap;
 use std::fs;

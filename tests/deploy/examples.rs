@@ -1,4 +1,4 @@
-//! The examples, unchanged, with the real programs and a real node.
+//! Runs the unmodified integration examples against a real node.
 
 use std::collections::BTreeSet;
 

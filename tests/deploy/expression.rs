@@ -1,4 +1,4 @@
-//! Which series an expression of PromQL asks for.
+//! Extracts the series selectors from a PromQL expression.
 
 use std::collections::BTreeSet;
 

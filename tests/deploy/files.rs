@@ -1,4 +1,4 @@
-//! The files of `deploy/`, as they are read here.
+//! Reads and parses files in `deploy/`.
 
 use std::path::PathBuf;
 

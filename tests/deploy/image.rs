@@ -1,4 +1,4 @@
-//! The container image.
+//! Lints the Dockerfile, then builds and runs the container image.
 
 use std::collections::BTreeMap;
 use std::path::Path;

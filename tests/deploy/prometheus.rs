@@ -1,4 +1,4 @@
-//! Prometheus and its tool, where they are installed.
+//! Runs Prometheus and `promtool`, if they are installed.
 
 use std::fs::File;
 use std::ops::RangeInclusive;

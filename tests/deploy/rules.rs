@@ -1,4 +1,4 @@
-//! The rules for Prometheus against those that are built in.
+//! Tests the Prometheus alert rules, and compares them with the built-in rules.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The rules and the dashboard on what a loaded node serves.
+//! Checks the alert rules and dashboard queries against the metrics of a node under load.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `deploy.sh` on a machine without a container engine.
+//! Tests `deploy.sh` on a machine without a container engine.
 
 use std::process::Command;
 

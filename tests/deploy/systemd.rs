@@ -1,4 +1,4 @@
-//! The unit and its example configuration.
+//! Validates the systemd unit and its example configuration.
 
 use tollgate_test_support::binary;
 use tollgate_test_support::binary::tollgate;

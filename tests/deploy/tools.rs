@@ -1,4 +1,4 @@
-//! External programs: running them, and waiting for their effects.
+//! Runs external programs and waits for their effects.
 
 use std::fmt::Debug;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The GitHub workflows.
+//! Lints the GitHub workflows with actionlint.
 
 use std::fs;
 

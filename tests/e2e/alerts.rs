@@ -1,4 +1,4 @@
-//! The calls about alerts and silences: their fields, and what they say to bad input.
+//! Tests the response fields and input validation of the alert and silence API.
 
 use reqwest::Method;
 use serde_json::{Value, json};

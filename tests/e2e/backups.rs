@@ -1,4 +1,4 @@
-//! `tollgate backup` and `tollgate restore`.
+//! Tests `tollgate backup` and `tollgate restore`.
 
 use std::os::unix::fs::PermissionsExt;
 

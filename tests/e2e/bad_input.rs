@@ -1,4 +1,4 @@
-//! Whatever a client sends, it gets a clear answer, and the node goes on.
+//! Tests that invalid requests get a clear error, and that the node keeps serving.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

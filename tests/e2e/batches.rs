@@ -1,4 +1,4 @@
-//! Batches of items, reports, circuit breakers and modes.
+//! Tests batch acquisition, outcome reports, circuit breakers and modes.
 
 use std::time::Duration;
 

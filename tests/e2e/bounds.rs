@@ -1,4 +1,4 @@
-//! Limits, reservations and labels at the edge of what is allowed.
+//! Tests limits, reservations and labels at their maximum sizes, and a node at its capacity.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The command line.
+//! Tests CLI commands, their output and their exit codes.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! Connections byte by byte: acquires are read by a loop of their own, and everything else by hyper.
+//! Tests HTTP connections at the byte level. A fast path parses acquire requests, and hyper parses all others.
 #![expect(clippy::disallowed_methods, reason = "a client that blocks is the simplest one, and no part of simulations")]
 
 use std::collections::BTreeSet;

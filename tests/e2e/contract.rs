@@ -1,4 +1,4 @@
-//! The contract of the HTTP API, field by field.
+//! Tests the contract of the HTTP API, field by field.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! `kill -9`: nothing that was admitted is forgotten, nothing that was promised is lost.
+//! Tests that admitted usage and acknowledged changes survive `kill -9`.
 
 use serde_json::json;
 use tollgate_test_support::http::client;

@@ -1,4 +1,4 @@
-//! Data directories that cannot be used, or are damaged.
+//! Tests startup on unusable or corrupt data directories.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

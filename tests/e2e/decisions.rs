@@ -1,4 +1,4 @@
-//! Decisions, exactly: bans, peeks, resets, changes of limits, and crashes between them.
+//! Tests that decisions stay exact across bans, peeks, resets, limit changes and crashes.
 
 use reqwest::Method;
 use serde_json::{Value, json};

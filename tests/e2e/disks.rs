@@ -1,4 +1,4 @@
-//! Disks that are full or read-only.
+//! Tests a node on a full or read-only disk.
 
 use std::net::TcpStream;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The first minutes of a newcomer.
+//! Tests a new user's first run: the startup message, its example commands and the defaults.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Limits that requests carry themselves.
+//! Tests inline limits, which are defined in the request.
 
 use serde_json::{Value, json};
 use tollgate_test_support::http::Answer;

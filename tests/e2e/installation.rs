@@ -1,4 +1,4 @@
-//! Commands for those who install a node: `config check`, `version` and `man`.
+//! Tests the commands used during installation (`config check`, `version` and `man`), and the allocator setup.
 
 use serde_json::Value;
 use tollgate_test_support::binary::{run, tollgate};

@@ -1,4 +1,4 @@
-//! The real binary, driven from outside as its users drive it.
+//! End-to-end tests of the real binary, through its HTTP API and command line.
 
 mod alerts;
 mod backups;

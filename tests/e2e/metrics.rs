@@ -1,4 +1,4 @@
-//! Metrics of a node, as Prometheus and operators see it.
+//! Tests a node's Prometheus metrics and usage statistics.
 
 use std::io::Write;
 use std::process::Stdio;

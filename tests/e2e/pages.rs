@@ -1,4 +1,4 @@
-//! Web pages that have a browser send requests to a node.
+//! Tests that cross-site browser requests can neither read nor change a node's state.
 
 use reqwest::Method;
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, HOST, ORIGIN};

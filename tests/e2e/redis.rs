@@ -1,4 +1,4 @@
-//! A Redis beside a node.
+//! Tests the Redis integration against real Redis servers.
 
 mod faults;
 mod import;

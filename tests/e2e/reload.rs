@@ -1,4 +1,4 @@
-//! SIGHUP.
+//! Tests configuration reloads on SIGHUP.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Reserve and settle.
+//! Tests reservations and their settlement.
 
 use serde_json::{Value, json};
 use tollgate_test_support::http::Answer;

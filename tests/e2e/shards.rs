@@ -1,4 +1,4 @@
-//! As many shards as there may be.
+//! Tests restarts of a node with the maximum number of shards.
 
 use serde_json::json;
 use tollgate_test_support::node::Home;

@@ -1,4 +1,4 @@
-//! A node that is told to stop while clients wait for their turn.
+//! Tests graceful shutdown while requests are queued.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Batches from their submission to their results.
+//! Tests batch jobs from submission to results.
 
 use std::time::Duration;
 

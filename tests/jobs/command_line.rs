@@ -1,4 +1,4 @@
-//! Batches from the command line.
+//! Tests submitting a batch and downloading its results with the CLI.
 
 use std::fs;
 use std::process::Output;

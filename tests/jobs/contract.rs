@@ -1,4 +1,4 @@
-//! Requests that are refused, by name.
+//! Tests request validation and idempotent submission in the batch API.
 
 use reqwest::Method;
 use serde_json::{Value, json};

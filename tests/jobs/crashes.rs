@@ -1,4 +1,4 @@
-//! Batches through kills of nodes.
+//! Tests that killing nodes during a batch neither loses nor duplicates messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The batch service of real nodes, with the example provider.
+//! Tests the batch service on real nodes, with the example provider.
 
 mod batches;
 mod command_line;

@@ -1,4 +1,4 @@
-//! The API of the batch service that this one replaces, call by call.
+//! Tests compatibility with the API of the legacy batch service.
 
 use reqwest::Method;
 use serde_json::{Value, json};

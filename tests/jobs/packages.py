@@ -1,4 +1,4 @@
-"""Submits batches to Tollgate by the packages of OpenAI and Anthropic. Arguments: the addresses of its nodes."""
+"""Submits batches to Tollgate with the OpenAI and Anthropic SDKs. Arguments: the node addresses."""
 
 import json
 import sys

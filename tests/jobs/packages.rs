@@ -1,4 +1,4 @@
-//! Batches by the Python packages of OpenAI and Anthropic, which know nothing of Tollgate but its address.
+//! Tests that the OpenAI and Anthropic Python SDKs can submit batches with only their base URL changed.
 
 use reqwest::Method;
 use serde_json::json;

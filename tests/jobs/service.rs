@@ -1,4 +1,4 @@
-//! A batch service: nodes, a queue, and the provider that its workers call.
+//! A test fixture for batch jobs: nodes, a queue and a provider.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tokens that are for some prefixes or labels, and what they see of a batch service that others use too.
+//! Tests tenant isolation in the batch service, with tokens that are bound to prefixes or labels.
 
 use std::time::Duration;
 

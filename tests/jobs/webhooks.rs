@@ -1,4 +1,4 @@
-//! News of batches that have ended.
+//! Tests batch completion webhooks: signatures, retries and the rejection of internal addresses.
 
 use std::time::Duration;
 

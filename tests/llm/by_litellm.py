@@ -1,4 +1,4 @@
-"""Calls a Tollgate cluster by LiteLLM. Arguments: the addresses of its nodes."""
+"""Calls a Tollgate cluster through LiteLLM. Arguments: the node addresses."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-//! Calls that go wrong. Each is told in the form that its client reads, and costs no more than it did.
+//! Tests failed LLM calls. Errors must use the client's API format, and unused units must be refunded.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Limits of a provider, as the provider itself counts.
+//! Checks provider limits against the usage that the provider itself counts.
 
 use std::time::Duration;
 

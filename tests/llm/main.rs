@@ -1,4 +1,4 @@
-//! Calls to AI providers through real nodes: to the example provider, by curl's means and by the providers' own Python packages.
+//! Tests the LLM proxy on real nodes with the example provider, over plain HTTP and through the providers' Python SDKs.
 
 mod faults;
 mod limits;

@@ -1,4 +1,4 @@
-"""Calls a Tollgate cluster by the packages of OpenAI and Anthropic. Arguments: the addresses of its nodes."""
+"""Calls a Tollgate cluster with the OpenAI and Anthropic SDKs. Arguments: the node addresses."""
 
 import sys
 

@@ -1,4 +1,4 @@
-//! Python packages that know nothing of Tollgate but its address: those of OpenAI and Anthropic, and LiteLLM.
+//! Tests that the OpenAI, Anthropic and LiteLLM Python packages work with only their base URL changed.
 
 use std::process::Command;
 

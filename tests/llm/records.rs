@@ -1,4 +1,4 @@
-//! Statistics and records of calls, which say nothing of what was asked.
+//! Tests LLM call statistics and records, which must not contain prompts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Routes: other ways to an answer. The providers and routes are those of the nodes' configuration.
+//! Tests fallback routing, with providers and routes from the node configuration.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Keys of providers, searched wherever they must not be.
+//! Tests that provider API keys never leak, and require the master key.
 
 use std::path::Path;
 

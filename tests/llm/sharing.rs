@@ -1,4 +1,4 @@
-//! Calls that share an answer, whichever node is asked.
+//! Tests that identical LLM calls share one provider response across nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes that know each other by certificates.
+//! Tests nodes that authenticate each other with certificates.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

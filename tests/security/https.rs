@@ -1,4 +1,4 @@
-//! The HTTP API by TLS.
+//! Tests the HTTP API over TLS.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! An intruder that speaks the protocol of the nodes, and is none of the cluster's.
+//! A test client that speaks the peer protocol without being a cluster member.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

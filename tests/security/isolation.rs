@@ -1,4 +1,5 @@
-//! Two tenants on one node: nothing that one sends to any route may reveal, spend or deny what is the other's.
+//! Tests two tenants on one node. No request of one tenant may reveal the other's data, spend its units or deny it
+//! service.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes that join by a token.
+//! Tests joining a cluster with a join token.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

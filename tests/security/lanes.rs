@@ -1,4 +1,4 @@
-//! Tenants do not share lanes.
+//! Tests that one tenant's load and failures do not affect another tenant's batching lanes.
 
 use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Method};

@@ -1,4 +1,4 @@
-//! Attacks on real processes, as somebody makes them who can reach a port.
+//! Security tests of real node processes. The threat model is an attacker who can reach a node's ports.
 
 mod browsers;
 mod certificates;

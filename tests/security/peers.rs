@@ -1,4 +1,4 @@
-//! The port by which nodes talk to each other.
+//! Tests authentication, message validation and resource limits on the peer port.
 
 use std::fs;
 use std::io::Write;

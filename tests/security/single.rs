@@ -1,4 +1,4 @@
-//! A node alone, and all that it prints when it starts.
+//! Starts a standalone node and captures its startup output.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

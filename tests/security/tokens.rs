@@ -1,4 +1,4 @@
-//! Tokens: who is let in, and who no longer.
+//! Tests API tokens: authentication, authorization, revocation and the audit log.
 
 use std::fs;
 use std::io::{Read, Write};

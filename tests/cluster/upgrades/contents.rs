@@ -1,4 +1,5 @@
-//! State of every kind in a cluster, and a description of it by which releases are compared. Nothing of it expires or refills for decades.
+//! Fills a cluster with every kind of state, and describes that state for comparison between releases. None of it
+//! expires or refills for decades.
 
 use reqwest::Method;
 use serde_json::{Map, Value, json};

@@ -1,4 +1,4 @@
-//! A data directory of the baseline release.
+//! Tests that a node opens a data directory from the baseline release, and rejects one in a newer format.
 
 use std::fs;
 use std::path::Path;

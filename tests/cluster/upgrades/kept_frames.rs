@@ -1,4 +1,5 @@
-//! Frames that one node of the baseline release sent to another: its hello, and a sample of its requests and notices.
+//! Tests wire compatibility with peer frames recorded from the baseline release: a hello, and sample requests and
+//! notices.
 #![expect(clippy::disallowed_types, reason = "frames are played into a socket")]
 
 use std::io;

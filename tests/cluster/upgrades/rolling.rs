@@ -1,4 +1,4 @@
-//! A rolling upgrade from the baseline release and back, under load.
+//! Tests a rolling upgrade from the baseline release and its rollback, under load.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;

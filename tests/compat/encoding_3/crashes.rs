@@ -1,4 +1,4 @@
-//! The migration under crashes, and on replicas whose data differs.
+//! Tests the migration from encoding 3 under crashes, and on replicas whose data differs.
 
 use tokio::time::timeout;
 use tollgate_limiter::Costs;

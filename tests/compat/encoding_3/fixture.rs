@@ -1,4 +1,4 @@
-//! An unpacked fixture, and what dbef14d itself reported after a restart on it.
+//! Unpacks a fixture, including the state that commit dbef14d reported after restarting on it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

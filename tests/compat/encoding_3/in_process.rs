@@ -1,4 +1,4 @@
-//! The nodes of a fixture in this process, on simulated time that continues a minute after the recording.
+//! Runs the nodes of a fixture in this process. Simulated time starts a minute after the recording.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The binary on the fixtures' data directories, at the current date.
+//! Tests the migration by running the binary on the recorded data directories, at the current date.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! Faults of a Redis under load: none holds up a decision, and none loses a request or doubles it.
+//! Tests Redis faults under load. They must not block decisions, or lose or duplicate mirrored requests.
 #![expect(
     clippy::disallowed_types,
     clippy::print_stdout,

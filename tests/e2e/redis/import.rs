@@ -1,4 +1,4 @@
-//! Older limiters beside a node, and the way from them to Tollgate.
+//! Tests migration from legacy limiters: sharing a limit with them, and importing their counters.
 
 use std::process::{Child, Command, Stdio};
 

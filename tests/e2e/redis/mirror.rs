@@ -1,4 +1,4 @@
-//! Requests that a node admits, in Redis, and those that others admit there.
+//! Tests that a node mirrors its usage to Redis, and charges the usage that legacy limiters record there.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-"""An older limiter: admits requests to an endpoint as it did, at a pace, and prints how many.
+"""A legacy limiter: decides requests to an endpoint at a fixed rate, and prints how many it admitted.
 
-Arguments: the port of Redis, the endpoint, requests per minute, requests a second, and for how many seconds.
+Arguments: the Redis port, the endpoint, the limit per minute, requests per second, and the duration in seconds.
 """
 
 import sys

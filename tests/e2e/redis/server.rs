@@ -1,4 +1,4 @@
-//! A node beside a Redis.
+//! Sends requests to a node that uses Redis, and reads the health of its Redis connection.
 
 use serde_json::{Value, json};
 use tollgate_test_support::node::Node;

@@ -1,4 +1,4 @@
-//! Several servers, of which one is the right one, and servers that ask who is there.
+//! Tests Redis Sentinel, Redis Cluster, fallback servers and authentication.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use reqwest::Method;

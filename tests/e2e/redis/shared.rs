@@ -1,4 +1,4 @@
-//! Limits that are decided in Redis.
+//! Tests shared limits, which are decided in Redis.
 
 use std::io::Write;
 

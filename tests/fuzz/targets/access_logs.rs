@@ -1,4 +1,4 @@
-//! Lines of access logs, into which anybody can write.
+//! Fuzzes the parsing of access logs, whose lines contain untrusted input.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| tollgate_replay::read_line(bytes));

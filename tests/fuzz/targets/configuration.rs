@@ -1,4 +1,4 @@
-//! Configuration files.
+//! Fuzzes the parsing of configuration files.
 #![no_main]
 
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Bytes that come to the peer port before the handshake has authenticated their sender.
+//! Fuzzes the peer handshake, which reads bytes from unauthenticated senders.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| tollgate_transport::read_as_stranger(bytes));

@@ -1,4 +1,4 @@
-//! Bodies of the HTTP API, and credentials in its headers.
+//! Fuzzes the parsing of HTTP API bodies, and of credentials in headers.
 #![no_main]
 
 use serde_json::from_slice;

@@ -1,4 +1,4 @@
-//! Messages of other nodes.
+//! Fuzzes the decoding of peer messages.
 #![no_main]
 
 use tollgate_peers::peers::decoding::{decode_notice, decode_request};

@@ -1,4 +1,4 @@
-//! Calls to AI providers, their answers, and providers as they are configured.
+//! Fuzzes the parsing of LLM requests, provider responses and provider configurations.
 #![no_main]
 
 use serde_json::from_slice;

@@ -1,4 +1,4 @@
-//! States as they lie on a disk, or come from another node.
+//! Fuzzes the decoding of snapshots, which come from disk or from another node.
 #![no_main]
 
 use tollgate_limiter::State;

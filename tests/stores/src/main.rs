@@ -4,8 +4,8 @@
 //! $ cargo run --release --manifest-path tests/stores/Cargo.toml -- 10
 //! ```
 //!
-//! The argument is how many GB of messages to store, 10 unless told. The data is kept beside the program and deleted at the end. Each
-//! store does each phase in a process of its own, whose memory is measured.
+//! The argument is the data size in GB, 10 by default. The data is stored beside the program and deleted at the end.
+//! Each phase of each store runs in a separate process, whose memory is measured.
 
 mod phases;
 mod queue;

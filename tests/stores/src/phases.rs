@@ -40,12 +40,12 @@ fn fill(store: &str, folder: &Path, gigabytes: f64) -> Result<()> {
     let (seconds, stored) = (start.elapsed().as_secs_f64(), queue.gigabytes());
     let size = settled_size(folder)?;
     println!("Inserts, synced every 64 MiB: {:.0} MB/s", stored * 1e3 / seconds);
-    println!("CPU time for a GB inserted: {:.1} s", cpu_seconds() / stored);
+    println!("CPU time per GB inserted: {:.1} s", cpu_seconds() / stored);
     println!("Size on disk, {stored:.1} GB of messages: {size:.1} GB");
 
     forget_cached(folder)?;
     println!("Random reads from disk, p50 / p99: {}", read_latency(&queue)?);
-    println!("Memory at most, inserts and reads: {}", memory_at_most()?);
+    println!("Peak memory, inserts and reads: {}", memory_at_most()?);
     Ok(())
 }
 
@@ -84,8 +84,8 @@ fn kill(store: &str, folder: &Path, gigabytes: f64) -> Result<()> {
         intact += usize::from(queue.first >= first && queue.next >= next && queue.is_whole()?);
     }
     openings.sort_unstable();
-    println!("kill -9 while writing, all synced there and each transaction whole or absent: {intact} of {KILLS}");
-    println!("Time to open after it, median / longest: {} / {} ms", openings[KILLS / 2], openings[KILLS - 1]);
+    println!("Intact after kill -9 while writing (synced data present, transactions atomic): {intact} of {KILLS}");
+    println!("Time to reopen, median / maximum: {} / {} ms", openings[KILLS / 2], openings[KILLS - 1]);
     Ok(())
 }
 
@@ -115,27 +115,27 @@ fn churn(store: &str, folder: &Path) -> Result<()> {
     }
     let seconds = start.elapsed().as_secs_f64() / rounds as f64;
     println!("Churn, a batch of 200 MB inserted and another deleted: {seconds:.1} s");
-    println!("Size on disk, all replaced so, at most / afterwards: {largest:.1} / {:.1} GB", settled_size(folder)?);
+    println!("Size on disk under churn, peak / final: {largest:.1} / {:.1} GB", settled_size(folder)?);
 
     while queue.first < queue.next {
         queue.delete_batch()?;
     }
-    println!("Size on disk, all deleted: {:.2} GB", settled_size(folder)?);
+    println!("Size on disk after deleting everything: {:.2} GB", settled_size(folder)?);
     let start = Instant::now();
     queue.store.compact()?;
     let seconds = start.elapsed().as_secs_f64();
     println!("Size on disk, compacted: {:.2} GB after {seconds:.1} s", settled_size(folder)?);
-    println!("Memory at most, churn: {}", memory_at_most()?);
+    println!("Peak memory, churn: {}", memory_at_most()?);
     Ok(())
 }
 
 /// Fills a small disk, makes room, and looks whether the store takes messages again.
 fn full_disk(store: &str, folder: &Path) -> Result<()> {
-    let row = format!("Full disk ({store}), goes on once there is room");
+    let row = format!("Recovers from a full disk without a restart ({store})");
     let disk = folder.with_file_name("stores-full-disk");
     fs::create_dir_all(&disk)?;
     if !Command::new("mount").args(["-t", "tmpfs", "-o", "size=512m", "tmpfs"]).arg(&disk).status()?.success() {
-        println!("{row}: not measured, needs the right to mount");
+        println!("{row}: not measured, needs permission to mount");
         return Ok(());
     }
     let ballast = disk.join("ballast");
@@ -168,10 +168,10 @@ fn full_disk(store: &str, folder: &Path) -> Result<()> {
     drop(queue);
     let queue = Queue::open(store, &disk.join("store"))?;
     let kept =
-        if queue.next >= synced && queue.is_whole()? { "all synced is there" } else { "synced messages are lost" };
+        if queue.next >= synced && queue.is_whole()? { "synced data is intact" } else { "synced messages are lost" };
     match outcome {
         Ok(()) => println!("{row}: yes, {kept}"),
-        Err(error) => println!("{row}: no ({error}); opened anew, {kept}"),
+        Err(error) => println!("{row}: no ({error}); after reopening, {kept}"),
     }
     drop(queue);
     Command::new("umount").arg(&disk).status()?;

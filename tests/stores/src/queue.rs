@@ -1,4 +1,4 @@
-//! Messages that come in at one end and are deleted at the other.
+//! A FIFO message queue on top of the store under test.
 
 use std::path::Path;
 use std::sync::LazyLock;

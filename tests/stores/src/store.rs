@@ -1,4 +1,4 @@
-//! The stores, each set up for the records of a job group: one writer, bounded memory, durable from time to time.
+//! Configures each store for the records of a job group: one writer, bounded memory and periodic syncs.
 
 use std::error::Error;
 use std::fs::{self, File};
