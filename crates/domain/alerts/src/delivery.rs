@@ -1,4 +1,4 @@
-//! One attempt to deliver a message, and its outcome.
+//! Notification delivery attempts and their outcomes.
 
 use std::time::Duration;
 
@@ -6,41 +6,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::Message;
 
-/// A message on its way, and what its receiver may have to know of it.
+/// A notification to deliver, with the metadata needed to deduplicate it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery {
-    /// Tells the message from all others of the cluster, and is the same at each attempt.
+    /// Unique within the cluster, and stable across retries.
     pub id: String,
     /// The message.
     pub message: Message,
-    /// An attempt was made of which nobody knows what became: the message may have arrived already.
+    /// True if an earlier attempt has an unknown outcome, so this may be a duplicate.
     pub may_be_repeat: bool,
 }
 
-/// Outcome of an attempt to deliver a message, with as much about it as whoever says it knows: an [`Attempt`] or a [`RecordedOutcome`];
-/// by default nothing, as where outcomes are counted.
+/// The outcome of a delivery attempt. [`Attempt`] and [`RecordedOutcome`] carry details; the default carries none.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum DeliveryOutcome<Delivered = (), Retry = (), GivenUp = ()> {
-    /// It arrived.
+    /// The receiver accepted the message.
     Delivered(Delivered),
-    /// It is tried again.
+    /// The delivery failed and will be retried.
     Retry(Retry),
-    /// It will never arrive.
+    /// The delivery failed permanently.
     GivenUp(GivenUp),
 }
 
-/// Outcome by the answer of the receiver: its receipt; or when it is to be tried again; or why it will never arrive. Reasons are in words
-/// for people, and say no secret.
+/// The receiver's response: a receipt, a temporary failure or the reason for a permanent one. Reasons are
+/// human-readable and contain no secrets.
 pub type Attempt = DeliveryOutcome<String, RetryLater, String>;
 
-/// A receiver did not take a message now.
+/// A temporary delivery failure.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RetryLater {
-    /// For how long the receiver wants to be left alone; `None` if it did not say so.
+    /// The backoff that the receiver requested, if any.
     pub after: Option<Duration>,
-    /// True if it may have arrived all the same, as when it was sent and no answer was heard.
+    /// True if the message may have arrived anyway, for example because only the response was lost.
     pub may_have_arrived: bool,
-    /// Why not now.
+    /// Why the attempt failed.
     pub reason: String,
 }
 
@@ -52,9 +51,9 @@ pub type RecordedOutcome = DeliveryOutcome<(), Retry, String>;
 pub struct Retry {
     /// When, in Unix milliseconds.
     pub due_ms: i64,
-    /// True if the last attempt may have arrived all the same: its answer was not heard.
+    /// True if the last attempt got no response and may have succeeded.
     pub may_have_arrived: bool,
-    /// Until when the receiver wants no messages at all; `None` if it did not say so.
+    /// End of the backoff that the receiver requested for all its messages, if any.
     pub paused_until_ms: Option<i64>,
 }
 

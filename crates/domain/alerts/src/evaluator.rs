@@ -1,4 +1,4 @@
-//! All rules on everything that they look at.
+//! Evaluates all alert rules against the current signal values.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Change, Labels, Readings, Rule, Signal, Watch};
 
-/// The most things that are watched by one rule. What comes beyond is not, and is counted.
+/// Maximum number of subjects that one rule tracks. Further subjects are skipped and counted.
 const MAX_WATCHED: usize = 10_000;
 
-/// Which rule, and about what.
+/// Identifies an alert by its rule and labels.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct Subject {
     /// The rule's name.
@@ -18,10 +18,10 @@ pub struct Subject {
     pub labels: Labels,
 }
 
-/// Something fired, or is over, or flaps.
+/// An alert's state change: it fired, resolved or started flapping.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Transition {
-    /// Of what.
+    /// The alert that changed.
     pub subject: Subject,
     /// The change.
     pub change: Change,
@@ -33,7 +33,7 @@ pub struct Transition {
     pub watch: Watch,
 }
 
-/// Watches everything by its rules.
+/// Evaluates rules and tracks the state of each alert.
 #[derive(Debug)]
 pub struct Evaluator {
     rules: Vec<Watched>,
@@ -51,8 +51,9 @@ struct Watched {
 }
 
 impl Evaluator {
-    /// Goes on from what stands, each by which signal and as it was watched; what none of these rules would say is over, and returned
-    /// as such. No two rules have the same name and signal.
+    /// Resumes from the `standing` alerts. Also returns a resolution for each alert that matches none of the rules.
+    ///
+    /// No two rules may have the same name and signal.
     #[must_use]
     pub fn new(
         rules: Vec<Rule>,
@@ -70,12 +71,12 @@ impl Evaluator {
             rules.iter().enumerate().all(|(index, rule)| {
                 !rules[..index].iter().any(|other| other.name == rule.name && other.signal == rule.signal)
             }),
-            "two rules would say the same"
+            "two rules have the same name and signal"
         );
 
         let mut evaluator = Self { rules: rules.into_iter().map(watched).collect(), overlooked: 0 };
 
-        // What no rule says any more is resolved; everything else goes on where it was.
+        // Resolve the alerts that have no rule, and resume the others.
         let mut unknown = Vec::new();
         for (subject, signal, watch) in standing {
             let of = evaluator.rules.iter_mut().find_map(|watched| Some((watched.said_of(&subject, signal)?, watched)));
@@ -91,7 +92,7 @@ impl Evaluator {
         (evaluator, unknown)
     }
 
-    /// Looks at what all signals show now; returns what changed.
+    /// Evaluates the current readings and returns the state changes.
     pub fn evaluate(&mut self, now_ms: i64, readings: &Readings) -> Vec<Transition> {
         let overlooked = &mut self.overlooked;
         self.rules.iter_mut().flat_map(|watched| watched.evaluate(now_ms, readings, overlooked)).collect()
@@ -106,7 +107,7 @@ impl Watched {
         let gone = gone.iter().map(|labels| (labels, Some(0.0)));
         let all = values.iter().map(|(labels, value)| (labels, *value)).chain(gone);
 
-        // What is missing could only make it more.
+        // A partial reading is a lower bound, so it is conclusive only above the threshold.
         let is_sure = |value: f64| !is_partial || value > self.rule.fire;
         let sure: Vec<_> = all.map(|(labels, value)| (labels, value.filter(|value| is_sure(*value)))).collect();
         sure.into_iter().filter_map(|(labels, value)| self.look(labels, now_ms, value, overlooked)).collect()
@@ -144,7 +145,7 @@ impl Watched {
         labels.clone().into_iter().chain(own).collect()
     }
 
-    /// Signal that this rule looked at when it said this; `None` if it would not say it so.
+    /// Returns the signal labels of an alert, or `None` if this rule could not have raised it.
     fn said_of(&self, subject: &Subject, signal: Signal) -> Option<Labels> {
         let mut labels = subject.labels.clone();
         if self.is_one_of_several {

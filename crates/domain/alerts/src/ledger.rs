@@ -1,8 +1,8 @@
-//! State of a cluster's alerts: those that stand, those that were told, and messages still to be sent.
+//! A cluster's replicated alert state: firing alerts, sent notifications and the outbox.
 //!
-//! The evaluator plans from what stands, not from what changed: what was lost with a predecessor is planned again, and what was
-//! written down is planned no more. An attempt to send is claimed before it is made, and its receipt written down after, so whoever
-//! comes next knows which messages may be repeats.
+//! Notifications are planned from the current state, not from transitions. A new leader therefore plans lost
+//! notifications again, but not committed ones. The leader commits a claim before each delivery attempt and a receipt
+//! after it, so its successor knows which messages may be duplicates.
 
 mod entry;
 mod inherited;
@@ -22,19 +22,19 @@ use crate::message::{Alerts, Content, Digest, DigestedRule, Message, Status};
 use crate::{Change, RecordedOutcome, Retry, Signal, Silence, Subject, Transition, Watch};
 use plan::REPEAT_INTERVAL_MS;
 
-/// The longest that a receiver may want to be left alone, in milliseconds.
+/// Maximum backoff that a receiver can request, in milliseconds.
 const LONGEST_PAUSE_MS: i64 = 24 * 60 * 60_000;
 
 /// Number of alerts that are over, and of messages that could not be delivered, that are remembered.
 const REMEMBERED: usize = 1_000;
 
-/// The most silences that last, or begin later.
+/// Maximum number of active and scheduled silences.
 pub const MAX_SILENCES: usize = 1_000;
 
-/// The most bytes of all silences that are known, those that are over among them.
+/// Maximum total size of all stored silences, including expired ones.
 pub const MAX_SILENCES_BYTES: usize = 1 << 20;
 
-/// The cluster's agreement on its alerts. Times are Unix milliseconds, as the entries say them.
+/// A cluster's replicated alert state. Times are Unix milliseconds, taken from the log entries.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Ledger {
     standing: BTreeMap<Subject, Standing>,
@@ -45,7 +45,7 @@ pub struct Ledger {
     /// The last number that was given to a message, a silence or an episode.
     next: u64,
     silences: BTreeMap<u64, Silence>,
-    /// Receivers that want to be left alone, and until when.
+    /// End of the backoff that each receiver requested.
     paused_until_ms: BTreeMap<String, i64>,
     undelivered: VecDeque<Undelivered>,
     /// The last day of which a digest was written.
@@ -60,7 +60,7 @@ pub struct Ledger {
     advances: u64,
 }
 
-/// An alert that fires, or did a moment ago and is still watched.
+/// A firing or flapping alert.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Standing {
     /// State of its watch.
@@ -73,14 +73,14 @@ pub struct Standing {
     pub since_ms: i64,
 }
 
-/// An alert that is over.
+/// A resolved alert.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Over {
-    /// Of what.
+    /// The alert's rule and labels.
     pub subject: Subject,
-    /// From when until when it fired.
+    /// When the alert fired.
     pub from_ms: i64,
-    /// See `from_ms`.
+    /// When the alert resolved.
     pub until_ms: i64,
 }
 
@@ -100,13 +100,13 @@ pub struct Waiting {
     pub attempts: u32,
     /// True if an attempt was claimed of which there is no receipt yet.
     pub is_under_way: bool,
-    /// True if an earlier attempt may have arrived: its answer was not heard, or whoever made it was lost.
+    /// True if an earlier attempt may have succeeded: its response was lost, or its leader failed.
     pub may_have_arrived: bool,
     /// Not to be sent before.
     pub due_ms: i64,
 }
 
-/// A message that was given up.
+/// A message whose delivery failed permanently.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Undelivered {
     /// The message.
@@ -118,7 +118,7 @@ pub struct Undelivered {
 }
 
 impl Ledger {
-    /// Makes a change.
+    /// Applies a log entry.
     pub fn apply(&mut self, entry: &Entry) -> Applied {
         self.latest_ms = entry.at_ms().map_or(self.latest_ms, |at_ms| at_ms.max(self.latest_ms));
         let applied = self.apply_entry(entry);
@@ -132,11 +132,11 @@ impl Ledger {
         debug_assert!(self.undelivered.len() <= REMEMBERED, "{} lost messages are remembered", self.undelivered.len());
         debug_assert!(
             self.outbox.last_key_value().is_none_or(|(last, _)| *last <= self.next),
-            "a message has a number that is given out again"
+            "a message number would be reused"
         );
         debug_assert!(
             self.outbox.values().all(|waiting| !waiting.is_under_way || waiting.attempts > 0),
-            "an attempt is under way that nobody has claimed"
+            "a delivery attempt is in flight without a claim"
         );
     }
 
@@ -155,7 +155,7 @@ impl Ledger {
             }
             Entry::Silence { silence, at_ms } => self.silence(silence, *at_ms),
             Entry::EndSilence { silence, at_ms } => self.end_silence(*silence, *at_ms),
-            // Days as they are written are in their order.
+            // ISO dates sort chronologically.
             Entry::Digest { day, .. } if self.digested.as_ref() >= Some(day) => Applied::Stale,
             Entry::Digest { day, messages } => {
                 self.digested = Some(day.clone());
@@ -166,7 +166,7 @@ impl Ledger {
         }
     }
 
-    /// The latest time of an advance or a receipt, in Unix milliseconds: whoever writes the next says none that is earlier.
+    /// The time of the latest advance or receipt, in Unix milliseconds. The next one must not be earlier.
     #[must_use]
     pub fn latest_ms(&self) -> i64 {
         self.latest_ms
@@ -178,7 +178,7 @@ impl Ledger {
         self.advances
     }
 
-    /// About how many bytes it takes to write all of it down.
+    /// Estimates the serialized size in bytes.
     #[must_use]
     pub fn encoded_bytes(&self) -> usize {
         /// Names, labels and figures.
@@ -231,8 +231,10 @@ impl Ledger {
         self.digested.as_deref()
     }
 
-    /// Which messages can be sent now, the most urgent first: of each receiver and rule only the first, so that nobody hears of the end
-    /// of something before its beginning, and none of which an `inherited` attempt may still arrive.
+    /// Returns the messages that are ready to send, most urgent first.
+    ///
+    /// Only the oldest message per receiver and rule qualifies, so a resolution never overtakes its alert. Messages
+    /// with an `inherited` attempt that may still be in flight are excluded.
     #[must_use]
     pub fn due(&self, now_ms: i64, inherited: &InheritedAttempts) -> Vec<u64> {
         let mut begun = BTreeSet::new();
@@ -284,7 +286,7 @@ impl Ledger {
         }
     }
 
-    /// Puts messages into the outbox, and notes who is told what by them.
+    /// Adds messages to the outbox and records the last notification per rule and receiver.
     fn write(&mut self, messages: &[Message]) {
         for message in messages {
             let mut message = message.clone();
@@ -316,7 +318,7 @@ impl Ledger {
         let is_next = |waiting: &&mut Waiting| waiting.attempts.checked_add(1) == Some(attempt);
         let Some(waiting) = self.outbox.get_mut(&message).filter(is_next) else { return Applied::Unknown };
 
-        // Whoever made the last attempt was lost before he could say what became of it.
+        // An attempt without a receipt means that its leader failed, so the outcome is unknown.
         waiting.may_have_arrived |= waiting.is_under_way;
         (waiting.attempts, waiting.is_under_way) = (attempt, true);
         Applied::Done
@@ -329,7 +331,7 @@ impl Ledger {
         outcome: &RecordedOutcome,
         messages: &[Message],
     ) -> Applied {
-        // That an earlier attempt arrived counts although there was another: it need not be made again.
+        // A late success of an earlier attempt still completes the delivery.
         let has_arrived = *outcome == RecordedOutcome::Delivered(());
         let counts = |waiting: &&mut Waiting| waiting.attempts == attempt || has_arrived && attempt < waiting.attempts;
         let Some(waiting) = self.outbox.get_mut(&message).filter(counts) else { return Applied::Unknown };
@@ -359,7 +361,7 @@ impl Ledger {
     }
 
     fn silence(&mut self, silence: &Silence, at_ms: i64) -> Applied {
-        // Of one that is over it has to be known, for as long as somebody may have been told without it, what it silenced.
+        // Retain expired silences for one repeat interval, to know which alerts the last notification omitted.
         let until_ms = self.latest_ms.saturating_sub(REPEAT_INTERVAL_MS);
         self.silences.retain(|_, other| other.until_ms > until_ms);
         if silence.matchers.is_empty() {

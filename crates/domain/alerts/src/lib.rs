@@ -1,14 +1,15 @@
-//! Alerts: from measurements to messages. Pure: the time is passed in, nothing waits, and floating-point numbers are allowed.
+//! Turns measurements into alert notifications. The crate does no I/O, takes the time as an argument, and may use
+//! floating-point arithmetic.
 //!
 //! ```text
 //! Sample ─► Window ─► Readings ─► Evaluator ─► Transition ┐
-//! (a node's second)   (signals)   (rules, watches)        ├─► Ledger ─► Message ─► a receiver
+//! (per node, second)  (signals)   (rules, watches)        ├─► Ledger ─► Message ─► a receiver
 //!                                    Policy (routes, …) ──┘
 //! ```
 //!
-//! [`Window`] adds up what nodes measured into [`Readings`] of [`Signal`]s. The [`Evaluator`] watches each by its [`Rule`] and says what
-//! changed. The [`Ledger`] is what a cluster agrees on: which alerts stand, who was told, what is still to be sent; every change of
-//! it is one [`Entry`], planned by [`Ledger::plan`] and applied alike by all.
+//! [`Window`] aggregates the nodes' samples into [`Readings`] of [`Signal`]s. The [`Evaluator`] checks them against
+//! each [`Rule`] and reports state changes. The [`Ledger`] is the replicated state: firing alerts, sent notifications
+//! and the outbox. [`Ledger::plan`] plans the notifications, and every replica applies each [`Entry`] identically.
 
 #![warn(missing_docs)]
 

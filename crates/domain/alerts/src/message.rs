@@ -1,13 +1,13 @@
-//! Message to a receiver.
+//! The content of alert notifications.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, Severity, Signal};
 
-/// The most alerts that a message names; of more it says how many there are.
+/// Maximum number of alerts listed in a notification. The rest are only counted.
 pub const MOST_NAMED: usize = 10;
 
-/// A message on its way to a receiver.
+/// A notification addressed to one receiver.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Message {
     /// The receiver's name.
@@ -23,7 +23,7 @@ pub struct Message {
 pub enum Content {
     /// Status of alerts of a rule.
     Alerts(Alerts),
-    /// A message to somebody else that could not be delivered, with the reason.
+    /// A notice that a delivery to another receiver failed permanently.
     Undelivered {
         /// The receiver.
         receiver: String,
@@ -34,7 +34,7 @@ pub enum Content {
     },
     /// Summary of the day that is over.
     Digest(Digest),
-    /// A test: somebody wants to see whether the receiver is reached.
+    /// A test notification, which checks that the receiver is reachable.
     Test,
 }
 
@@ -47,11 +47,11 @@ pub struct Alerts {
     pub severity: Severity,
     /// Status of the alerts.
     pub status: Status,
-    /// The number of the episode: what was told of it before has the same, and no other.
+    /// Identifies the incident. All its notifications share this number.
     pub episode: u64,
     /// When the first of them fired, in Unix milliseconds.
     pub since_ms: i64,
-    /// Those that fire, the first ones; of what is over, those that fired last.
+    /// The first firing alerts. In a resolution, the alerts of the previous notification.
     pub named: Vec<Named>,
     /// Number of further alerts.
     pub more: u64,
@@ -60,11 +60,11 @@ pub struct Alerts {
 /// Status of alerts.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Status {
-    /// Something fires.
+    /// At least one alert is firing.
     Firing,
-    /// All is over.
+    /// All alerts have resolved.
     Resolved,
-    /// Something goes on and off. Nothing more is said of it until it is steady.
+    /// The alerts fire and resolve repeatedly. Transitions are not reported until they are stable.
     Flapping,
 }
 
@@ -101,7 +101,7 @@ pub struct DigestedRule {
     pub rule: String,
     /// Number of its alerts that fired in the day.
     pub fired: u64,
-    /// Number of fire that when the digest is written.
+    /// Number of its alerts that are firing when the digest is created.
     pub firing: u64,
 }
 

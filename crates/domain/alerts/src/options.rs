@@ -1,9 +1,8 @@
-//! The settings of alerts.
+//! Alerting settings.
 
 use crate::{DigestSchedule, Policy, Rule, Signal};
 
-/// By which rules a node raises alarms when it leads group 0, and whom it tells. All nodes are configured alike; the leader's settings
-/// count.
+/// Alert rules and routing. Configure all nodes alike: the settings of the metadata group's leader apply.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlertOptions {
     /// The rules; no two have the same name and signal.

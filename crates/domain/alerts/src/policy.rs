@@ -8,13 +8,13 @@ use super::{Labels, Rule, Severity};
 const RULE_LABEL: &str = "rule";
 const SEVERITY_LABEL: &str = "severity";
 
-/// Receivers in the order in which one of them stands in where none of a rule's own is configured.
+/// Receivers to fall back to, in order, if none of a rule's receivers is configured.
 const FALLBACK_RECEIVERS: [&str; 5] = ["slack", "pagerduty", "webhook", "alertmanager", "email"];
 
-/// Receivers that are told of everything where no route says otherwise: they route themselves.
+/// Receivers that get every alert unless a route matches, because they do their own routing.
 const TOLD_OF_ALL: [&str; 2] = ["webhook", "alertmanager"];
 
-/// A label, and values that fit.
+/// Matches an alert label against a list of patterns.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Matcher {
     /// The label's name; `rule` and `severity` are labels of every alert.
@@ -34,16 +34,16 @@ impl Matcher {
 /// Receivers of the alerts that match.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Route {
-    /// All of which must fit; none: every alert.
+    /// Conditions that must all match. An empty list matches every alert.
     pub matchers: Vec<Matcher>,
     /// Receivers by name.
     pub to: Vec<String>,
 }
 
-/// Alerts of which nobody is to be told for a while.
+/// Suppresses notifications for matching alerts during a period.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Silence {
-    /// All of which must fit; at least one.
+    /// Conditions that must all match; at least one.
     pub matchers: Vec<Matcher>,
     /// From when on, in Unix milliseconds.
     pub from_ms: i64,
@@ -70,7 +70,7 @@ impl Silence {
     }
 }
 
-/// The receivers that are configured, and who of them is told of what.
+/// The configured receivers and the routes to them.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Policy {
     /// The names of the receivers that there are.

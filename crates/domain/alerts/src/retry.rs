@@ -1,14 +1,14 @@
-//! When a message that was not delivered is tried again, and when it is given up.
+//! Retry policy for failed notification deliveries.
 
 use std::time::Duration;
 
 use crate::delivery::{Attempt, RecordedOutcome, Retry, RetryLater};
 use crate::ledger::Waiting;
 
-/// Lifetime of a message after its attempt has ended: what was sent may be on its way.
+/// Time for which a message may still be in transit after its attempt has ended.
 pub const NETWORK_LIFETIME: Duration = Duration::from_secs(5);
 
-/// The most of a pause before the second attempt, twice as much before each further one, and the most of all.
+/// Initial and maximum upper bound of the backoff. The bound doubles with each attempt.
 const FIRST_PAUSE_MS: u64 = 1_000;
 const LONGEST_PAUSE_MS: u64 = 5 * 60_000;
 
@@ -24,7 +24,7 @@ pub fn recorded(waiting: &Waiting, attempt: Attempt, now_ms: i64, drawn: u128) -
         Attempt::Retry(RetryLater { reason, .. })
             if now_ms.saturating_sub(waiting.message.at_ms) >= GIVEN_UP_AFTER_MS =>
         {
-            RecordedOutcome::GivenUp(format!("tried for a day, last: {reason}"))
+            RecordedOutcome::GivenUp(format!("gave up after a day of retries; last error: {reason}"))
         }
 
         Attempt::Retry(RetryLater { after, may_have_arrived, .. }) => {
@@ -43,8 +43,7 @@ pub fn recorded(waiting: &Waiting, attempt: Attempt, now_ms: i64, drawn: u128) -
     }
 }
 
-/// The pause before another attempt, when there were so many before the last: anything up to twice as much as the last time, so that not all come at once ("Exponential Backoff
-/// And Jitter", AWS Architecture Blog 2015, full jitter).
+/// Exponential backoff with full jitter ("Exponential Backoff And Jitter", AWS Architecture Blog 2015).
 fn pause_ms(attempts: u32, drawn: u128) -> i64 {
     let doubled = 1_u64.checked_shl(attempts).unwrap_or(u64::MAX);
     let most_ms = FIRST_PAUSE_MS.saturating_mul(doubled).min(LONGEST_PAUSE_MS);
@@ -87,7 +86,7 @@ mod tests {
         let busy = later(Some(Duration::from_secs(30)), false);
         assert_eq!(after(0, 0, busy), retry(1_000, false, Some(30_000)), "the receiver wants to be left alone");
         assert_eq!(after(9, 24 * HOUR_MS - 1, later(None, false)).kind(), retry(0, false, None).kind());
-        let given_up = RecordedOutcome::GivenUp("tried for a day, last: busy".to_owned());
+        let given_up = RecordedOutcome::GivenUp("gave up after a day of retries; last error: busy".to_owned());
         assert_eq!(after(9, 24 * HOUR_MS, later(None, false)), given_up);
     }
 

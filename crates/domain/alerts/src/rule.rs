@@ -1,21 +1,21 @@
-//! Rules, and those that are there from the beginning.
+//! Alert rules, including the built-in ones.
 
 use super::{Severity, Signal};
 
-/// When something is worth telling, how bad it is, and to whom.
+/// An alert rule: its condition, severity and default receivers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    /// By which it is known. Rules of one name and several signals are told of together.
+    /// The rule's name. Rules that share a name are grouped into one notification.
     pub name: String,
     /// Signal that it looks at.
     pub signal: Signal,
-    /// Fires above this.
+    /// The alert fires above this value.
     pub fire: f64,
-    /// Is over at or below this; at most `fire`.
+    /// The alert resolves at or below this value; at most `fire`.
     pub clear: f64,
-    /// For how long the value must be above before it fires, in milliseconds.
+    /// How long the value must exceed `fire` before the alert fires, in milliseconds.
     pub fires_after_ms: i64,
-    /// For how long the value must be clear before it is over, in milliseconds.
+    /// How long the value must stay at or below `clear` before the alert resolves, in milliseconds.
     pub keep_firing_for_ms: i64,
     /// Severity of its alerts.
     pub severity: Severity,
@@ -57,7 +57,7 @@ const PAGERDUTY: &[&str] = &["pagerduty"];
 const BOTH: &[&str] = &["slack", "pagerduty"];
 
 impl Rule {
-    /// The rules that are there from the beginning.
+    /// Returns the built-in rules.
     #[must_use]
     pub fn built_in(thresholds: &Thresholds) -> Vec<Self> {
         use Severity::{Critical, Error, Warning};
@@ -90,18 +90,18 @@ impl Rule {
                 30 * SECOND_MS,
                 rule("redis_latency", Signal::RedisLatency, thresholds.redis_latency, Warning, SLACK),
             ),
-            // Nodes say for how long, so that a new leader of the cluster does not begin to count anew.
+            // Nodes report the outage's duration, so a leader change does not reset it.
             Self { clear: 0.0, ..rule("redis_unavailable", Signal::RedisUnavailable, 300.0, Warning, SLACK) },
             Self { clear: 0.0, ..rule("redis_unavailable_long", Signal::RedisUnavailable, 900.0, Critical, PAGERDUTY) },
             rule("breaches", Signal::Breaches, thresholds.breaches, Warning, SLACK),
             rule("excessive_use", Signal::KeyDenials, thresholds.breaches, Warning, SLACK),
             rule("usage_spike", Signal::UsageSpike, super::spike::FIRE, Warning, SLACK),
-            // A failover may leave a few requests to the limits' `on_unavailable`: nobody is woken up for that.
+            // A failover may cause a few degraded decisions, which should not page.
             Self { clear: 0.0, ..rule(LIMITER_FAILING, Signal::Degraded, 5.0, Critical, PAGERDUTY) },
             rule(LIMITER_FAILING, Signal::Leaderless, 5.0, Critical, PAGERDUTY),
             rule(LIMITER_FAILING, Signal::DiskFailed, 0.0, Critical, PAGERDUTY),
             Self { clear: 85.0, ..rule(LIMITER_FAILING, Signal::DiskFull, 90.0, Critical, PAGERDUTY) },
-            // Nobody is woken up for a restart.
+            // A restart should not page.
             after(30 * SECOND_MS, rule(NODE_DOWN, Signal::NodeDown, 0.0, Critical, PAGERDUTY)),
             rule("mode_change", Signal::Mode, 0.5, Warning, SLACK),
             rule("mode_emergency", Signal::Mode, 1.5, Critical, BOTH),

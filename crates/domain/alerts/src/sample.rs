@@ -1,4 +1,4 @@
-//! Measurements of a node within a second.
+//! The metrics that a node samples every second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub struct Sample {
     pub denials: BTreeMap<String, u64>,
     /// The keys that were denied most, each with its limit.
     pub denied_keys: Vec<DeniedKey>,
-    /// Batches by what became of them.
+    /// Batch counts by outcome.
     pub batches: Batches,
     /// The fullest queue, 0 to 1.
     pub queue: f64,
@@ -48,16 +48,16 @@ pub struct Sample {
     pub processor: f64,
 }
 
-/// Requests by what became of them, and how long their decisions took.
+/// Request counts by outcome, and decision latencies.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Requests {
-    /// Those that may pass.
+    /// Allowed requests.
     pub allowed: u64,
-    /// Those that may not.
+    /// Denied requests.
     pub denied: u64,
     /// Those that got no decision.
     pub failed: u64,
-    /// Of the decided ones, those without their group.
+    /// Allowed or denied requests that were decided according to `on_unavailable`.
     pub degraded: u64,
     /// Latencies of decisions.
     pub latencies: Latencies,
@@ -74,14 +74,14 @@ pub struct DeniedKey {
     pub denials: u64,
 }
 
-/// Batches by what became of them.
+/// Batch counts by outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Batches {
-    /// Of which everything was done.
+    /// Batches with all items granted.
     pub successful: u64,
-    /// Of which something was done.
+    /// Batches with some items granted.
     pub partial: u64,
-    /// Of which nothing was done.
+    /// Batches with no items granted.
     pub failed: u64,
 }
 
@@ -90,7 +90,7 @@ pub struct Batches {
 pub struct JobQueue {
     /// Time that messages have waited while none was run, in milliseconds; 0 while the queue is paused.
     pub stuck_ms: u64,
-    /// Messages that have failed for good.
+    /// Messages that failed permanently.
     pub failed: u64,
     /// Messages wait, and no worker is alive.
     pub is_without_workers: bool,

@@ -1,10 +1,10 @@
-//! When the digest of a day is due.
+//! Schedules the daily digest.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
-/// A time of day somewhere, at which the digest of the day is sent, and to whom.
+/// The local time and the receiver of the daily digest.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DigestSchedule {
     /// The receiver's name.
@@ -16,8 +16,8 @@ pub struct DigestSchedule {
 }
 
 impl DigestSchedule {
-    /// The latest day, as `2026-11-23`, whose digest is due at a time in Unix milliseconds, unless it is this one or an earlier that was
-    /// written last. So after a longer while without a digest there is one, not many.
+    /// Returns the latest day whose digest is due, such as `2026-11-23`, if it is after `written`. A long outage
+    /// therefore produces only one digest.
     #[must_use]
     pub fn due(&self, now_ms: i64, written: Option<&str>) -> Option<String> {
         let now = Timestamp::from_millisecond(now_ms).ok()?;

@@ -1,21 +1,23 @@
+//! Alert severity levels.
+
 use serde::{Deserialize, Serialize};
 
-/// Severity of an alert, in the words of PagerDuty's events; the worst is the greatest.
+/// The severity of an alert, in ascending order. The levels match PagerDuty's.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Good to know.
+    /// Informational. No action is needed.
     Info,
-    /// Something may fail soon.
+    /// A problem that may soon cause failures.
     Warning,
-    /// Something fails.
+    /// A failure that needs attention.
     Error,
-    /// Somebody must act now.
+    /// A failure that needs immediate action.
     Critical,
 }
 
 impl Severity {
-    /// All of them, the worst last.
+    /// All severities, in ascending order.
     pub const ALL: [Self; 4] = [Self::Info, Self::Warning, Self::Error, Self::Critical];
 
     /// Its name, as in the configuration.

@@ -1,4 +1,4 @@
-//! Signals that rules look at.
+//! The signals that alert rules evaluate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,16 +7,15 @@ use serde::{Deserialize, Serialize};
 /// Subject of an alert beside its rule: a node, a shard, a limit. Empty for the whole cluster.
 pub type Labels = BTreeMap<String, String>;
 
-/// The label of what is about a node: the node's number.
+/// The label that holds a node's ID.
 pub(crate) const NODE_LABEL: &str = "node";
 
 /// Present values of all signals.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Readings {
-    /// By what each is about; `None` where it cannot be told. What is absent shows 0. A signal that is absent altogether was not
-    /// measured.
+    /// Values by signal and labels. `None` is unknown, and absent labels mean 0. An absent signal was not measured.
     pub values: BTreeMap<Signal, Values>,
-    /// Signals of which a part is not known: they show at least this.
+    /// Signals with incomplete data, whose values are lower bounds.
     pub partial: BTreeSet<Signal>,
 }
 
@@ -31,7 +30,7 @@ impl Readings {
 /// Values of a signal, by subject.
 pub type Values = BTreeMap<Labels, Option<f64>>;
 
-/// Something that is measured continuously, of the whole cluster unless said otherwise. Rates are over the last minute.
+/// A continuously measured value. Signals are cluster-wide unless noted, and rates cover the last minute.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signal {
@@ -43,7 +42,7 @@ pub enum Signal {
     CircuitTrips,
     /// The 99th percentile of the time that decisions took, in milliseconds.
     ResponseTime,
-    /// Batches of which something failed, in percent of all.
+    /// Percentage of batches that were not fully granted.
     BatchFailures,
     /// The greatest latency of Redis that a node sees, in milliseconds.
     RedisLatency,
@@ -55,15 +54,15 @@ pub enum Signal {
     KeyDenials,
     /// Deviation of an endpoint's request rate from its own history, see [`Spike`](super::Spike); of each endpoint.
     UsageSpike,
-    /// In how many seconds of the last minute requests were decided without their group; of the node that did so most often.
+    /// Seconds of the last minute with degraded decisions, on the worst node.
     Degraded,
     /// For how long a shard has had no leader, in seconds; of each shard.
     Leaderless,
-    /// 1 where a disk takes no writes any more; of each node.
+    /// 1 if disk writes fail, per node.
     DiskFailed,
     /// Fill level of the disk, in percent; of each node.
     DiskFull,
-    /// 1 where a node has not been heard of for five seconds; of each node.
+    /// 1 if no sample has arrived for five seconds, per node.
     NodeDown,
     /// The mode of the cluster: 0 normal, 1 reduced, 2 emergency.
     Mode,
@@ -71,7 +70,7 @@ pub enum Signal {
     ProviderSlow,
     /// Time that messages of a queue have waited while none was run, in seconds; of each queue.
     QueueStuck,
-    /// Messages that failed for good, per minute; of each queue.
+    /// Permanently failed messages per minute, per queue.
     DeadLetters,
     /// 1 where messages wait and no worker is alive; of each queue.
     WorkersAway,
@@ -80,7 +79,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// The label that tells the alerts of rules of one name from each other: the signal's name.
+    /// The label that holds the signal's name, which distinguishes the alerts of rules that share a name.
     pub const LABEL: &str = "signal";
 
     /// All signals.

@@ -1,5 +1,5 @@
-//! True if a rate is unusual against its own history: a cumulative sum (Page, "Continuous inspection schemes", Biometrika 1954) of its
-//! distance from an exponentially weighted mean, in standard deviations.
+//! Detects spikes in a rate. The score is a cumulative sum (Page, "Continuous inspection schemes", Biometrika 1954) of
+//! the rate's distance from an exponentially weighted mean, in standard deviations.
 
 /// Values that are learned from before anything is unusual: 30 minutes of one value every ten seconds.
 pub(crate) const WARM_UP: u32 = 180;
@@ -24,7 +24,7 @@ pub(crate) const CEILING: f64 = 2.0 * FIRE;
 const LEAST_SHARE: f64 = 0.1;
 const LEAST: f64 = 1.0;
 
-/// The history of one rate.
+/// A spike detector for one rate.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Spike {
     seen: u32,

@@ -1,4 +1,4 @@
-//! One rule on one thing: when it fires, and when it is over.
+//! The state machine of a single alert: quiet, pending or firing, with flap detection.
 
 use std::collections::VecDeque;
 
@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Rule;
 
-/// An alert that fired so often within [`FLAPS_WITHIN_MS`] flaps: that is said once, and no more until it has been steady for as long.
+/// An alert flaps if it fires this often within [`FLAPS_WITHIN_MS`]. Further transitions are not reported until it has
+/// been stable for that long.
 pub(crate) const FLAPS: usize = 4;
 pub(crate) const FLAPS_WITHIN_MS: i64 = 15 * 60_000;
 
-/// State of a watch. Times are in milliseconds of whatever clock the caller goes by, which never goes back.
+/// The state of one alert. Times are milliseconds on the caller's monotonic clock.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Watch {
     state: State,
@@ -32,14 +33,14 @@ enum State {
     Firing { cleared_ms: Option<i64> },
 }
 
-/// A change, as a receiver is told of it.
+/// A state change that receivers are notified of.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Change {
-    /// It fires now.
+    /// The alert started firing.
     Fired,
-    /// It is over.
+    /// The alert resolved.
     Resolved,
-    /// It goes on and off, and will not be told of any more until it is steady.
+    /// The alert started flapping. Transitions are not reported until it is stable.
     Flaps,
 }
 
@@ -62,7 +63,7 @@ impl Watch {
         self.state == State::Quiet && !self.flaps && self.fired_ms.is_empty()
     }
 
-    /// As it is for whoever looks on from now: nobody knows when it changed last while nobody looked.
+    /// Resumes the watch in a new evaluator. Restarts the flap timer, because changes during the gap are unknown.
     #[must_use]
     pub(crate) fn gone_on_with(self, now_ms: i64) -> Self {
         let changed_ms = if self.flaps { self.changed_ms.max(now_ms) } else { self.changed_ms };
@@ -91,8 +92,8 @@ impl Watch {
         };
 
         let change = self.told(fired, now_ms);
-        debug_assert!(change != Some(Change::Fired) || self.fires(), "an alert that does not fire is told");
-        debug_assert!(change != Some(Change::Resolved) || !self.fires(), "an alert that fires is told as over");
+        debug_assert!(change != Some(Change::Fired) || self.fires(), "inactive alert reported as fired");
+        debug_assert!(change != Some(Change::Resolved) || !self.fires(), "firing alert reported as resolved");
         change
     }
 

@@ -1,4 +1,4 @@
-//! The last minute of all nodes, added up.
+//! Aggregates the last minute of samples from all nodes into signal values.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,7 +9,7 @@ use crate::sample::{Batches, JobQueue, Requests, Sample, quantile_ms};
 /// Over which time rates are taken.
 const MINUTE_MS: i64 = 60_000;
 
-/// A node that has not been heard of for so long is down, and nobody knows how it is.
+/// Time without a sample after which a node counts as down and its state as unknown.
 const FRESH_MS: i64 = 5_000;
 
 /// Signals that are no counts.
@@ -71,7 +71,7 @@ impl Heard {
 }
 
 impl Window {
-    /// Says which nodes there are. Of others nothing counts.
+    /// Sets the cluster's members, and discards the samples of other nodes.
     pub fn expect(&mut self, nodes: &BTreeSet<u64>, now_ms: i64) {
         self.begun_ms.get_or_insert(now_ms);
         self.nodes.retain(|node, _| nodes.contains(node));
@@ -84,8 +84,7 @@ impl Window {
         }
     }
 
-    /// Takes what a node measured so long ago. What is of a node that is not expected is left out, as is what is older than a minute or
-    /// than what is known.
+    /// Adds a sample taken `age_ms` ago. Ignores it if it is from an unknown node, out of order or over a minute old.
     pub fn take(&mut self, node: u64, sample: Sample, age_ms: i64, now_ms: i64) {
         let Some(heard) = self.nodes.get_mut(&node) else { return };
         (heard.last_ms, heard.is_known) = (now_ms, true);
@@ -108,7 +107,7 @@ impl Window {
         let is_anybody_here = self.nodes.values().any(|heard| heard.present(now_ms).is_some());
         let is_whole = is_anybody_here && self.begun_ms.is_some_and(|begun_ms| now_ms - begun_ms >= MINUTE_MS);
         if !is_whole {
-            // Of a part of a minute a count is at least that much, and a ratio may be anything.
+            // With less than a minute of data, counts are lower bounds and ratios are unreliable.
             RATIOS.iter().for_each(|ratio| drop(rates.insert(*ratio, map_of([(Labels::new(), None)]))));
         }
 
@@ -177,7 +176,7 @@ impl Window {
         let of_present = |of: fn(&Sample) -> Option<f64>| of_each(&|heard| heard.present(now_ms).and_then(of));
         let redis_latency = |sample: &Sample| sample.redis.map_or(0.0, |redis| redis.latency_ms);
 
-        // A node that is not heard has no value rather than 0, so its alerts stay as they are until it speaks.
+        // A silent node has no value rather than 0, so its alerts keep their state until it reports again.
         let mut states = map_of([
             (Signal::QueueFull, greatest(|sample| sample.queue * 100.0)),
             (Signal::RedisLatency, greatest(redis_latency)),
@@ -241,7 +240,7 @@ fn add(count: &mut u64, more: u64) {
     *count = count.saturating_add(more);
 }
 
-/// Of each shard that no node knows a leader of: for how long the one that knew one last has not, in seconds.
+/// Seconds since any node last knew each shard's leader.
 fn leaderless(present: &[&Sample]) -> Values {
     let shards: BTreeSet<u32> = present.iter().flat_map(|sample| sample.leaderless.keys().copied()).collect();
     let shortest = |shard: &u32| present.iter().map(|sample| sample.leaderless.get(shard).copied().unwrap_or(0)).min();

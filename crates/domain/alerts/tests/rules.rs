@@ -1,4 +1,4 @@
-//! The built-in rules on recorded series: what each says, and when.
+//! Tests when each built-in rule fires and resolves on recorded series.
 
 use tollgate_alerts::{Change, Evaluator, Labels, Readings, Rule, Signal, Thresholds};
 

@@ -1,15 +1,15 @@
-//! Changes of the ledger, as they stand in the log.
+//! Log entries that modify the alert ledger.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Message, RecordedOutcome, Silence, Transition};
 
-/// A change of the ledger, as it stands in the log.
+/// A log entry that modifies the ledger.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Entry {
-    /// Things fired or are over, and these messages say so.
+    /// Records alert transitions and enqueues their notifications.
     Advance {
-        /// Number of advances before this one; another number than that is void, so none is made twice.
+        /// Expected number of earlier advances. The entry is ignored on a mismatch, so it never applies twice.
         after: u64,
         /// When.
         at_ms: i64,
@@ -22,14 +22,14 @@ pub enum Entry {
     Claim {
         /// Its number.
         message: u64,
-        /// Which attempt it is, counted from 1; another than the next is void.
+        /// Attempt number, from 1. The entry is ignored unless this is the next attempt.
         attempt: u32,
     },
     /// Outcome of an attempt.
     Receipt {
         /// The message's number.
         message: u64,
-        /// Which attempt it was; of an earlier one than the last counts only that it arrived.
+        /// Attempt number. For a superseded attempt, only a success is recorded.
         attempt: u32,
         /// When.
         at_ms: i64,
@@ -56,7 +56,7 @@ pub enum Entry {
     Digest {
         /// The day, as `2026-11-23`.
         day: String,
-        /// The digest; none where nobody is to be told.
+        /// The digest notifications; empty if there is no receiver.
         messages: Vec<Message>,
     },
 }
@@ -64,20 +64,20 @@ pub enum Entry {
 /// Result of an entry.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Applied {
-    /// It holds.
+    /// The entry was applied.
     Done,
-    /// A silence holds, by this number.
+    /// A silence was created with this ID.
     Silenced(u64),
-    /// There is no message or silence of this number any more, or it silences nothing.
+    /// The message or silence does not exist, or the silence has no matchers.
     Unknown,
     /// There are too many silences already.
     TooMany,
-    /// It was written before, or something else was: it is void.
+    /// The entry was ignored because it is a duplicate or was superseded.
     Stale,
 }
 
 impl Entry {
-    /// When whoever evaluates wrote it; `None` if it does not say. Silences come from anybody, whose clock counts for nothing else.
+    /// The evaluator's timestamp, if any. Silences can come from any node, so their timestamps are not used.
     pub(super) fn at_ms(&self) -> Option<i64> {
         match self {
             Self::Advance { at_ms, .. } | Self::Receipt { at_ms, .. } => Some(*at_ms),

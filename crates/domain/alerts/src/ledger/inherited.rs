@@ -1,13 +1,12 @@
-//! Attempts to send that a leader of group 0 inherits.
+//! Tracks the delivery attempts that a new leader of the metadata group inherits.
 
 use std::collections::BTreeMap;
 
 use super::{Ledger, Waiting};
 
-/// Attempts of earlier leaders of which the ledger does not know what became: until each has certainly ended, its message may still
-/// arrive, and nothing about the same may be sent.
+/// Attempts by earlier leaders that have no receipt. Related messages must wait until these attempts have timed out.
 ///
-/// A leader makes this when it begins, by its own clock: what was claimed was claimed before that, so no other clock is believed.
+/// A leader creates this at takeover. All claims precede the takeover, so it needs to trust only its own clock.
 #[derive(Clone, Debug, Default)]
 pub struct InheritedAttempts {
     /// By the number of the message.
@@ -16,8 +15,8 @@ pub struct InheritedAttempts {
 }
 
 impl InheritedAttempts {
-    /// The attempts that are under way in `ledger` for a leader that begins at `now_ms`; one lasts `longest_ms` at most, the time included
-    /// in which its packets may be on their way.
+    /// Collects the attempts in flight at a takeover at `now_ms`. `longest_ms` is an attempt's maximum duration,
+    /// including network delay.
     #[must_use]
     pub fn of(ledger: &Ledger, now_ms: i64, longest_ms: i64) -> Self {
         let claimed = ledger.outbox.iter().filter(|(_, waiting)| waiting.is_under_way);

@@ -1,4 +1,4 @@
-//! Messages that follow from what stands in the ledger.
+//! Plans the notifications that the ledger's current state requires.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,16 +7,16 @@ use super::{Ledger, Standing, Told, Waiting};
 use crate::message::{Alerts, Content, MOST_NAMED, Message, Named, Status};
 use crate::{Policy, Rule, Severity, Signal, Subject};
 
-/// Pause before a receiver is told again of alerts of a rule that came to those it was told of, in milliseconds.
+/// Minimum delay before a receiver is notified of additional alerts of the same rule, in milliseconds.
 pub(super) const GROUP_INTERVAL_MS: i64 = 5 * 60_000;
 
-/// After how long a receiver is told again of what still fires, in milliseconds.
+/// Interval between reminders for alerts that are still firing, in milliseconds.
 pub(super) const REPEAT_INTERVAL_MS: i64 = 4 * 60 * 60_000;
 
-/// The most messages that wait to be sent to one receiver. Beyond, what is planned waits until there is room, the least urgent longest.
+/// Maximum pending messages per receiver. Further messages are deferred, the least urgent longest.
 pub(super) const MAX_WAITING: usize = 1_000;
 
-/// Others are told once in so long that a receiver is not reached, in milliseconds.
+/// Minimum interval between notices about the same failing receiver, in milliseconds.
 const TOLD_AGAIN_AFTER_MS: i64 = 60 * 60_000;
 
 impl Ledger {
@@ -31,7 +31,7 @@ impl Ledger {
 
         let over = over.map(|((_, receiver), told)| (receiver, told.over()));
 
-        // What is silenced is not told, and neither is what was told a while ago.
+        // Skip silenced alerts and those notified recently.
         let visible = groups.iter().filter(|(_, group)| !group.visible.is_empty());
         let news = visible.filter_map(|((rule, receiver), group)| {
             let told = self.told.get(&(rule.clone(), receiver.clone()));
@@ -65,7 +65,7 @@ impl Ledger {
         messages.into_iter().filter(has_room).collect()
     }
 
-    /// True if something that was told still stands: it is told others now, because routes have changed.
+    /// True if a notified alert is still firing, but a route change has moved it to other receivers.
     fn still_stands(&self, rule: &str, told: &Told) -> bool {
         told.alerts.named.iter().any(|named| {
             let subject = Subject { rule: rule.to_owned(), labels: named.labels.clone() };
@@ -73,7 +73,7 @@ impl Ledger {
         })
     }
 
-    /// True if there is something to tell who was told this.
+    /// True if the group needs a notification, given the last one sent.
     fn is_news(&self, group: &Group<'_>, told: Option<&Told>, now_ms: i64) -> bool {
         let Some(told) = told else { return true };
         let told_for_ms = now_ms.saturating_sub(told.at_ms);
@@ -86,7 +86,7 @@ impl Ledger {
             || told_for_ms >= GROUP_INTERVAL_MS && group.visible.iter().any(is_new)
     }
 
-    /// Everything that fires, by its rule and by who is told of it.
+    /// Groups the firing alerts by rule and receiver.
     fn groups(&self, rules: &[Rule], policy: &Policy, now_ms: i64) -> BTreeMap<(String, String), Group<'_>> {
         let rules: BTreeMap<(&str, Signal), &Rule> =
             rules.iter().map(|rule| ((rule.name.as_str(), rule.signal), rule)).collect();
@@ -108,16 +108,15 @@ impl Ledger {
         groups
     }
 
-    /// Messages to the other receivers about one that is given up. Nobody is told who was told of the same receiver lately, and nobody of a
-    /// notice that was not delivered: it only says that another was not.
+    /// Builds notices to the other receivers about an undeliverable message. Returns none if that receiver failed
+    /// recently, or if the message was itself a notice.
     #[must_use]
     pub fn notices(&self, given_up: &Message, reason: &str, policy: &Policy, at_ms: i64) -> Vec<Message> {
         let Message { receiver, content, .. } = given_up;
         let lately = self.undelivered().rev().take_while(|other| at_ms - other.at_ms < TOLD_AGAIN_AFTER_MS);
         let is_known = lately.into_iter().any(|other| other.message.receiver == *receiver);
 
-        // One notice an hour is enough, and the loss of a notice is no reason for another: two broken receivers would tell of each other
-        // for ever.
+        // Notices about failed notices would loop forever between two broken receivers.
         if is_known || matches!(content, Content::Undelivered { .. }) {
             return Vec::new();
         }

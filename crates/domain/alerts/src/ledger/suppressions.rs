@@ -1,4 +1,4 @@
-//! Alerts that nobody is told of, because they are silenced or follow from others.
+//! Finds the alerts that are suppressed by a silence or because their node is down.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ impl Ledger {
         let standing =
             self.standing.iter().filter(|(_, standing)| standing.since_ms <= at_ms).map(|(subject, _)| subject);
 
-        // What was over by then is not looked at: the latest end stands last.
+        // The list is ordered by resolution time, so stop at the first alert that had already resolved.
         let over_since = self.over.iter().rev().take_while(|over| over.until_ms > at_ms);
         let over_since = over_since.filter(|over| over.from_ms <= at_ms).map(|over| &over.subject);
         Suppressions {

@@ -1,3 +1,5 @@
+//! Tests of notification planning, delivery and silences in the ledger.
+
 use super::plan::{GROUP_INTERVAL_MS, MAX_WAITING};
 use super::*;
 use crate::rule::NODE_DOWN;
