@@ -4,7 +4,7 @@
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
-/// Grows by a constant until a call misses, then shrinks by a factor.
+/// Grows the batch size by a constant, and shrinks it by a factor after a miss: a late, rejected or failed call.
 #[derive(Clone, Copy, Debug)]
 pub struct Aimd {
     limits: LaneLimits,
@@ -16,12 +16,12 @@ pub struct Aimd {
 }
 
 impl Aimd {
-    /// As in Clipper: one item more, or a tenth less.
+    /// Creates a controller with Clipper's steps: add one item, or shrink by 10%.
     pub fn new(limits: LaneLimits) -> Self {
         Self::with_steps(limits, 1.0, 0.9)
     }
 
-    /// With other steps: items to add, and the factor after a miss, between 0 and 1.
+    /// Creates a controller that adds `increase` items, or multiplies the size by `decrease` (0 to 1) after a miss.
     pub fn with_steps(limits: LaneLimits, increase: f64, decrease: f64) -> Self {
         debug_assert!(increase > 0.0 && (0.0..1.0).contains(&decrease), "+{increase}, ×{decrease}");
         Self { limits, increase, decrease, size: f64::from(limits.initial_size) }

@@ -1,4 +1,6 @@
-//! Circuit breaker (M. Nygard, Release It!, 2007): an upstream that fails is left alone for a while, and then tried with a few calls.
+//! Circuit breaker: blocks calls to a failing upstream, then probes it after a timeout.
+//!
+//! Source: M. Nygard, "Release It!", 2007.
 
 use std::time::Duration;
 
@@ -9,31 +11,31 @@ use crate::{CallWindow, Calls};
 /// State of a circuit breaker.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum BreakerState {
-    /// Calls go through.
+    /// All calls are allowed.
     #[default]
     Closed,
-    /// A few calls are let through to see whether they succeed.
+    /// A few probe calls are allowed, to test whether the upstream has recovered.
     HalfOpen,
-    /// No call goes through.
+    /// Calls are rejected, except for the configured `open_share`.
     Open,
 }
 
 /// Settings of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BreakerOptions {
-    /// Failed calls in a row that open it; at least 1.
+    /// Consecutive failures that open the breaker; at least 1.
     pub threshold: u64,
-    /// Time that it stays open first. It doubles with each probe that fails, up to ten minutes.
+    /// Initial time that the breaker stays open. Doubles after each failed probe, up to ten minutes.
     pub timeout: Duration,
-    /// Share of failed calls within a minute that opens it, more than 0.
+    /// Fraction of failed calls within a minute that opens the breaker; greater than 0.
     pub error_rate: f64,
-    /// Least number of calls for that share to count.
+    /// Minimum number of calls for `error_rate` to apply.
     pub min_calls: u64,
-    /// The most calls that are let through while it is half open.
+    /// Maximum number of calls allowed while half-open.
     pub probes: u32,
-    /// Latency from which on a call counts as failed, whatever its outcome; `None` for none.
+    /// Latency at which a call counts as failed, regardless of its outcome. `None` disables the check.
     pub slow_call: Option<Duration>,
-    /// Share of the calls that are let through while it is open, 0 to 1.
+    /// Fraction of calls allowed while open, 0 to 1.
     pub open_share: f64,
 }
 
@@ -54,27 +56,27 @@ impl Default for BreakerOptions {
 /// The window of the error rate.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Longest time that a breaker stays open, unless it is set to more.
+/// Cap on the backoff, unless the configured timeout is longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Kind of a call: only those that were let through to see whether they succeed tell whether a breaker closes.
+/// Whether a call is a probe. Only probes can close a breaker.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum CallKind {
-    /// Any other.
+    /// A regular call.
     #[default]
     Usual,
-    /// Made since the breaker half opened, which this number tells from all other times.
+    /// A probe. The number identifies the half-open period in which it was allowed.
     Probe(u64),
 }
 
-/// Answer to a request for a call.
+/// The breaker's decision on a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Permission {
-    /// It may be made.
+    /// The call is allowed.
     Granted(CallKind),
-    /// It may not; asked again after this time, it may.
+    /// The call is rejected. Retry after this delay.
     Refused(Duration),
-    /// It may once the breaker is half open, which is to be written down first: see [`Breaker::probe`].
+    /// The breaker must first become half-open, and that state must be persisted. See [`Breaker::probe`].
     AfterHalfOpening,
 }
 
@@ -93,11 +95,11 @@ pub struct Breaker {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Phase {
     Closed,
-    /// Until then nobody calls.
+    /// Calls are blocked until the deadline.
     Open {
         until: Duration,
     },
-    /// Probes are let through; others, if none of them has an outcome in time.
+    /// Probes are allowed. If none completes by the deadline, a new half-open period starts.
     HalfOpen {
         number: u64,
         probes: u32,
@@ -106,19 +108,20 @@ enum Phase {
 }
 
 impl Breaker {
-    /// A closed breaker.
+    /// Creates a closed breaker.
     pub fn new(options: BreakerOptions) -> Self {
         Self { options, phase: Phase::Closed, failed_in_a_row: 0, openings: 0, calls: CallWindow::default() }
     }
 
-    /// A breaker that another node has written down as open, or half open: which probes that one let through is not known, so it is open for
-    /// the rest of the time, and half opens anew.
+    /// Restores a breaker that another node persisted as open or half-open.
+    ///
+    /// That node's probes are unknown, so the breaker stays open for `left` and then starts a new half-open period.
     pub fn restored(options: BreakerOptions, openings: u32, left: Duration, now: Duration) -> Self {
         let until = now.saturating_add(left.min(options.timeout.max(MAX_TIMEOUT)));
         Self { phase: Phase::Open { until }, openings, ..Self::new(options) }
     }
 
-    /// Its state.
+    /// Returns the current state.
     pub fn state(&self) -> BreakerState {
         match self.phase {
             Phase::Closed => BreakerState::Closed,
@@ -127,12 +130,12 @@ impl Breaker {
         }
     }
 
-    /// Times that it has opened since it was closed.
+    /// Returns how often the breaker has opened since it was last closed.
     pub fn openings(&self) -> u32 {
         self.openings
     }
 
-    /// Time that it stays as it is unless a call ends; zero where only that changes it.
+    /// Returns the remaining time of the open or half-open period, or zero if the breaker is closed.
     pub fn left(&self, now: Duration) -> Duration {
         match self.phase {
             Phase::Closed => Duration::ZERO,
@@ -140,7 +143,7 @@ impl Breaker {
         }
     }
 
-    /// Asks for a call. `chance`, from 0 to 1, picks those that are let through although it is open.
+    /// Decides whether to allow a call. `chance`, a random number from 0 to 1, selects the calls allowed while open.
     pub fn ask(&mut self, now: Duration, chance: f64) -> Permission {
         match &mut self.phase {
             Phase::Closed => Permission::Granted(CallKind::Usual),
@@ -157,7 +160,7 @@ impl Breaker {
         }
     }
 
-    /// A call that was granted is not made.
+    /// Releases the permission for a call that was not made.
     pub fn give_back(&mut self, kind: CallKind) {
         if let Phase::HalfOpen { number, probes, .. } = &mut self.phase
             && kind == CallKind::Probe(*number)
@@ -166,23 +169,23 @@ impl Breaker {
         }
     }
 
-    /// The calls that its error rate is of.
+    /// Returns the calls of the last minute, which determine the error rate.
     pub fn recent_calls(&self, now: Duration) -> Calls {
         self.calls.within(WINDOW, now)
     }
 
-    /// Lets probes through from here on. To be written down before any is made.
+    /// Makes the breaker half-open. Persist this state before sending a probe.
     pub fn probe(&mut self, now: Duration) {
         let number = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         self.phase = Phase::HalfOpen { number, probes: 0, until: now.saturating_add(self.options.timeout) };
     }
 
-    /// Returns whether a call that took so long counts as failed for that alone.
+    /// Returns whether this latency makes a call count as failed.
     pub fn is_slow(&self, latency: Duration) -> bool {
         self.options.slow_call.is_some_and(|slow| latency >= slow)
     }
 
-    /// Learns how a call ended. `chance`, from 0 to 1, spreads the times at which breakers of many lanes try again.
+    /// Records a call's outcome. `chance`, a random number from 0 to 1, adds jitter to the backoff.
     pub fn observe(&mut self, has_failed: bool, kind: CallKind, now: Duration, chance: f64) {
         self.calls.count(has_failed, now);
         self.failed_in_a_row = if has_failed { self.failed_in_a_row.saturating_add(1) } else { 0 };
@@ -195,7 +198,7 @@ impl Breaker {
                     self.close();
                 }
             }
-            // A call that began before it opened says nothing of the upstream now.
+            // A call that started before the breaker opened is stale evidence.
             (Phase::Closed | Phase::Open { .. } | Phase::HalfOpen { .. }, _) => {}
         }
     }
@@ -207,11 +210,11 @@ impl Breaker {
     }
 
     fn open(&mut self, now: Duration, chance: f64) {
-        debug_assert!((0.0..=1.0).contains(&chance), "{chance} is no chance");
+        debug_assert!((0.0..=1.0).contains(&chance), "chance {chance} is not between 0 and 1");
         let doublings = self.openings.min(16);
         self.openings = self.openings.saturating_add(1);
 
-        // The first time is what was configured, to the letter; later ones are spread by up to a tenth.
+        // The first timeout is exactly as configured. Later ones get up to 10% of jitter.
         let longest = self.options.timeout.max(MAX_TIMEOUT);
         let timeout = self.options.timeout.saturating_mul(1 << doublings).min(longest);
         let spread = if doublings == 0 { 0.0 } else { 0.1 * chance.clamp(0.0, 1.0) };
@@ -219,7 +222,7 @@ impl Breaker {
     }
 
     fn close(&mut self) {
-        // What failed before it opened says nothing of the upstream now.
+        // Discard the failures from before the breaker opened.
         *self = Self::new(self.options);
     }
 }

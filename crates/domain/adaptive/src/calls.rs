@@ -1,4 +1,4 @@
-//! Calls to an upstream, counted over the last quarter of an hour.
+//! Counts upstream calls and failures over a sliding 15-minute window.
 
 use std::ops::AddAssign;
 use std::time::Duration;
@@ -11,17 +11,17 @@ const SLOT: Duration = Duration::from_secs(10);
 /// Slots in a quarter of an hour.
 const SLOTS: usize = 90;
 
-/// Number of calls, and of those that failed: that ended in an error of the upstream, a timeout or a reset. A refusal for a limit is none.
+/// Call counts. Upstream errors, timeouts and connection resets are failures; rate limit rejections are not.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Calls {
-    /// Calls that ended, however they did.
+    /// Completed calls, including failed ones.
     pub made: u64,
     /// Calls that failed.
     pub failed: u64,
 }
 
 impl Calls {
-    /// Failed calls by all calls, 0 to 1; 0 without calls.
+    /// Returns the fraction of calls that failed, or 0 if there were no calls.
     pub fn error_rate(&self) -> f64 {
         debug_assert!(self.failed <= self.made, "{self:?}");
         if self.made == 0 { 0.0 } else { self.failed as f64 / self.made as f64 }
@@ -35,7 +35,7 @@ impl AddAssign for Calls {
     }
 }
 
-/// The calls of the last 15 minutes, to ten seconds.
+/// Call counts of the last 15 minutes, at a resolution of ten seconds.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct CallWindow {
     /// The number of the latest slot since the beginning of time.
@@ -45,7 +45,7 @@ pub struct CallWindow {
 }
 
 impl CallWindow {
-    /// Counts a call that has ended.
+    /// Records a completed call.
     pub fn count(&mut self, has_failed: bool, now: Duration) {
         self.advance(now);
         if self.slots.last().is_none_or(|(slot, _)| *slot != self.latest) {
@@ -57,7 +57,7 @@ impl CallWindow {
         debug_assert!(self.slots.len() <= SLOTS, "{} slots", self.slots.len());
     }
 
-    /// The calls that ended within the last `span`, of which 15 minutes are known.
+    /// Returns the calls completed within the last `span`. The window retains 15 minutes.
     pub fn within(&self, span: Duration, now: Duration) -> Calls {
         let slots = span.as_millis().div_ceil(SLOT.as_millis());
         let is_within = |slot: u64| u128::from(slot_of(now).saturating_sub(slot)) < slots;
@@ -66,7 +66,7 @@ impl CallWindow {
         sum
     }
 
-    /// Adds calls that were counted by the same clock.
+    /// Merges another window that uses the same clock.
     pub fn add(&mut self, other: &Self) {
         for (slot, calls) in &other.slots {
             match self.slots.binary_search_by_key(slot, |(slot, _)| *slot) {
@@ -77,7 +77,7 @@ impl CallWindow {
         self.latest = self.latest.max(other.latest);
     }
 
-    /// The same calls by another clock, which shows `there` when this one shows `here`.
+    /// Converts the window to another clock, which reads `there` when this window's clock reads `here`.
     #[must_use]
     pub fn moved(&self, here: Duration, there: Duration) -> Self {
         let (here, there) = (slot_of(here), slot_of(there));
@@ -88,7 +88,7 @@ impl CallWindow {
         Self { latest: there, slots: slots.collect() }
     }
 
-    /// Time never goes back: what comes with an earlier time counts as of the latest.
+    /// Advances the window. A timestamp in the past counts toward the latest slot.
     fn advance(&mut self, now: Duration) {
         self.latest = self.latest.max(slot_of(now));
         let oldest = (self.latest + 1).saturating_sub(SLOTS as u64);

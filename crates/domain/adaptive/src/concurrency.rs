@@ -1,17 +1,17 @@
-//! Number of calls to make at once.
+//! Adaptive concurrency control.
 //!
-//! An upstream that is busy takes longer the more calls there are, and does no more. So the aim is not goodput but power, throughput by latency
-//! (L. Kleinrock, "Power and deterministic rules of thumb for probabilistic problems in computer communications", ICC 1979). It has one peak,
-//! which a [`UnimodalBandit`] finds.
+//! More calls to a saturated upstream raise latency but not throughput. The controller therefore maximizes power, which
+//! is throughput divided by latency (L. Kleinrock, "Power and deterministic rules of thumb for probabilistic problems
+//! in computer communications", ICC 1979). Power has a single peak, which a [`UnimodalBandit`] finds.
 
 use std::time::Duration;
 
 use crate::{Controller, LaneLimits, Outcome, UnimodalBandit};
 
-/// The most calls at once.
+/// Maximum number of concurrent calls.
 const MAX_CALLS: u32 = 1_000;
 
-/// Advises how many calls to make at once, by all callers together, from how long each took.
+/// Recommends the total number of concurrent calls across all callers, based on observed latencies.
 #[derive(Debug)]
 pub struct Concurrency {
     controller: UnimodalBandit,
@@ -23,7 +23,7 @@ pub struct Concurrency {
     is_settling: bool,
 }
 
-/// As many calls as are made at once.
+/// A measurement round, which has as many calls as the recommended concurrency.
 #[derive(Clone, Copy, Debug, Default)]
 struct Round {
     since: Duration,
@@ -35,7 +35,7 @@ struct Round {
 impl Concurrency {
     /// A controller that starts with `first` concurrent calls. Calls that take longer than `latency` are late.
     pub fn new(first: u32, latency: Duration) -> Self {
-        // Scaled as latencies are in `observe`: those that are late are told by their outcome.
+        // Scale the target like the latencies in `observe`, which reports late calls through the outcome.
         let latency_s = latency.as_secs_f64().max(f64::MIN_POSITIVE) * f64::from(MAX_CALLS).sqrt();
         let limits = LaneLimits { latency_s, initial_size: first, max_size: MAX_CALLS };
         let mut controller = UnimodalBandit::new(limits);
@@ -43,12 +43,12 @@ impl Concurrency {
         Self { controller, latency, advised, round: Round::default(), is_settling: false }
     }
 
-    /// The number of calls to make at once.
+    /// Returns the recommended number of concurrent calls.
     pub fn advised(&self) -> u32 {
         self.advised
     }
 
-    /// Learns of a call that ended now, after so long; `is_done` unless it failed or was refused.
+    /// Records a call that completed at `now`. `is_done` is false if it failed or was rejected.
     pub fn observe(&mut self, latency: Duration, is_done: bool, now: Duration) {
         self.round.calls += 1;
         self.round.latency_s += latency.as_secs_f64();
@@ -64,12 +64,12 @@ impl Concurrency {
             return;
         }
 
-        // Calls under way are their rate times their latency (J. Little, "A proof for the queuing formula L = λW", 1961). Counting those that
-        // were begun would count callers who never report, too.
+        // Calls in flight equal rate times latency (J. Little, "A proof for the queuing formula L = λW", 1961).
+        // Counting started calls instead would include callers that never report.
         let at_once = (round.latency_s / lasted_s).round().clamp(1.0, f64::from(MAX_CALLS)) as u32;
         let is_missed = round.missed * 2 > round.calls;
 
-        // The goodput of calls that take longer by the square root of their number is the square root of power.
+        // Scaling latency by the square root of the concurrency makes goodput the square root of power.
         let latency_s = round.latency_s / f64::from(round.calls) * f64::from(at_once).sqrt();
         self.controller.observe(&Outcome {
             items: at_once,

@@ -1,22 +1,22 @@
-//! The interface of all controllers.
+//! The interface shared by all batch size controllers.
 
 use serde::{Deserialize, Serialize};
 
-/// Limits of a lane.
+/// A lane's latency target and batch size bounds.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
 pub struct LaneLimits {
-    /// Latency up to which an item counts as done in time, in seconds; more than 0.
+    /// Latency target in seconds; greater than 0. Slower items count as late.
     pub latency_s: f64,
-    /// Size of the first call, at least 1.
+    /// Batch size of the first call; at least 1.
     pub initial_size: u32,
-    /// Largest size of a call, at least 1.
+    /// Maximum batch size; at least 1.
     pub max_size: u32,
 }
 
 impl LaneLimits {
     /// The nearest size that is allowed.
     pub(crate) fn clamp(&self, size: f64) -> u32 {
-        debug_assert!(!size.is_nan(), "a size is a number");
+        debug_assert!(!size.is_nan(), "batch size is NaN");
         size.clamp(1.0, f64::from(self.max_size.max(1))) as u32
     }
 }
@@ -26,15 +26,15 @@ impl LaneLimits {
 pub struct Outcome {
     /// Items that were sent.
     pub items: u32,
-    /// Items that the upstream refused, or all where the call failed; they are to be sent again.
+    /// Items to retry: those that the upstream rejected, or all of them if the call failed.
     pub returned: u32,
-    /// Items that were done within the lane's latency.
+    /// Items completed within the latency target.
     pub in_time: u32,
     /// Latency of the call, in seconds.
     pub latency_s: f64,
-    /// Time that the lane was busy with it, in seconds: the latency, and the pause that a refusal asked for.
+    /// Time that the call occupied the lane, in seconds: its latency plus any backoff that the upstream requested.
     pub busy_s: f64,
-    /// True if fewer items waited than the controller had asked for.
+    /// True if fewer items were available than the controller recommended.
     pub is_cut_short: bool,
 }
 
@@ -49,54 +49,54 @@ impl Outcome {
         self.returned > 0 || self.latency_s > limits.latency_s
     }
 
-    /// True if it says something about the size that was asked for.
+    /// True if the call is a usable measurement of the recommended size.
     pub(crate) fn tells_of_size(&self, size: u32) -> bool {
         self.is_measured() && (!self.is_cut_short || self.items.saturating_mul(2) >= size)
     }
 
-    /// True if it has items and a latency that can be: a clock may jump, and a report may say anything.
+    /// True if the call has items and a valid latency. Clocks can jump, and reports are untrusted.
     pub(crate) fn is_measured(&self) -> bool {
         self.items > 0 && self.latency_s.is_normal() && self.latency_s > 0.0
     }
 }
 
-/// The size of the next call.
+/// The recommended batch size for the next call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Advice {
-    /// Items to send, 1 to the lane's largest size.
+    /// Number of items to send, from 1 to the lane's maximum.
     pub size: u32,
-    /// Why so many.
+    /// Why the controller chose this size.
     pub reason: Reason,
 }
 
-/// The reason for a size.
+/// Why a controller chose a batch size.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Reason {
-    /// Nothing is known yet.
+    /// The initial size, before any measurement.
     Start,
-    /// The size that the controller holds for the best.
+    /// The estimated optimum.
     Best,
-    /// On the way to a better size that is much larger.
+    /// A step toward a much larger optimum.
     Growth,
-    /// A smaller size, to learn how latency depends on it.
+    /// A smaller size, to measure how latency depends on size.
     Look,
-    /// A smaller size, to learn why calls have become slower.
+    /// A smaller size, to diagnose a slowdown.
     Test,
-    /// Between a size that is fine and one that is too large.
+    /// A bisection step between a good size and one that is too large.
     Bisection,
-    /// Just below a size from which on calls are much slower.
+    /// Just below the ceiling: the size at which calls become much slower.
     Ceiling,
-    /// The size of a ceiling again, to see whether it still stands.
+    /// A probe at the ceiling, to test whether it still applies.
     CeilingProbe,
-    /// As many items as the upstream took of late.
+    /// The number of items that the upstream has recently accepted.
     Headroom,
-    /// More than that, to see whether it takes them now.
+    /// A probe to test whether the upstream accepts more items.
     HeadroomProbe,
 }
 
-/// Names the size of each call, and learns from its outcome.
+/// Chooses the batch size of each call and learns from its outcome.
 pub trait Controller {
-    /// The size of the next call.
+    /// Returns the batch size for the next call.
     fn next(&mut self) -> Advice;
 
     /// Learns from the outcome of the last call.

@@ -1,5 +1,7 @@
-//! Queue of requests that is fair between users: self-clocked fair queueing (S. J. Golestani, "A self-clocked fair queueing scheme for broadband
-//! applications", INFOCOM 1994), within priorities that rise with the time of waiting.
+//! A request queue that is fair between users. A request's priority rises as it waits.
+//!
+//! Each priority uses self-clocked fair queueing (S. J. Golestani, "A self-clocked fair queueing scheme for broadband
+//! applications", INFOCOM 1994).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,32 +9,32 @@ use std::time::Duration;
 /// Virtual time that a unit of a user of weight 1 takes.
 const UNIT: u64 = 1_000_000;
 
-/// Waiting so long raises a request by one priority, so that none waits for ever behind others.
+/// Wait that raises a request by one priority level, which prevents starvation.
 const AGEING: Duration = Duration::from_secs(10);
 
-/// The highest and the lowest priority, and that of a request that names none.
+/// The priority that is served first.
 pub const HIGHEST_PRIORITY: u8 = 1;
-/// See [`HIGHEST_PRIORITY`].
+/// The priority that is served last.
 pub const LOWEST_PRIORITY: u8 = 5;
-/// See [`HIGHEST_PRIORITY`].
+/// The priority of a request that does not specify one.
 pub const DEFAULT_PRIORITY: u8 = 3;
 
-/// A request that waits.
+/// A queued request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Waiting<T> {
-    /// Its number, by which it is found again.
+    /// Identifies the request in the queue.
     pub ticket: u64,
     /// [`HIGHEST_PRIORITY`] to [`LOWEST_PRIORITY`].
     pub priority: u8,
-    /// Units that it waits for.
+    /// Units requested.
     pub cost: u64,
-    /// Share of its user: one of weight 2 is served twice as many units as one of 1.
+    /// The user's weight. Weight 2 receives twice as many units as weight 1.
     pub weight: u64,
-    /// When it began to wait, and when it stops.
+    /// When the request started waiting.
     pub since: Duration,
-    /// See `since`.
+    /// When the request expires.
     pub until: Duration,
-    /// Handle of the request that waits.
+    /// The caller's handle for the request.
     pub waiter: T,
 }
 
@@ -58,9 +60,10 @@ struct Turn {
     since: u64,
 }
 
-/// A bounded queue that serves users in turns, one request after the other.
+/// A bounded queue that serves users in turns, one request at a time.
 ///
-/// A request keeps its place until its turn ends: it may be denied, and wait again. Only what it was granted counts as served.
+/// A request holds its slot until its turn ends, because it may be denied and requeued. Only granted units count toward
+/// a user's share.
 #[derive(Debug)]
 pub struct FairQueue<T> {
     users: BTreeMap<String, UserQueue<T>>,
@@ -74,22 +77,22 @@ pub struct FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    /// A queue with so many places.
+    /// Creates a queue that holds up to `places` requests.
     pub fn new(places: usize) -> Self {
         Self { users: BTreeMap::new(), served: None, now: 0, waiting: 0, places, turns: 0 }
     }
 
-    /// Number of places that are taken.
+    /// Returns the number of requests, including the one being served.
     pub fn len(&self) -> usize {
         self.waiting + usize::from(self.served.is_some())
     }
 
-    /// True if no request has a place.
+    /// Returns whether no request is queued or being served.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// True if a request of this user has a place.
+    /// Returns whether a request of this user is queued or being served.
     pub fn has(&self, user: &str) -> bool {
         self.users.contains_key(user) || self.is_served(user)
     }
@@ -98,10 +101,10 @@ impl<T> FairQueue<T> {
         self.served.as_ref().is_some_and(|turn| turn.user == user)
     }
 
-    /// Adds a request of a user behind its others, or, if it was denied until some time, before them.
+    /// Appends a request to the user's queue. With `denied_until`, puts it first and blocks the user until then.
     ///
     /// # Errors
-    /// The request, if no place is free.
+    /// Returns the request if the queue is full.
     pub fn push(&mut self, user: &str, request: Waiting<T>, denied_until: Option<Duration>) -> Result<(), Waiting<T>> {
         if self.len() >= self.places {
             return Err(request);
@@ -110,16 +113,17 @@ impl<T> FairQueue<T> {
         Ok(())
     }
 
-    /// Gives a user its turn, and takes out its first request; `None` during another turn, and while no user may be served.
+    /// Starts the next user's turn and dequeues their first request. Returns `None` during another turn, or if no user
+    /// is ready.
     pub fn next(&mut self, now: Duration) -> Option<(String, Waiting<T>)> {
-        // Of several at once, chance would say who finds the units that they all wait for.
+        // Concurrent turns would race for the same units.
         if self.served.is_some() {
             return None;
         }
         let ready = || self.users.iter().filter(|(_, queue)| queue.blocked_until <= now);
         let first = ready().map(|(_, queue)| queue.priority(now)).min()?;
 
-        // Whoever would be served first, if all were at once; then the longest without a turn.
+        // Pick the earliest virtual finish time. Break ties by the longest wait for a turn.
         let of_first = ready().filter(|(_, queue)| queue.priority(now) == first);
         let (user, since) = of_first
             .map(|(user, queue)| (user, queue.begins_at(self.now)))
@@ -136,13 +140,13 @@ impl<T> FairQueue<T> {
         Some((user, request))
     }
 
-    /// Ends a user's turn; the place of its request is free.
+    /// Ends a user's turn and frees the request's slot.
     pub fn end_turn(&mut self, user: &str) {
         self.finish_turn(user, 0);
         self.assert_consistent();
     }
 
-    /// Ends a user's turn whose request was denied until some time: it waits on, before the user's others.
+    /// Ends a user's turn after a denial. Requeues the request at the front, and blocks the user until `denied_until`.
     pub fn put_back(&mut self, user: &str, request: Waiting<T>, denied_until: Duration) {
         self.finish_turn(user, request.cost);
         self.add(user, request, Some(denied_until));
@@ -160,7 +164,7 @@ impl<T> FairQueue<T> {
         }
     }
 
-    /// Takes out a request whose client has left.
+    /// Removes a request whose client has disconnected.
     pub fn remove(&mut self, ticket: u64) -> Option<Waiting<T>> {
         let found = self.users.iter().find_map(|(user, queue)| {
             let place = queue.waiting.iter().position(|request| request.ticket == ticket)?;
@@ -173,7 +177,7 @@ impl<T> FairQueue<T> {
         request
     }
 
-    /// Takes out the requests whose time is over.
+    /// Removes and returns the expired requests.
     pub fn expired(&mut self, now: Duration) -> Vec<Waiting<T>> {
         let mut expired = Vec::new();
         for queue in self.users.values_mut() {
@@ -188,7 +192,7 @@ impl<T> FairQueue<T> {
         expired
     }
 
-    /// When there is something to do next: a user may be served, or a request stops to wait.
+    /// Returns the next time at which a user becomes ready or a request expires.
     pub fn wakes_at(&self) -> Option<Duration> {
         let ends = self.users.values().flat_map(|queue| &queue.waiting).map(|request| request.until);
         ends.chain(self.users.values().map(|queue| queue.blocked_until)).min()
@@ -220,9 +224,9 @@ impl<T> FairQueue<T> {
     }
 
     fn assert_consistent(&self) {
-        debug_assert!(self.len() <= self.places, "{} of {} places are taken", self.len(), self.places);
+        debug_assert!(self.len() <= self.places, "{} of {} slots are in use", self.len(), self.places);
         debug_assert_eq!(self.waiting, self.users.values().map(|queue| queue.waiting.len()).sum::<usize>());
-        debug_assert!(self.users.values().all(|queue| !queue.waiting.is_empty()), "a user waits for nothing");
+        debug_assert!(self.users.values().all(|queue| !queue.waiting.is_empty()), "a user's queue is empty");
     }
 }
 
@@ -239,7 +243,7 @@ impl<T> UserQueue<T> {
         self.waiting.front().map_or(0, |first| first.cost.saturating_mul(UNIT) / first.weight.max(1))
     }
 
-    /// Virtual time at which the first request begins. Who was denied for long does not catch up with more than that request.
+    /// Virtual start time of the first request. A user who was blocked for long catches up by at most that request.
     fn begins_at(&self, now: u64) -> u64 {
         let most = self.waiting.front().map_or(0, |first| first.cost.saturating_mul(UNIT));
         self.served_until.max(now.saturating_sub(most))

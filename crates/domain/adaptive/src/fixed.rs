@@ -1,15 +1,15 @@
-//! One size for all calls.
+//! A controller with a constant batch size.
 
 use crate::{Advice, Controller, Outcome, Reason};
 
-/// Always the same size.
+/// Always recommends the same batch size.
 #[derive(Clone, Copy, Debug)]
 pub struct Fixed {
     size: u32,
 }
 
 impl Fixed {
-    /// Calls of `size` items, at least 1.
+    /// Creates a controller that recommends `size` items, or 1 if `size` is 0.
     pub fn new(size: u32) -> Self {
         Self { size: size.max(1) }
     }

@@ -1,6 +1,7 @@
-//! Gradient2: grows while latency stays near its long average.
+//! Gradient2: grows the batch size while latency stays near its long-term average.
 //!
-//! Source: Netflix `concurrency-limits`, `Gradient2Limit`, fed one sample a call; and its open proposal 134, by which a drop halves.
+//! Source: `Gradient2Limit` in Netflix's `concurrency-limits`, with one sample per call. That project's open proposal
+//! 134 halves the gradient after a drop.
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
@@ -10,14 +11,14 @@ const SMOOTHING: f64 = 0.2;
 /// Items that are added while latency does not grow.
 const QUEUE: f64 = 4.0;
 
-/// Growth of latency that is taken for none.
+/// Latency ratio that is tolerated without shrinking the size.
 const TOLERANCE: f64 = 1.5;
 
 /// Calls of the long average, and those of which a plain mean is taken first.
 const LONG_WINDOW: f64 = 600.0;
 const WARM_UP: u32 = 10;
 
-/// The long average over the latency of now, times the size.
+/// Scales the batch size by the ratio of long-term average latency to current latency.
 #[derive(Clone, Copy, Debug)]
 pub struct Gradient2 {
     limits: LaneLimits,
@@ -29,12 +30,12 @@ pub struct Gradient2 {
 }
 
 impl Gradient2 {
-    /// As published.
+    /// Creates a controller that follows the published algorithm.
     pub fn new(limits: LaneLimits) -> Self {
         Self { limits, counts_misses: false, size: f64::from(limits.initial_size), calls: 0, average_s: 0.0 }
     }
 
-    /// With the proposal by which a miss halves the gradient.
+    /// Creates a controller that also halves the gradient after a late, rejected or failed call.
     pub fn counting_misses(limits: LaneLimits) -> Self {
         Self { counts_misses: true, ..Self::new(limits) }
     }

@@ -1,12 +1,12 @@
-//! Controllers of batch sizes: they learn from the outcomes of calls how many items the next one should carry.
+//! Adaptive batch size controllers, which learn from each call how many items to send in the next.
 //!
-//! A lane is one upstream and one kind of work, with one call in flight. Its [`Controller`] names the size of each call and is told the
-//! [`Outcome`]. The aim is goodput: items that are done in time, per second that the lane is busy. A small call wastes the time that each
-//! call costs; a large one is late, is refused, or fails.
+//! A lane is one upstream and one kind of work, with one call in flight. Its [`Controller`] chooses each call's size
+//! and observes the [`Outcome`]. It maximizes goodput: the items completed within the latency target per second of busy
+//! time. Small calls waste time on overhead. Large calls are late, are rejected or fail.
 //!
-//! Beside them stand a circuit [`Breaker`], the rules of [`Mode`]s, and a [`FairQueue`].
+//! The crate also provides a circuit [`Breaker`], the rules for the cluster's [`Mode`], and a [`FairQueue`].
 //!
-//! Everything here is pure: the same outcomes give the same sizes.
+//! The crate is deterministic and does no I/O: the same outcomes produce the same sizes.
 
 #![warn(missing_docs)]
 

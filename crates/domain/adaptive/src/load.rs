@@ -1,26 +1,26 @@
-//! Parts of limits that hold while nodes are under load.
+//! Scales adaptive limits down while nodes are under load.
 
 use std::time::Duration;
 
-/// The part that holds at a reading of a signal, such as a latency or a share of processor time.
+/// Maps a load signal, such as latency or CPU usage, to a scale factor for adaptive limits.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LoadRule {
-    /// Up to this reading all holds.
+    /// Reading up to which limits are not reduced.
     pub from: f64,
-    /// From this reading on the least part holds; more than `from`.
+    /// Reading at which the factor reaches `least`; greater than `from`.
     pub to: f64,
-    /// Least part of adaptive limits that stays, in thousandths: 1 to 1,000.
+    /// Minimum scale factor, in thousandths: 1 to 1,000.
     pub least: u64,
 }
 
-/// Parts are changed in steps of so many thousandths: each change is one for every shard.
+/// Step of the scale factor, in thousandths. It is coarse because each change affects every shard.
 const STEP: u64 = 100;
 
 /// Time between two steps up.
 const RISES_EVERY: Duration = Duration::from_secs(10);
 
 impl LoadRule {
-    /// The part at a reading, in thousandths.
+    /// Returns the scale factor for a reading, in thousandths.
     pub fn part(&self, reading: f64) -> u64 {
         if reading.is_nan() || reading <= self.from {
             return 1_000;
@@ -31,7 +31,9 @@ impl LoadRule {
     }
 }
 
-/// The part that is to hold next, if another than now: down to what is `wanted` at once, and up again step by step.
+/// Returns the next scale factor in thousandths, or `None` to keep `now`, which has applied for `lasted`.
+///
+/// The factor drops to `wanted` immediately, and recovers in steps.
 pub fn next_part(now: u64, wanted: u64, lasted: Duration) -> Option<u64> {
     let lower = (wanted / STEP * STEP).max(STEP.min(wanted)).max(1);
     if lower < now {

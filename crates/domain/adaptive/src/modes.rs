@@ -1,4 +1,4 @@
-//! Modes: how much a cluster does while its upstreams fail.
+//! Operating modes, which reduce a cluster's traffic while its upstreams fail.
 
 use std::time::Duration;
 
@@ -6,39 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CallWindow, Calls};
 
-/// Mode of a cluster.
+/// The operating mode of a cluster.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum Mode {
-    /// As configured.
+    /// Limits and batch sizes apply as configured.
     #[default]
     Normal,
-    /// With less than is configured.
+    /// Adaptive limits, batch sizes and retries are reduced.
     Reduced,
-    /// With as little as there must be.
+    /// Adaptive limits, batch sizes and retries are cut to a minimum.
     Emergency,
 }
 
-/// Bounds above which a mode begins.
+/// Thresholds for entering a mode. Reaching either one is enough.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Escalation {
-    /// Share of failed calls, 0 to 1, of at least [`ModeRules::min_calls`].
+    /// Fraction of failed calls, 0 to 1. Requires at least [`ModeRules::min_calls`] calls.
     pub error_rate: f64,
     /// Number of failed calls.
     pub errors: u64,
 }
 
-/// Rules by which modes change.
+/// Rules for mode transitions.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ModeRules {
-    /// Above this the mode is reduced at least.
+    /// Thresholds for reduced mode.
     pub reduced: Escalation,
-    /// Above this it is emergency.
+    /// Thresholds for emergency mode.
     pub emergency: Escalation,
-    /// Least number of calls for a share to count.
+    /// Minimum number of calls for `error_rate` to apply.
     pub min_calls: u64,
-    /// Least share of failed calls for their number to count: 5 of 10,000 are noise.
+    /// Minimum fraction of failed calls for `errors` to apply, because 5 failures in 10,000 calls are noise.
     pub count_rule_min_rate: f64,
-    /// Least time in a reduced mode, and in an emergency.
+    /// Minimum durations of reduced mode and emergency mode.
     pub dwell: [Duration; 2],
 }
 
@@ -54,37 +54,39 @@ impl Default for ModeRules {
     }
 }
 
-/// Time over which calls are looked at before a mode is escalated, and before it is eased.
+/// Evaluation windows for escalation and for recovery.
 const ESCALATES_OVER: Duration = Duration::from_secs(900);
 const EASES_OVER: Duration = Duration::from_secs(300);
 
-/// A rise so soon after one was over doubles the least time of the mode, up to an hour.
+/// An escalation within this time of a recovery doubles the mode's minimum duration, up to an hour.
 const RELAPSE: Duration = Duration::from_secs(1_800);
 const MAX_DWELL: Duration = Duration::from_secs(3_600);
 
-/// The mode that rules have led to.
+/// The mode selected by the rules, and how it was reached.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ModeStatus {
     /// The mode.
     pub mode: Mode,
-    /// The mode before it was a higher one.
+    /// True if the previous mode was more severe.
     pub is_eased: bool,
-    /// Number of rises, each soon after a mode was eased, that double the least time of a mode.
+    /// Number of escalations that closely followed a recovery. Each doubles the mode's minimum duration.
     pub relapses: u32,
 }
 
-/// A change of the mode that the rules ask for.
+/// A mode transition required by the rules.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ModeChange {
-    /// From here on.
+    /// The new status.
     pub to: ModeStatus,
-    /// The calls that it follows from.
+    /// The call counts that caused the transition.
     pub calls: Calls,
 }
 
 impl ModeRules {
-    /// The change that these calls ask for, if any. The present mode has lasted for `lasted`, and all calls are known of the last `known`:
-    /// what was not heard of eases no mode.
+    /// Returns the transition that `calls` require, if any.
+    ///
+    /// `lasted` is the time spent in the current mode. `known` is the period for which `calls` is complete: missing
+    /// data never causes a recovery.
     pub fn next(
         &self,
         now: ModeStatus,
@@ -92,7 +94,7 @@ impl ModeRules {
         calls: &CallWindow,
         clock: Duration,
     ) -> Option<ModeChange> {
-        // What was over when the mode was eased leads to no new rise.
+        // Failures from before the last recovery must not cause another escalation.
         let recent = calls.within(if now.is_eased { ESCALATES_OVER.min(lasted) } else { ESCALATES_OVER }, clock);
         let asked = self.asked_for(recent);
         if asked > now.mode {
@@ -110,7 +112,7 @@ impl ModeRules {
             Mode::Emergency => (Mode::Reduced, self.emergency),
         };
 
-        // Half of the bound, so that a rate at the bound does not change the mode again and again.
+        // Recover at half the threshold, so that a rate near the threshold does not cause flapping.
         let latest = calls.within(EASES_OVER, clock);
         let is_over = latest.failed == 0 || latest.error_rate() < bounds.error_rate / 2.0;
         let to = ModeStatus { mode: eased, is_eased: true, relapses: now.relapses };
@@ -118,13 +120,13 @@ impl ModeRules {
         (lasted >= self.dwell(now) && is_known && is_over).then_some(ModeChange { to, calls: latest })
     }
 
-    /// The mode that these calls ask for, whatever it was before: when somebody's choice of a mode ends.
+    /// Selects a mode from `calls`, ignoring the previous mode. Used when an operator's override ends.
     pub fn anew(&self, calls: &CallWindow, clock: Duration) -> ModeChange {
         let calls = calls.within(ESCALATES_OVER, clock);
         ModeChange { to: ModeStatus { mode: self.asked_for(calls), ..ModeStatus::default() }, calls }
     }
 
-    /// Least time of a mode.
+    /// Minimum duration of a mode.
     fn dwell(&self, now: ModeStatus) -> Duration {
         let first = self.dwell[usize::from(now.mode == Mode::Emergency)];
         first.saturating_mul(1 << now.relapses.min(16)).min(MAX_DWELL.max(first))

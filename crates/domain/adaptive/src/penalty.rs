@@ -1,12 +1,12 @@
-//! Users who ask again and again for what they are denied, and get no answer for a while.
+//! Temporarily blocks users who are denied repeatedly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// When a user is sent away, and for how long.
+/// When to block a user, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PenaltyRule {
-    /// Denials within a minute; at least 1.
+    /// Denials within a minute that trigger a penalty; at least 1.
     pub after: u32,
     /// Length of a penalty.
     pub lasts: Duration,
@@ -15,10 +15,10 @@ pub struct PenaltyRule {
 /// Time over which denials are counted.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// The most users whose denials are counted at once. Further ones get no penalty.
+/// Maximum number of tracked users. Further users get no penalty.
 const MAX_USERS: usize = 10_000;
 
-/// Denials of the users of a lane, and who is sent away.
+/// Tracks the denials and penalties of a lane's users.
 #[derive(Debug)]
 pub struct PenaltyBox {
     rule: PenaltyRule,
@@ -33,18 +33,18 @@ struct Record {
 }
 
 impl PenaltyBox {
-    /// A box without users.
+    /// Creates an empty penalty box.
     pub fn new(rule: PenaltyRule) -> Self {
         Self { rule, users: BTreeMap::new() }
     }
 
-    /// The rest of a user's penalty; `None` if it has none.
+    /// Returns the remaining time of a user's penalty, if any.
     pub fn left(&self, user: &str, now: Duration) -> Option<Duration> {
         let record = self.users.get(user).filter(|record| record.denials >= self.rule.after)?;
         record.until.checked_sub(now).filter(|left| !left.is_zero())
     }
 
-    /// A user was denied what it asked for.
+    /// Records a denial, which may start a penalty.
     pub fn denied(&mut self, user: &str, now: Duration) {
         if self.users.len() >= MAX_USERS && !self.users.contains_key(user) {
             self.users.retain(|_, record| record.until > now);

@@ -1,12 +1,14 @@
 //! SAGE: safe adaptive goodput estimation.
 //!
-//! It keeps a law of how latency depends on the size ([`law`]), a model of how often calls fail ([`failures`]), and from both the size with
-//! the highest long-run goodput: `b · P(in time) · P(not failed) / T(b)` (the renewal-reward theorem; S. Ross, "Introduction to Probability
-//! Models", section 7.4). Two caps always win: a wall beyond which calls are much slower ([`wall`]), and the number of items that the
-//! upstream takes ([`headroom`]). Both are tried again at growing intervals. When calls become slower, smaller ones are tried to learn why
-//! ([`explanation`]).
+//! SAGE models latency ([`law`]) and failure probability ([`failures`]) as functions of the batch size `b`. It picks
+//! the size with the highest long-run goodput: `b · P(in time) · P(not failed) / T(b)` (the renewal-reward theorem; S.
+//! Ross, "Introduction to Probability Models", section 7.4).
 //!
-//! An observation takes constant time and allocates nothing.
+//! Two caps override that optimum: the size beyond which calls are much slower ([`wall`]), and the number of items that
+//! the upstream accepts ([`headroom`]). SAGE probes both at growing intervals. After a slowdown, it tries smaller sizes
+//! to find the cause ([`explanation`]).
+//!
+//! An observation takes constant time and does not allocate.
 
 mod change;
 mod estimate;
@@ -31,7 +33,7 @@ use warm_up::WarmUp;
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
-/// The most by which the size grows from call to call: while it is sought, after a speed-up, and otherwise.
+/// Maximum growth factor per call: during a search, after a speedup, and otherwise.
 const SEARCH_GROWTH: f64 = 2.0;
 const CATCH_UP_GROWTH: f64 = 1.5;
 const USUAL_GROWTH: f64 = 1.12;
@@ -48,7 +50,11 @@ const LOOKS: [f64; 3] = [0.5, 0.25, 0.07];
 /// Calls for which a new level settles.
 const SETTLING_CALLS: u32 = 3;
 
-/// The controller of one lane.
+/// The default batch size controller: safe adaptive goodput estimation.
+///
+/// It models latency and failure probability as functions of the batch size, and picks the size with the highest
+/// expected goodput. It stays below sizes that are much slower or that the upstream rejects, and probes them at growing
+/// intervals.
 #[derive(Clone, Copy, Debug)]
 pub struct Sage {
     limits: LaneLimits,
@@ -87,7 +93,7 @@ enum Experiment {
 }
 
 impl Sage {
-    /// Begins with the lane's initial size.
+    /// Creates a controller that starts at the lane's initial size.
     pub fn new(limits: LaneLimits) -> Self {
         debug_assert!(limits.latency_s > 0.0 && limits.max_size > 0, "{limits:?}");
         Self {
@@ -127,7 +133,7 @@ impl Sage {
         let most = (size * self.growth).max(size + 1.0);
         let (mut next, mut reason) = if best <= most { (best, Reason::Best) } else { (most, Reason::Growth) };
 
-        // What is too slow or refused wins over what would be best.
+        // The caps override the optimum.
         if let Some(limited) = self.headroom.limit(next) {
             (next, reason) = limited;
         }
@@ -160,7 +166,7 @@ impl Sage {
         look
     }
 
-    /// Learns what the upstream refuses and how often calls fail. Returns the number of items that were taken, if any were.
+    /// Updates the failure model and the headroom. Returns the number of accepted items, if any.
     fn observe_refusals(&mut self, outcome: &Outcome) -> Option<u32> {
         let taken = outcome.taken();
         self.failures.observe(if taken > 0 { taken } else { outcome.items }, taken == 0);
@@ -244,7 +250,7 @@ impl Sage {
             _ => usual,
         };
 
-        // A larger call that does less a second, though not by chance.
+        // Detect a larger call with significantly lower throughput.
         let loss = (in_use / size).ln() - estimate.law.ln_latency + ln_mean;
         let is_worse = reason == Reason::Growth
             && size > 1.3 * in_use
@@ -310,7 +316,7 @@ impl Sage {
         is_unclear
     }
 
-    /// A new level: errors before it say nothing.
+    /// Adopts a new latency level and discards earlier prediction errors.
     fn settle(&mut self, mut estimate: Estimate) {
         estimate.forget_errors();
         self.estimate = Some(estimate);

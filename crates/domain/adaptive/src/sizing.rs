@@ -1,33 +1,33 @@
-//! Choice among the controllers.
+//! Selects a batch size controller.
 
 use serde::Deserialize;
 
 use crate::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Sage, UnimodalBandit, Vegas};
 
-/// Algorithm by which the size of calls is found.
+/// The algorithm that chooses batch sizes.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub enum Sizing {
-    /// Safe adaptive goodput estimation.
+    /// Models latency and failures, and picks the size that completes the most items on time per second.
     #[default]
     Sage,
-    /// Additive increase, multiplicative decrease.
+    /// Adds one item after each successful call, and shrinks by 10% after a late, rejected or failed call.
     Aimd,
-    /// The gradient of latencies.
+    /// Grows while latency stays near its long-term average, and shrinks when latency rises or calls fail.
     Gradient2,
-    /// The queueing delay of TCP Vegas.
+    /// Estimates queueing delay from the lowest observed latency and keeps it small, like TCP Vegas.
     Vegas,
-    /// A bandit over sizes whose goodput has one peak.
+    /// Tries the sizes next to the best one so far, and moves to the one that performs best.
     Bandit,
-    /// The first size for all calls.
+    /// Always uses the initial batch size.
     Fixed,
 }
 
 impl Sizing {
-    /// All of them.
+    /// All algorithms.
     pub const ALL: [Self; 6] = [Self::Sage, Self::Aimd, Self::Gradient2, Self::Vegas, Self::Bandit, Self::Fixed];
 
-    /// A controller that has seen nothing yet.
+    /// Creates a controller that uses this algorithm.
     pub fn controller(self, limits: LaneLimits) -> Box<dyn Controller + Send> {
         match self {
             Self::Sage => Box::new(Sage::new(limits)),

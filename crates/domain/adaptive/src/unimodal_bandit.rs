@@ -1,4 +1,4 @@
-//! A bandit that knows that goodput has one peak.
+//! A multi-armed bandit over batch sizes, which assumes that goodput has a single peak.
 //!
 //! Source: R. Combes and A. Proutière, "Unimodal Bandits: Regret Lower Bounds and Optimal Algorithms", ICML 2014; with old outcomes
 //! discounted, as in A. Garivier and E. Moulines, "On Upper-Confidence Bound Policies for Switching Bandit Problems", ALT 2011.
@@ -8,14 +8,14 @@ use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 /// Weight of an outcome after each call that follows.
 const DISCOUNT: f64 = 0.99;
 
-/// Weight of what is not known.
+/// Weight of the exploration bonus.
 const CURIOSITY: f64 = 0.05;
 
 /// Ratio between neighbouring sizes, and the most sizes there are: with it they reach beyond 10,000.
 const RATIO: f64 = 1.25;
 const MOST_SIZES: usize = 48;
 
-/// A size, and what is known of it.
+/// A batch size and its statistics.
 #[derive(Clone, Copy, Debug, Default)]
 struct Arm {
     size: u32,
@@ -32,7 +32,7 @@ impl Arm {
     }
 }
 
-/// Tries the neighbours of the size that is best so far.
+/// Explores the batch sizes next to the best one so far.
 #[derive(Clone, Debug)]
 pub struct UnimodalBandit {
     arms: [Arm; MOST_SIZES],
@@ -44,7 +44,7 @@ pub struct UnimodalBandit {
 }
 
 impl UnimodalBandit {
-    /// Begins with the lane's initial size.
+    /// Creates a controller that starts near the lane's initial size.
     pub fn new(limits: LaneLimits) -> Self {
         let (mut arms, mut length, mut size) = ([Arm::default(); MOST_SIZES], 0, 1.0_f64);
         while length < MOST_SIZES && size.round() < f64::from(limits.max_size) {

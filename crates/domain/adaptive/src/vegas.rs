@@ -1,14 +1,14 @@
-//! Vegas: estimates how much of a call waits in a queue, and keeps that small.
+//! Vegas: estimates how many of a call's items are queued upstream, and keeps that number small.
 //!
-//! Source: L. Brakmo and L. Peterson, "TCP Vegas: End to End Congestion Avoidance on a Global Internet", 1995, as Netflix
-//! `concurrency-limits` has it in `VegasLimit`.
+//! Source: L. Brakmo and L. Peterson, "TCP Vegas: End to End Congestion Avoidance on a Global Internet", 1995, as
+//! implemented by `VegasLimit` in Netflix's `concurrency-limits`.
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
-/// The shortest latency is measured anew every so many calls for each item of the size.
+/// The base latency is reset after this many calls times the batch size.
 const CALLS_PER_ITEM: f64 = 30.0;
 
-/// Compares each latency with the shortest one.
+/// Adjusts the batch size by comparing each call's latency with the lowest observed latency.
 #[derive(Clone, Copy, Debug)]
 pub struct Vegas {
     limits: LaneLimits,
@@ -19,7 +19,7 @@ pub struct Vegas {
 }
 
 impl Vegas {
-    /// Begins with the lane's initial size.
+    /// Creates a controller that starts at the lane's initial size.
     pub fn new(limits: LaneLimits) -> Self {
         Self { limits, size: f64::from(limits.initial_size), base_s: 0.0, calls: 0 }
     }

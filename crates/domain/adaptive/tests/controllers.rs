@@ -1,4 +1,4 @@
-//! Properties of every controller, for any outcomes.
+//! Property tests that run every controller on arbitrary outcomes.
 
 use fastrand::Rng;
 use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, UnimodalBandit, Vegas};

@@ -1,4 +1,4 @@
-//! Notices that calls have become slower or faster than before.
+//! Detects shifts in call latency.
 
 use super::law::Law;
 

@@ -1,4 +1,4 @@
-//! The estimate of a lane's latency.
+//! Fits a lane's latency model to observed calls, and tracks its uncertainty.
 
 use super::law::{Covariance, Law};
 use super::noise::Noise;
@@ -111,7 +111,7 @@ impl Estimate {
         debug_assert!(self.law.ln_latency.is_finite() && self.level_variance >= 0.0, "{self:?}");
     }
 
-    /// The level was found anew: earlier errors say nothing of it.
+    /// Discards the prediction errors from before a level change.
     pub(super) fn forget_errors(&mut self) {
         self.signal.error = 0.0;
     }

@@ -1,4 +1,4 @@
-//! Three explanations of a slow-down, told apart by smaller calls.
+//! Diagnoses a slowdown with smaller calls: all calls are slower, each item is slower, or only large calls are.
 
 use super::law::Law;
 

@@ -1,4 +1,4 @@
-//! The failure rate of calls, by their size.
+//! Estimates a call's failure probability from its batch size.
 
 /// Weight of a call after each one that follows.
 const MEMORY: f64 = 0.98;
@@ -36,7 +36,7 @@ impl Failures {
         let expected = self.probability(f64::from(size.max(1)));
         let weight = (expected * (1.0 - expected)).max(0.02);
 
-        // What is forgotten, the prior takes the place of.
+        // Decay old evidence toward the prior.
         let [odds_prior, growth_prior] = PRIOR_PRECISION.map(|precision| (1.0 - MEMORY) * precision);
         let [odds, both, growth] = self.precision;
         self.precision = [

@@ -1,4 +1,4 @@
-//! The number of items that the upstream takes in one call.
+//! Estimates how many items the upstream accepts in one call.
 
 use crate::Reason;
 

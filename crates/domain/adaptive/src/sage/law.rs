@@ -1,4 +1,4 @@
-//! The law by which latency depends on the size of a call.
+//! Models latency as a function of batch size.
 
 /// The latency of a call of `size` items, and how it changes with the size:
 ///

@@ -1,4 +1,4 @@
-//! The variance of latency at one size.
+//! Estimates the latency variance between calls of the same size.
 
 /// The most calls that the variance is averaged over.
 const MOST_CALLS: f64 = 50.0;

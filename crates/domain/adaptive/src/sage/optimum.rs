@@ -1,4 +1,4 @@
-//! The size with the highest goodput.
+//! Finds the batch size with the highest expected goodput.
 
 use super::estimate::Estimate;
 use super::failures::Failures;

@@ -1,4 +1,4 @@
-//! The parts of the controller, each by itself.
+//! Unit tests for the components of SAGE.
 
 use super::Sage;
 use super::change::ChangeDetector;

@@ -1,4 +1,4 @@
-//! A size from which on calls are much slower.
+//! Locates and probes a wall: a batch size beyond which calls are much slower.
 
 use crate::Reason;
 

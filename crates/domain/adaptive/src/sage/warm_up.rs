@@ -1,4 +1,4 @@
-//! The cost of a change of the size.
+//! Estimates the extra latency of the first call after a size change.
 
 use super::noise::Noise;
 
@@ -40,7 +40,7 @@ impl WarmUp {
         if has_changed { latency_s * (-self.cost(noise)).exp() } else { latency_s }
     }
 
-    /// The excess of first calls, if it is no chance.
+    /// The extra log latency of first calls, or 0 if it is not significant.
     pub(super) fn cost(&self, noise: &Noise) -> f64 {
         let chance = (2.0 * noise.variance / f64::from(self.pairs.max(1))).sqrt();
         if self.pairs >= 3 && self.excess > (3.0 * chance).max(0.1) { self.excess } else { 0.0 }
