@@ -1,4 +1,4 @@
-//! The Redis actor: tells Redis what was admitted here, and charges what others have admitted there.
+//! The Redis actor: writes this node's usage to Redis, and charges the legacy limiters' usage to Tollgate's buckets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::tally::{COUNT_EVERY, Tally};
 /// Interval at which requests of others are read.
 const READ_EVERY: Duration = Duration::from_millis(100);
 
-/// Interval at which the limits are looked at, and at which Redis is asked something at least.
+/// Interval between limit refreshes, and the idle time after which Redis is pinged.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Interval at which the start of mirroring is stored again, well within its time to live.
@@ -44,10 +44,10 @@ const READ_AT_ONCE: usize = 50;
 /// Time after which requests are counted that were made before a node led their bucket, in microseconds.
 const COUNTED_AFTER_US: i64 = 500_000;
 
-/// The most keys with errors that are told of, each once.
+/// Maximum number of keys whose errors are logged, once each.
 const MOST_REPORTED: usize = 100;
 
-/// Number of looks in a row at which keys had moved to another server of a cluster, from which on it counts as away in part.
+/// Consecutive checks with redirected keys after which a Redis Cluster counts as partly unavailable.
 const MOST_MOVED: u32 = 5;
 
 pub(crate) struct RedisActor {
@@ -58,7 +58,7 @@ pub(crate) struct RedisActor {
     pub(crate) link: Link,
     /// Least time for which strings with the units that buckets have left live.
     pub(crate) token_expiry: Duration,
-    /// Charges what older limiters have counted, once; `None` if it has, or is not to.
+    /// The pending startup import; `None` if it is done or disabled.
     pub(crate) importer: Option<Importer>,
     pub(crate) tally: Tally,
     pub(crate) reader: Reader,
@@ -69,7 +69,7 @@ pub(crate) struct RedisActor {
     pub(crate) answered: Instant,
 }
 
-/// Breakers, alerts and batches that Redis was told of by this node, and keys whose errors were told.
+/// The state last written to Redis, and the keys whose errors have been logged.
 #[derive(Default)]
 pub(crate) struct Told {
     states: Texts,
@@ -85,7 +85,7 @@ pub(crate) struct Told {
 }
 
 impl RedisActor {
-    /// Runs until it is told to stop; then it tells Redis of the last decisions.
+    /// Runs until stopped, then flushes the last decisions.
     pub(crate) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         let mut ticks = interval(COUNT_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -122,7 +122,7 @@ impl RedisActor {
         self.reader.follow(&self.tally.shared);
     }
 
-    /// Tells Redis what is new, and reads what others have admitted.
+    /// Writes pending updates and reads the legacy limiters' usage.
     async fn exchange(&mut self, is_look_due: bool) -> RedisResult<()> {
         if is_look_due {
             self.link.look();
@@ -133,7 +133,7 @@ impl RedisActor {
             self.tally.mirror.tell_again();
             (self.told.states, self.told.alerts, self.told.batches, self.told.start) = Default::default();
 
-            // They are of a time in which others may have counted on.
+            // These values are stale: legacy limiters may have spent units during the outage.
             drop(self.tally.intake.take_tokens());
         }
 
@@ -166,7 +166,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Charges what older limiters have counted, if this node leads the cluster when it first knows who does.
+    /// Starts the import if this node is the first metadata group leader that it observes.
     fn import_once(&mut self) {
         let Some(leader) = self.node.leader() else { return };
         let Some(importer) = self.importer.take().filter(|_| leader == self.node.number()) else { return };
@@ -174,19 +174,19 @@ impl RedisActor {
             match importer.import(&RedisImportRequest::default()).await {
                 Ok(imported) => {
                     let RedisImportAnswer { total, charged, problems, .. } = imported;
-                    tracing::info!(total, charged, problems, "charged what older limiters have counted in Redis");
+                    tracing::info!(total, charged, problems, "imported legacy usage from Redis");
                 }
-                Err(error) => tracing::warn!(%error, "cannot charge what older limiters have counted"),
+                Err(error) => tracing::warn!(%error, "failed to import legacy usage from Redis"),
             }
         });
     }
 
-    /// Has the servers that have keys now be told of their endpoints.
+    /// Resends the endpoints whose keys moved to another server.
     fn tell_moved(&mut self) {
         let moved = std::mem::take(&mut self.told.moved);
         self.told.looks_moved = if moved.is_empty() { 0 } else { self.told.looks_moved.saturating_add(1) };
         if self.told.looks_moved == MOST_MOVED {
-            tracing::warn!(endpoints = moved.len(), "a server of the Redis Cluster cannot be reached");
+            tracing::warn!(endpoints = moved.len(), "failed to reach a Redis Cluster server");
             self.telemetry.redis_available(false);
         }
         for subject in moved {
@@ -196,7 +196,7 @@ impl RedisActor {
         }
     }
 
-    /// Tells of the units that buckets have left.
+    /// Writes the buckets' remaining units.
     async fn tell_tokens(&mut self) -> RedisResult<()> {
         for (keys, commands) in self.tally.intake.take_tokens().write(self.token_expiry) {
             let answers = self.ask(&commands).await?;
@@ -207,16 +207,16 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Tells of a server that is in use from now on.
+    /// Logs a new connection and checks the server's eviction policy.
     async fn greet(&mut self) {
         let address = self.link.address();
-        tracing::info!(address, "Redis is told of what is admitted");
+        tracing::info!(address, "connected to Redis; mirroring usage");
         let Some(connection) = self.link.connection() else { return };
         if let Some(policy) = self.tally.during(eviction(connection)).await {
             tracing::warn!(
                 address,
                 policy,
-                "Redis deletes keys when its memory is full, and older limiters then admit too much: set its maxmemory-policy to noeviction"
+                "Redis may evict keys, which lets legacy limiters over-admit; set maxmemory-policy to noeviction"
             );
         }
     }
@@ -278,7 +278,8 @@ impl RedisActor {
         let mut due = Vec::new();
         let are_all_read = self.read(led, &mut due, now_us).await;
 
-        // What was read is charged, even if the rest could not be: it counts as known. All at once, for a shard without a leader takes its time.
+        // Charge even after a partial read, because these requests are now marked as seen. Charge concurrently, so that
+        // a leaderless shard does not delay the others.
         let charged = self.tally.during(charge_all(&self.node, due)).await;
         charged.iter().for_each(|(due, is_charged)| self.reader.charged(due, *is_charged));
         self.reader.has_read(now_us, are_all_read?);
@@ -345,7 +346,7 @@ impl RedisActor {
     /// Counts the requests to endpoints of which this node has just begun to lead a bucket: to all of them before any is charged, for buckets may be of
     /// several.
     async fn count_before(&mut self, led: &[Led], now_us: i64) -> RedisResult<()> {
-        // Whoever admits a request writes it a moment later. What is not there yet is read as new.
+        // Limiters write a request shortly after admitting it. Leave the newest ones to the regular read.
         let until_us = (now_us - COUNTED_AFTER_US).div_euclid(SLOT_US) * SLOT_US;
         let new: Vec<&Subject> = led.iter().filter(|led| led.is_new).map(|led| &led.subject).collect();
         for some in new.chunks(READ_AT_ONCE) {
@@ -392,7 +393,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Tells once of an endpoint whose keys cannot be read or written, unless they have moved: then it is told of again.
+    /// Reports an error on an endpoint's keys, or schedules a resend if they have moved.
     fn report_of(&mut self, subject: &Subject, error: &RedisError) {
         if has_moved(error) {
             self.told.moved.insert(subject.clone());
@@ -401,11 +402,11 @@ impl RedisActor {
         }
     }
 
-    /// Tells once of a key that cannot be read or written. It is left alone.
+    /// Counts an error on a key, and logs the first one.
     fn report(&mut self, key: &str, error: &RedisError) {
         self.telemetry.redis_failed();
         if self.told.errors.len() < MOST_REPORTED && self.told.errors.insert(key.to_owned()) {
-            tracing::warn!(key, %error, "a key in Redis cannot be used, and is left alone");
+            tracing::warn!(key, %error, "failed to access Redis key; skipping it");
         }
     }
 
@@ -413,7 +414,7 @@ impl RedisActor {
         self.telemetry.redis_failed();
         if self.link.is_first_failure() {
             let address = self.link.address();
-            tracing::warn!(address, %error, "Redis does not answer as it should; decisions go on without it");
+            tracing::warn!(address, %error, "Redis is unavailable; continuing without it");
         }
         self.link.failed();
         if !self.link.has_more() {

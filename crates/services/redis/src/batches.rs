@@ -1,4 +1,4 @@
-//! Mirror of the progress of batches, as the older batch service counted it: in the hash `batch:<id>`, with `req.count` and `res.count`.
+//! Mirrors batch progress in the legacy batch service's format: `req.count` and `res.count` in the hash `batch:<id>`.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ pub(crate) async fn counts(node: &Node, told: &Counts) -> Counts {
     counts
 }
 
-/// Writes those of `now` that are not as they were told.
+/// Builds the commands that write the changed counts.
 pub(crate) fn write(told: &Counts, now: &Counts) -> Pipeline {
     let mut commands = Pipeline::new();
     commands.ignore_errors();

@@ -1,4 +1,4 @@
-//! Requests that other limiters have admitted, and how many of them are still to be charged. Pure.
+//! Deduplicates overlapping reads of legacy requests, so that each request is charged once.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Commands by which Redis is told of traffic, and reads of what others have admitted.
+//! Builds the Redis commands that write Tollgate's usage and read the legacy limiters' usage.
 
 use redis::{Cmd, Pipeline, cmd};
 
@@ -93,7 +93,7 @@ pub(crate) fn counts(until_us: i64) -> usize {
     Seconds::of_minute(until_us).count()
 }
 
-/// Counts all requests to an endpoint in the minute before `until_us`, second by second: numbers, where the requests themselves would keep Redis from others.
+/// Counts an endpoint's requests per second in the minute before `until_us`. Reading the members would block Redis.
 pub(crate) fn count(pipeline: &mut Pipeline, subject: &Subject, until_us: i64) {
     for second in Seconds::of_minute(until_us) {
         let end_us = (second + 1).saturating_mul(1_000_000).min(until_us);

@@ -14,7 +14,7 @@ const SCANNED_AT_ONCE: usize = 1_000;
 /// Errors of a server to which a key does not belong, or does not any more. It has done nothing.
 const MOVED: [&str; 3] = ["MOVED", "ASK", "TRYAGAIN"];
 
-/// Errors of a server that can do nothing for anybody.
+/// Error codes that affect the whole server rather than one key.
 const OF_SERVER: [&str; 9] =
     ["CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "NOREPLICAS", "OOM", "READONLY", "WRONGPASS"];
 
@@ -63,7 +63,7 @@ impl Connection {
                 let found = found.into_iter().filter_map(|key| String::from_utf8(key).ok());
                 keys.extend(found.filter(|key| is_wanted(key)));
                 if keys.len() > most {
-                    return Err((ErrorKind::Client, "there are too many keys like this", format!("{most}")).into());
+                    return Err((ErrorKind::Client, "matching keys exceed the maximum", format!("{most}")).into());
                 }
                 if next == 0 {
                     break;

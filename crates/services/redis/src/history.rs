@@ -1,4 +1,4 @@
-//! Circuit breakers and alerts as Redis shows them: what the cluster agrees on, written by the node that leads it.
+//! Mirrors circuit breaker states and alerts to Redis. The leader of the metadata group writes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

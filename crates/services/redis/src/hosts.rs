@@ -1,4 +1,4 @@
-//! URLs that name several servers, such as `redis+cluster://user:password@host1:6379,host2:6379`.
+//! Parses multi-host URLs, such as `redis+cluster://user:password@host1:6379,host2:6379`.
 
 use redis::{Client, IntoConnectionInfo, RedisResult, TlsCertificates};
 

@@ -1,4 +1,4 @@
-//! Import of what older limiters have counted, into the buckets of the cluster.
+//! Imports the legacy limiters' usage from Redis into the cluster's buckets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ const SETS_AT_ONCE: usize = 10;
 const NUMBERS_AT_ONCE: usize = 200;
 const CHARGED_AT_ONCE: usize = 50;
 
-/// Key that is there while an import is under way, on whichever node: two at once would charge the same twice.
+/// Cluster-wide lock key. Concurrent imports would charge the same usage twice.
 const LOCK: &str = "tg:import";
 
 /// First part of the keys that hold the numbers that were imported.
@@ -46,12 +46,12 @@ const IMPORTED: &str = "tg:imported:";
 /// Time to live of such a key for units that are left, in seconds.
 const LEFT_TTL_S: i64 = 86_400;
 
-/// Reads keys of older limiters, and charges what they say.
+/// Reads the legacy limiters' keys and charges their usage.
 #[derive(Clone)]
 pub(crate) struct Importer {
     pub(crate) node: Arc<Node>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// An import has a connection of its own, so that nobody waits for its answers.
+    /// An import opens its own connection, so that it does not delay other commands.
     pub(crate) servers: Arc<[Server]>,
     /// Whether to skip the sorted sets that have a checkpoint. The import at startup does, or it would undo refunds and resets.
     pub(crate) skips_charged: bool,
@@ -133,7 +133,7 @@ impl RedisImport for Importer {
             let patterns = check(request)?;
             let (importer, request) = (self.clone(), request.clone());
 
-            // Whoever hangs up leaves nothing half done.
+            // Run in a separate task, so that a client disconnect does not cancel the import halfway.
             let importing = tokio::spawn(async move {
                 let importing = importer.import_alone(&request, &patterns);
                 timeout(DEADLINE, importing).await.unwrap_or(Err(ImportError::Late))
@@ -173,7 +173,7 @@ impl Importer {
         request: &RedisImportRequest,
         patterns: &[KeyPattern],
     ) -> RedisResult<RedisImportAnswer> {
-        // Several sets may be of one bucket, which is to lack what all of them say: so they are charged one after the other.
+        // Several sets may map to one bucket, so charge them sequentially.
         let requests = self.requests(connection, request.fix_tz).await?;
         let mut keys = self.charge_all(connection, requests, 1, request.dry_run).await?;
         let numbers = self.numbers(connection, request, patterns).await?;
@@ -242,7 +242,7 @@ impl Importer {
                     }
                 }
                 if key.requests_off > 0 && !counts_off {
-                    key.problem = Some("has times that are off, and count only with `fix_tz`".to_owned());
+                    key.problem = Some("has offset timestamps; use `fix_tz` to import them".to_owned());
                 }
 
                 key.spent = seconds.total();
@@ -327,7 +327,7 @@ impl Importer {
     async fn charge(&self, found: Found, is_dry: bool) -> (RedisKey, Option<(i64, i64)>) {
         let Found { mut key, buckets, number } = found;
         if buckets.is_empty() && key.spent + key.requests_off > 0 {
-            key.problem.get_or_insert_with(|| "no limit counts these requests together for as long".to_owned());
+            key.problem.get_or_insert_with(|| "no limit matches this key's labels and window".to_owned());
         }
         let charges = buckets.into_iter().map(|(matched, charge)| async move {
             let limit = matched.limit.name.to_string();
@@ -337,10 +337,10 @@ impl Importer {
         for (limit, charged) in join_all(charges).await {
             match charged {
                 Ok(()) => key.limits.push(limit),
-                Err(error) => key.problem = Some(format!("was not charged to {limit}: {error}")),
+                Err(error) => key.problem = Some(format!("failed to charge limit {limit}: {error}")),
             }
         }
-        // What one limit still lacks is better charged twice to the others than never.
+        // After a partial failure, allow a retry: charging some limits twice is safer than missing one.
         let is_charged = !is_dry && !key.limits.is_empty() && key.problem.is_none();
         (key, number.filter(|_| is_charged))
     }
@@ -364,7 +364,7 @@ fn check(request: &RedisImportRequest) -> Result<Vec<KeyPattern>, FieldError> {
     validate_prefix(&request.prefix)?;
     validate_labels(&request.labels)?;
     if request.keys.len() > MAX_PATTERNS {
-        return Err(FieldError::new("keys", "must be at most 16 patterns"));
+        return Err(FieldError::new("keys", "must contain at most 16 patterns"));
     }
     let parse = |(index, text): (usize, &String)| {
         KeyPattern::parse(text).map_err(|problem| FieldError::new(format!("keys[{index}]"), problem))
@@ -415,8 +415,8 @@ fn refill_ns(algorithm: &Algorithm) -> i128 {
 /// A server that fails: other keys would fail, too.
 fn read<T: FromRedisValue>(answer: &RedisResult<Value>) -> RedisResult<Result<T, String>> {
     match answer {
-        Ok(value) => Ok(redis::from_redis_value_ref(value).map_err(|_| "holds no number".to_owned())),
-        Err(error) if error.code() == Some("WRONGTYPE") => Ok(Err("holds something else".to_owned())),
+        Ok(value) => Ok(redis::from_redis_value_ref(value).map_err(|_| "value is not an integer".to_owned())),
+        Err(error) if error.code() == Some("WRONGTYPE") => Ok(Err("key has the wrong Redis type".to_owned())),
         Err(error) if is_of_server(error) || has_moved(error) => Err(error.clone()),
         Err(error) => Ok(Err(error.to_string())),
     }

@@ -1,4 +1,4 @@
-//! Decisions on their way to the mirror. The requests that they are of do not wait for anything here but a lock that is held for moments.
+//! Buffers decisions for the mirror. The request path only takes a short lock.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ impl Counts {
 pub(crate) struct Intake {
     clock: Arc<dyn Clock>,
     waiting: Mutex<Waiting>,
-    /// Units that buckets have left; `None` if nobody wants to know.
+    /// The buckets' remaining units; `None` if they are not mirrored.
     tokens: Option<Mutex<Tokens>>,
 }
 
@@ -94,7 +94,7 @@ impl Intake {
 
 impl DecisionObserver for Intake {
     fn on(&self, decided: &Decided<'_>) {
-        // Who only looks is no request.
+        // A read-only check does not count as a request.
         if decided.requests == 0 {
             return;
         }

@@ -1,7 +1,8 @@
-//! Keeps Redis in step with Tollgate, for the limiters that still count in it. Decisions never wait for it.
+//! Shares counters with legacy Redis rate limiters. Only decisions on `shared_strict` limits wait for Redis.
 //!
-//! A write-behind mirror puts admitted requests into the older limiters' sorted sets and counts. Requests that those admit are read from there, and
-//! charged to the limits that name the endpoint and count all of its requests together.
+//! A write-behind mirror adds admitted requests to the legacy limiters' sorted sets and counters. The adapter also
+//! reads the requests that those limiters admit. It charges them to the limits that name the endpoint and use one
+//! bucket for all of its requests.
 
 #![warn(missing_docs)]
 
@@ -51,36 +52,36 @@ use crate::server::Server;
 use crate::strict::StrictLimits;
 use crate::tally::Tally;
 
-/// Longest time that the last decisions may take to be written when a node stops.
+/// Timeout of the final flush at shutdown.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
-/// Servers that cannot be connected to, whatever their state.
+/// An invalid Redis connection setting.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// A URL that names no server.
-    #[error("redis: the server {index} of url and failover_urls cannot be used: {reason}")]
+    /// An invalid server URL.
+    #[error("redis: invalid server {index} in url and failover_urls: {reason}")]
     Url {
-        /// Its place, from 1.
+        /// Position of the URL in the list, from 1.
         index: usize,
         /// Description of the problem, without its password.
         reason: String,
     },
     /// A file of certificates that cannot be read.
-    #[error("redis: {} cannot be read: {source}", path.display())]
+    #[error("redis: failed to read {}: {source}", path.display())]
     Certificate {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
-/// Files in PEM format for servers that speak TLS.
+/// PEM files for TLS connections to Redis.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Certificates<'a> {
-    /// Certificates of the authorities that are trusted, instead of the system's.
+    /// CA certificates to trust instead of the system's.
     pub authorities: Option<&'a Path>,
-    /// Certificate of the node, and its key, for servers that ask for one.
+    /// The client certificate and its key, for mutual TLS.
     pub own: Option<(&'a Path, &'a Path)>,
 }
 
@@ -119,16 +120,16 @@ impl Servers {
     }
 }
 
-/// Extent of what an adapter does.
+/// Optional features of the adapter.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Least time to live of strings with the units that buckets have left; `None` for no such strings.
+    /// Minimum TTL of the keys that hold each bucket's remaining units. `None` disables these keys.
     pub token_expiry: Option<Duration>,
-    /// True if what older limiters have counted is to be charged at the start of the node that leads the cluster.
+    /// Whether the leader of the metadata group imports legacy usage at startup.
     pub imports: bool,
 }
 
-/// The adapter of a node.
+/// Synchronizes a node's usage with Redis in the background.
 pub struct RedisAdapter {
     intake: Arc<Intake>,
     strict: Arc<StrictLimits>,
@@ -137,7 +138,7 @@ pub struct RedisAdapter {
 }
 
 impl RedisAdapter {
-    /// Begins to keep `servers` in step with the node.
+    /// Starts synchronizing the node with `servers`.
     pub fn start(
         servers: Servers,
         options: &Options,
@@ -145,7 +146,7 @@ impl RedisAdapter {
         clock: Arc<dyn Clock>,
         telemetry: Arc<Telemetry>,
     ) -> Arc<Self> {
-        // There is one, which is not reached yet.
+        // Report Redis as configured but not yet connected.
         telemetry.redis_available(false);
         let intake = Arc::new(Intake::new(Arc::clone(&clock), options.token_expiry.is_some()));
         let now_us = schema::now_us(&*clock);
@@ -177,27 +178,27 @@ impl RedisAdapter {
         Arc::new(Self { intake, strict, importer, actor: Mutex::new(Some((stop, running))) })
     }
 
-    /// Hears of the decisions that Redis is to be told of.
+    /// Returns the observer that queues decisions for mirroring.
     pub fn observer(&self) -> Arc<dyn DecisionObserver> {
         Arc::clone(&self.intake) as Arc<_>
     }
 
-    /// Decides by limits that older limiters decide by, too.
+    /// Returns the backend for `shared_strict` limits.
     pub fn shared_limits(&self) -> Arc<dyn SharedLimits> {
         Arc::clone(&self.strict) as Arc<_>
     }
 
-    /// Charges what older limiters have counted.
+    /// Returns the importer of legacy usage.
     pub fn importer(&self) -> Arc<dyn RedisImport> {
         Arc::clone(&self.importer) as Arc<_>
     }
 
-    /// Tells Redis of the last decisions, for a second at most.
+    /// Stops the adapter, waiting up to a second to flush the last decisions.
     pub async fn stop(&self) {
         let Some((stop, running)) = self.actor.lock().take() else { return };
         stop.send(()).ok();
         if timeout(LAST_WRITE, running).await.is_err() {
-            tracing::warn!("Redis was not told of the last decisions in time");
+            tracing::warn!("timed out flushing the last decisions to Redis");
         }
     }
 }

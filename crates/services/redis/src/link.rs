@@ -1,4 +1,4 @@
-//! The connection to Redis: to the first of several servers that answers and takes writes.
+//! Connects to the first reachable, writable Redis server in a list, with failover and failback.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(crate) struct Link {
 impl Link {
     /// A link to these servers, which shows its connection in `shown`.
     pub(crate) fn new(servers: Arc<[Server]>, shown: Arc<ArcSwapOption<Connection>>) -> Self {
-        debug_assert!(!servers.is_empty(), "there is a server at least");
+        debug_assert!(!servers.is_empty(), "at least one Redis server is required");
         let (current, connection, failures) = (0, None, 0);
         Self {
             servers,
@@ -85,8 +85,7 @@ impl Link {
         Ok(true)
     }
 
-    /// Looks whether another server is the right one now, and if so drops the connection. Servers that do not answer keep nobody waiting: what is found
-    /// counts at the next look.
+    /// Checks in the background whether to switch servers. The next call acts on the result by disconnecting.
     pub(crate) fn look(&mut self) {
         let Some(connection) = &self.connection else { return };
         if let Some(better) = self.looking.take_if(|looking| looking.is_finished()).and_then(FutureExt::now_or_never)
@@ -136,7 +135,7 @@ impl Link {
         self.failures = 0;
     }
 
-    /// The server has failed: its connection is dropped, as what it answers late would be taken for another answer, and the next one is tried.
+    /// Fails over to the next server. Drops the connection, because a late response could match the wrong command.
     pub(crate) fn failed(&mut self) {
         self.disconnect();
         self.current = (self.current + 1) % self.servers.len();

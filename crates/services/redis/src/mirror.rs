@@ -1,4 +1,4 @@
-//! The write-behind mirror: units admitted within the window, and counts, that Redis is to be told of. Pure.
+//! The write-behind buffer: admitted units within the window, and counters to write to Redis. Does no I/O.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -13,7 +13,7 @@ const MAX_UNITS: u64 = 100_000;
 const MAX_SUBJECTS: usize = 200_000;
 const MAX_RUNS: usize = 1 << 21;
 
-/// Time for which units that Redis was told of are kept where there are many, in microseconds: longer than a failover of Redis loses them.
+/// Retention of written units under memory pressure, in microseconds. It exceeds the span that a Redis failover loses.
 const KEPT_US: i64 = 10_000_000;
 
 /// Intervals at which keys get a new time to live, and sets lose what is no longer within the window, in microseconds.
@@ -30,7 +30,7 @@ pub(crate) struct Run {
     pub(crate) at_us: i64,
 }
 
-/// Traffic of an endpoint that Redis is to be told of.
+/// An endpoint's pending writes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Update {
     pub(crate) subject: Subject,
@@ -50,13 +50,13 @@ pub(crate) struct Mirror {
     next_number: u64,
     /// Number of runs of all endpoints.
     runs: usize,
-    /// Units that Redis was not told of within the window, or for which there was no place.
+    /// Units that expired or were evicted before they were written.
     pub(crate) dropped: u64,
 }
 
 #[derive(Debug, Default)]
 struct Traffic {
-    /// Oldest first. Those that Redis was told of are kept, too, so that a Redis that has lost some is told of them again.
+    /// Oldest first. Includes written runs, so that they can be resent if Redis loses them.
     runs: VecDeque<Run>,
     /// Number of those, the first ones, that Redis was told of.
     sent: usize,
@@ -163,7 +163,7 @@ impl Mirror {
         self.changed.insert(subject);
     }
 
-    /// All that Redis was not told of yet, which counts as told from here on.
+    /// Returns all pending updates and marks them as sent.
     pub(crate) fn updates(&mut self, now_us: i64) -> Vec<Update> {
         let changed = std::mem::take(&mut self.changed);
         let update = |subject: Subject| {
@@ -186,7 +186,7 @@ impl Mirror {
         changed.into_iter().filter_map(update).collect()
     }
 
-    /// Has Redis be told once more of all units that are kept: it may have lost some, or be another.
+    /// Marks all retained units for resending, because Redis may have lost data or failed over.
     pub(crate) fn tell_again(&mut self) {
         for (subject, traffic) in &mut self.subjects {
             (traffic.sent, traffic.extended_us) = (0, 0);
@@ -204,7 +204,7 @@ impl Mirror {
         }
     }
 
-    /// Redis did not take these updates, or not all. Of their endpoints it is told so once it answers.
+    /// Requeues the units of failed updates, and counts the failure for each endpoint.
     pub(crate) fn failed(&mut self, updates: &[Update]) {
         for update in updates {
             if let Some(traffic) = self.subjects.get_mut(&update.subject) {
@@ -215,7 +215,7 @@ impl Mirror {
         }
     }
 
-    /// Forgets what has left the window; where there is much, also what Redis was told of some time ago.
+    /// Drops expired units. Under memory pressure, also drops older units that are already written.
     pub(crate) fn sweep(&mut self, now_us: i64) {
         let kept_us = if self.runs > MAX_RUNS / 2 { KEPT_US } else { WINDOW_US };
         let (changed, dropped) = (&self.changed, &mut self.dropped);

@@ -1,4 +1,4 @@
-//! Keys of older limiters: names of their buckets, and times by which they count. Pure.
+//! Parses the legacy limiters' key patterns, window numbers and timestamps.
 
 use std::collections::BTreeMap;
 
@@ -34,19 +34,19 @@ impl KeyPattern {
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
-            let (name, after) = after.split_once('}').ok_or("has a `{` without its `}`")?;
+            let (name, after) = after.split_once('}').ok_or("has an unclosed `{`")?;
             let is_first = parts.is_empty();
             if name.is_empty() {
-                return Err("has braces without the name of a label");
+                return Err("has braces without a label name");
             }
             if before.is_empty() && !is_first {
-                return Err("has two names without anything between them");
+                return Err("must have a separator between labels");
             }
             parts.extend([Part::Text(before.to_owned()), Part::Value(name.to_owned())]);
             rest = after;
         }
         if parts.is_empty() {
-            return Err("names no label: write the part that differs as `{user}`, for example");
+            return Err("must contain a label in braces, such as `{user}`");
         }
         parts.push(Part::Text(rest.to_owned()));
         Ok(Self(parts))
@@ -135,8 +135,8 @@ pub(crate) fn off(now_us: i64) -> impl Iterator<Item = Off> {
     zones.chain([Off { from: from * 1e3, until: until * 1e3, minutes: 0 }])
 }
 
-/// True if a key with this time to live was written within the last minute. Then its set has lost what was older by the clock of who wrote there, and a time
-/// far behind is of a clock that is off.
+/// True if the TTL shows a write within the last minute. The writer trimmed the set by its own clock, so any much older
+/// timestamp indicates a clock offset.
 pub(crate) fn was_written_lately(ttl_ms: i64) -> bool {
     ttl_ms.saturating_mul(1_000) >= KEY_TTL_S as i64 * 1_000_000 - WINDOW_US
 }

@@ -1,4 +1,4 @@
-//! Requests that others have admitted, as far as this node has charged them.
+//! Charges the requests that legacy limiters admit to the buckets that this node leads, and tracks its progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ const READ_AGAIN_US: i64 = 300_000;
 const READ_BACK_US: i64 = 2_000_000;
 const READ_BACK_EVERY: Duration = Duration::from_secs(1);
 
-/// Time by which clocks may be ahead, in microseconds. Requests further ahead are of clocks that are wrong, and count for nobody.
+/// Tolerated clock skew, in microseconds. Requests further in the future are ignored.
 pub(crate) const AHEAD_US: i64 = 2_000_000;
 
 /// Interval at which a checkpoint advances without legacy requests, in microseconds. It bounds what a new leader reads.
@@ -137,7 +137,7 @@ impl Reader {
             let is_led = |matched: &Matched| node.leader_of(matched.bucket.key) == me;
             let buckets: Vec<Matched> = matched.into_iter().filter(is_led).collect();
 
-            // Whoever leads a bucket again may have missed what another has charged.
+            // Forget buckets led elsewhere: their leader may charge them before this node leads them again.
             known.led.retain(|bucket, _| buckets.iter().any(|matched| matched.bucket == *bucket));
             known.checkpoints.retain(|bucket, _| known.met.contains(bucket));
             let is_new = known.led.len() < buckets.len();
@@ -272,7 +272,7 @@ pub(crate) async fn charge_bucket(node: &Node, matched: Matched, charge: Charge)
     };
     let charged = match timeout(CHARGE_DEADLINE, charging).await {
         Ok(charged) => charged.map_err(|error| error.to_string()),
-        Err(_) => Err("it was not charged in time".to_owned()),
+        Err(_) => Err("timed out charging the bucket".to_owned()),
     };
-    charged.inspect_err(|error| tracing::debug!(%limit, error, "cannot charge requests that others admitted"))
+    charged.inspect_err(|error| tracing::debug!(%limit, error, "failed to charge legacy usage"))
 }

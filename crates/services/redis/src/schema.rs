@@ -1,4 +1,4 @@
-//! Keys and values of the older limiters in Redis.
+//! The Redis key and value formats of the legacy limiters.
 
 use std::fmt;
 

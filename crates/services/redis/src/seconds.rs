@@ -1,4 +1,4 @@
-//! Requests by the second in which they were made. Pure.
+//! Counts requests per second, and converts the counts to bucket usage.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -67,7 +67,7 @@ impl Seconds {
                 let end_ns = requests.clone().fold(i128::MIN, |end_ns, (at_us, count)| {
                     let at_ns = i128::from(at_us) * 1_000;
 
-                    // What older limiters admitted beyond the limit delays nobody.
+                    // Legacy usage beyond the limit creates no debt.
                     let latest_ns = at_ns + interval_ns * i128::from(algorithm.capacity());
                     (end_ns.max(at_ns) + interval_ns * i128::from(count)).min(latest_ns)
                 });

@@ -1,4 +1,4 @@
-//! Sentinels, which say which of several Redis servers is the primary.
+//! Discovers the primary through Redis Sentinel.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Sentinels {
         let hosts = Hosts::parse(url, "sentinel", PORT)?;
         let name = hosts.path.first().cloned().unwrap_or_default();
         if name.is_empty() {
-            let problem = "the name of the primary is missing after the last sentinel";
+            let problem = "sentinel URL is missing the name of the primary; add /NAME after the last host";
             return Some(Err((ErrorKind::InvalidClientConfig, problem).into()));
         }
 
@@ -46,9 +46,9 @@ impl Sentinels {
     /// Address of the primary by the sentinel that knows of the latest failover.
     pub(crate) async fn address(&self) -> RedisResult<String> {
         let mut asked: FuturesUnordered<_> = self.sentinels.iter().map(|sentinel| self.ask(sentinel)).collect();
-        let (mut known, mut error) = (Vec::new(), (ErrorKind::EmptySentinelList, "no sentinel").into());
+        let (mut known, mut error) = (Vec::new(), (ErrorKind::EmptySentinelList, "no sentinel is configured").into());
 
-        // A majority knows of the latest failover, so a sentinel that does not answer keeps nobody waiting.
+        // Any majority knows the latest failover, so do not wait for the remaining sentinels.
         while let Some(answer) = asked.next().await {
             match answer {
                 Ok(answer) => known.push(answer),

@@ -1,4 +1,4 @@
-//! Redis servers by their URLs: one, the primary that sentinels name, or a cluster.
+//! Connects to Redis by URL: a single server, a primary managed by Sentinel, or a Redis Cluster.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(3);
 /// Port of a server whose URL names none.
 const PORT: u16 = 6379;
 
-/// A server, or those who say which it is, or a cluster of them.
+/// A single server, a Sentinel deployment or a Redis Cluster.
 #[derive(Clone)]
 pub(crate) enum Server {
     Known(Client),
@@ -100,8 +100,8 @@ async fn check_primary(connection: &mut MultiplexedConnection) -> Result<(), Red
     let role: RedisResult<Role> = cmd("ROLE").query_async(connection).await;
     match role {
         Ok(Role::Primary { .. }) => Ok(()),
-        Ok(_) => Err((ErrorKind::Client, "the server is no primary").into()),
-        // The user may not ask.
+        Ok(_) => Err((ErrorKind::Client, "the server is not a primary").into()),
+        // The ACL does not allow ROLE.
         Err(error) if error.code() == Some("NOPERM") => Ok(()),
         Err(error) => Err(error),
     }

@@ -1,4 +1,4 @@
-//! Limits that older limiters may enforce beside Tollgate: those that name an endpoint and count all of its requests together.
+//! Finds the limits shared with legacy limiters: those that name an endpoint and use one bucket for all its requests.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Limits that are decided in Redis, by one script a decision.
+//! Enforces `shared_strict` limits in Redis, with one Lua script call per decision.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Decisions, and what Redis is to be told of them.
+//! Moves buffered decisions into the mirror, and tracks the prefixes in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Buckets as strings with the units that are left, for limiters that count those down.
+//! Mirrors each bucket's remaining units to a Redis string, for legacy limiters that decrement it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +40,7 @@ struct Left {
 impl Tokens {
     /// Notes what a request has left in the buckets that it met.
     pub(crate) fn note(&mut self, request: &Request<'_>, verdict: &Verdict) {
-        // Who decides without a bucket does not know what it has.
+        // A degraded decision does not know the bucket's state.
         if verdict.degraded {
             return;
         }
