@@ -1,4 +1,4 @@
-//! Nanoseconds that all metrics together cost a decision.
+//! Benchmarks the overhead of metrics per decision.
 
 use std::borrow::Cow;
 use std::hint::black_box;

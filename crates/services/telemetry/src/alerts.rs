@@ -1,4 +1,4 @@
-//! The metrics of alerts and of the messages about them.
+//! Metrics for alerts and their notifications.
 
 use metrics::{Counter, Gauge};
 use tollgate_alerts::{DeliveryOutcome, Severity};
@@ -6,7 +6,7 @@ use tollgate_alerts::{DeliveryOutcome, Severity};
 use super::registry::MetricRegistry;
 use crate::names;
 
-/// Kinds of receivers of messages.
+/// The type of a notification receiver.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ReceiverKind {
     /// A channel of Slack.
@@ -15,7 +15,7 @@ pub enum ReceiverKind {
     PagerDuty,
     /// Mail.
     Email,
-    /// Whatever takes our own JSON.
+    /// A webhook that accepts Tollgate's JSON format.
     Webhook,
     /// An Alertmanager of Prometheus.
     Alertmanager,

@@ -1,10 +1,10 @@
-//! Measurements of a node over days.
+//! A node's long-term usage history.
 //!
-//! The samples of the metric stream are summed up into intervals of five minutes, which are appended to a file a day, a line of JSON each.
-//! Each line has the form of the API, so that a file can be read without Tollgate. What a crash loses is the interval that had begun.
+//! Samples are aggregated into five-minute intervals. Each interval is appended to a daily file as one JSON line in the
+//! API's format, so the files are readable without Tollgate. A crash loses the current interval.
 //!
 //! ```text
-//! metric stream, lanes, changes of the mode ─► Interval ─► Archive (analytics/2026-12-21.jsonl)
+//! metric stream, lanes, mode changes ─► Interval ─► Archive (analytics/2026-12-21.jsonl)
 //! ```
 
 mod archive;
@@ -28,16 +28,16 @@ use tollgate_upstreams::Lanes;
 use crate::analytics::archive::Archive;
 use crate::analytics::interval::Interval;
 
-/// Deadline of the disk.
+/// Timeout of a disk operation.
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// Length of an interval.
 const INTERVAL_MS: i64 = 300_000;
 
-/// The most intervals of one reading: a day's, at most 20 MB of them.
+/// Maximum intervals per read: one day, or up to 20 MB.
 pub const MAX_INTERVALS: usize = 288;
 
-/// The measurements of a node, as far back as they are kept.
+/// Records and reads a node's usage history.
 pub struct Analytics {
     archive: Arc<Archive>,
     clock: Arc<dyn Clock>,
@@ -88,7 +88,7 @@ impl Analytics {
         analytics
     }
 
-    /// Writes down the interval that has begun, and begins another.
+    /// Persists the current interval and starts the next.
     pub async fn write(&self) {
         let _moving = self.moving.lock().await;
         let (now_ms, lanes, changes) = (self.clock.wall_ms(), self.lanes.statuses(), changes_of(&self.node));
@@ -99,7 +99,7 @@ impl Analytics {
             present.end(now_ms, &changes)
         };
         if let Err(error) = self.in_background(move |archive| archive.append(&interval)).await {
-            tracing::warn!(%error, "an interval of the analytics is lost");
+            tracing::warn!(%error, "failed to write analytics interval; dropping it");
         }
     }
 
@@ -122,13 +122,13 @@ impl Analytics {
         Ok((intervals, next_ms))
     }
 
-    /// Carries out an operation on the files, in a thread of its own: a disk that hangs keeps that one, and not the node.
+    /// Runs a file operation on its own thread, so that a hung disk does not block the node.
     async fn in_background<T: Send + 'static>(
         &self,
         act: impl FnOnce(&Archive) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         if self.is_at_disk.swap(true, Ordering::AcqRel) {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer yet"));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "a previous disk operation is still in progress"));
         }
         let (archive, is_at_disk) = (Arc::clone(&self.archive), Arc::clone(&self.is_at_disk));
         let (done, result) = oneshot::channel();
@@ -140,8 +140,8 @@ impl Analytics {
         thread.inspect_err(|_| self.is_at_disk.store(false, Ordering::Release))?;
         match timeout(DEADLINE, result).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(io::Error::other("the thread that was at it has failed")),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer")),
+            Ok(Err(_)) => Err(io::Error::other("the analytics I/O thread panicked")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "disk operation timed out")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics of the cluster as this node sees it, and of what its groups do.
+//! Cluster and Raft metrics, from this node's point of view.
 
 use metrics::{Counter, Gauge};
 use tollgate_alerts::sample::{Disk, LATENCY_BOUNDS_US};

@@ -1,4 +1,4 @@
-//! Denials by limit and by key: the limits that denied most, and the keys that were denied most, of the present second.
+//! Tracks the limits and keys with the most denials in the current second.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -103,7 +103,7 @@ impl Stripe {
         });
     }
 
-    /// As how many the next denial counts, 0 if it is not looked at. Which ones are follows no pattern that requests might have, too.
+    /// Returns the next denial's sampling weight, or 0 to skip it. Pseudorandom sampling avoids bias from patterns.
     fn weight(&mut self) -> u64 {
         self.seen += 1;
         if self.seen <= ONE_BY_ONE {

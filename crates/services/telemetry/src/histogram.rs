@@ -1,4 +1,4 @@
-//! Histograms with fixed bounds, and their text.
+//! Fixed-bucket histograms, rendered in the Prometheus text format.
 //!
 //! They store only their buckets, so an observation costs two additions.
 
@@ -9,9 +9,9 @@ use crate::names::Metric;
 
 /// Classes and unit of a histogram.
 pub(super) struct Scale {
-    /// The least of what is counted, in what is served: 1e-9 where nanoseconds are counted and seconds served.
+    /// Factor from the recorded unit to the exported unit: 1e-9 from nanoseconds to seconds.
     pub(super) unit: f64,
-    /// Upper bounds of all classes but the last, ascending, in what is counted.
+    /// Ascending upper bounds of all buckets but the last, in the recorded unit.
     pub(super) bounds: &'static [u64],
 }
 

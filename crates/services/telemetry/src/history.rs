@@ -1,7 +1,8 @@
-//! Rolling statistics: what was measured in the last minute, quarter of an hour and day.
+//! Rolling statistics for the last minute, 15 minutes and day.
 //!
-//! Memory: a series has 438 slots of 76 bytes, 33 KiB. The node has one, and each endpoint with series of its own from its first request
-//! on: 6.5 MiB with all 200. Denials of the last minute take a few KiB, at most 0.4 MiB when keys are as long as they can be.
+//! A series has 438 slots of 76 bytes, or 33 KiB. The node has one series, and each tracked endpoint gets one at its
+//! first request: 6.5 MiB for the maximum of 200. The last minute's denials take a few KiB, or up to 0.4 MiB with
+//! maximum-length keys.
 
 mod denied_recently;
 mod ring;
@@ -15,7 +16,7 @@ use ring::{Ring, Rings};
 
 pub use ring::Window;
 
-/// Measurements of a node since it started, as far as it remembers.
+/// A node's rolling statistics, held in memory.
 pub struct History {
     /// The seconds since the start, of the latest sample.
     now_s: u64,

@@ -1,4 +1,4 @@
-//! Queues of the batch service.
+//! Metrics for batch job queues.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ struct Queue {
     state: Option<JobQueue>,
 }
 
-/// Messages of a queue.
+/// Message and worker counts of a job queue.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct JobLoad {
     /// Messages that wait.
@@ -49,7 +49,7 @@ pub struct JobLoad {
     pub failed: u64,
     /// Workers that are alive.
     pub workers: u64,
-    /// True if a worker could have some of those that wait: it is not paused, and their time has come.
+    /// True if a waiting message is runnable: it is due, and the queue is not paused.
     pub is_ready: bool,
 }
 
@@ -95,7 +95,7 @@ impl Queue {
         let is_without_workers = is_ready && workers == 0;
         self.workers_away.set(f64::from(u8::from(is_without_workers)));
 
-        // What had failed before this node led the group was told by another.
+        // The previous leader has already reported earlier failures.
         let failures = self.failed_before.map_or(0, |before| failed.saturating_sub(before));
         self.failures.increment(failures);
         self.failed_before = load.map(|_| failed);

@@ -1,12 +1,12 @@
-//! Metrics: what a node counts, the samples that it takes of that each second, and the text that Prometheus reads.
+//! A node's metrics: counters, per-second samples and the Prometheus exposition.
 //!
-//! A decision is counted once, by what its endpoint has for the class of its latency (`request_counts`), and once for its tier; all
-//! that is served follows from these: the node's requests are the sum over its endpoints. A denial is also counted for its limit and
-//! its key (`denials`). Handles are made once. No label ever holds a bucket's key.
+//! Each decision is counted once in its endpoint's latency histogram (`request_counts`), and once for its tier.
+//! Exported request metrics derive from these counts: the node's totals are sums over its endpoints. A denial is also
+//! counted by limit and key (`denials`). Metric handles are created once. No label contains a bucket's key.
 //!
 //! ```text
 //! decisions ─► counters ─► MetricsActor ─► Sample ─► history (/v1/stats), subscribers
-//! events    ─┘          └► /metrics      (a second)
+//! events    ─┘          └► /metrics      (every second)
 //! ```
 
 mod alerts;
@@ -83,7 +83,7 @@ pub struct Telemetry {
     history: Mutex<History>,
 }
 
-/// Requests by what became of them.
+/// Request counters by outcome.
 struct Outcomes {
     allowed: Counter,
     denied: Counter,
@@ -94,7 +94,7 @@ struct Outcomes {
     invalid: Counter,
 }
 
-/// Figures that are read with the metrics.
+/// Gauge values that the caller supplies at each scrape.
 pub struct Figures {
     /// Buckets in memory.
     pub buckets: u64,
@@ -120,7 +120,7 @@ struct Gauges {
 }
 
 impl Telemetry {
-    /// Makes all metrics, at 0; with `legacy_names` also those of the older systems.
+    /// Creates all metrics at 0. `legacy_names` also exports the legacy systems' metric names.
     pub fn new(legacy_names: bool) -> Self {
         let registry = MetricRegistry::new();
         Self {
@@ -160,7 +160,7 @@ impl Telemetry {
         self.series.store(Arc::new(series));
     }
 
-    /// Counts a decision that took so long, waiting for its turn included.
+    /// Records a decision and its latency, including queueing.
     #[inline]
     pub fn decided(&self, verdict: &Verdict, request: &Request<'_>, took: Duration) {
         verdict.view(|verdict| self.decided_all([(request, verdict)], took));
@@ -208,8 +208,7 @@ impl Telemetry {
         }
     }
 
-    /// Counts a request to an endpoint that was not decided. As failed counts what the node could not do, and not a cost that can
-    /// never fit.
+    /// Records a request that got no decision. Only server-side errors count as failures of the endpoint.
     pub fn refused(&self, endpoint: &str, error: &AcquireError) {
         let (outcome, is_failure) = match error {
             AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_) => (&self.outcomes.never_fits, false),
@@ -236,12 +235,12 @@ impl Telemetry {
         self.outcomes.invalid.increment(1);
     }
 
-    /// The samples from here on, for a subscriber of this name. It is served by how many it loses for being slow.
+    /// Subscribes to future samples. `name` labels the subscriber's counter of dropped samples.
     pub fn subscribe(&self, name: &'static str) -> Samples {
         self.stream.subscribe(self.registry.counter_of(&names::SAMPLES_DROPPED, &[("subscriber", name)]))
     }
 
-    /// Adds a sample, taken so many seconds after the first, to the history, and tells it to the subscribers.
+    /// Adds a sample taken `seconds` after startup to the history, and broadcasts it.
     fn tell(&self, seconds: u64, sample: Sample) {
         self.history().add(seconds, &sample);
         self.stream.tell(sample);
@@ -262,7 +261,7 @@ impl Telemetry {
         self.series.load().endpoints().map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// The metrics as Prometheus reads them.
+    /// Renders all metrics in the Prometheus text format.
     pub fn render(&self, figures: &Figures) -> String {
         self.gauges.show(figures);
         let series = self.series.load();
@@ -285,14 +284,14 @@ impl Telemetry {
     }
 }
 
-/// Reports of the parts of a node on themselves.
+/// Status reports from the node's components.
 impl Telemetry {
-    /// A batch of so many items was done, of as many as it could have had: `utilization` is that part, 0 to 1.
+    /// Records a batch with `size` granted items. `utilization` is the fraction of items granted, 0 to 1.
     pub fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
         self.parts.batch(outcome, size, utilization);
     }
 
-    /// So much waits in the fullest queue of decisions, of so much that may. That of lanes is shown instead where it is fuller.
+    /// Sets the length and capacity of the fullest decision queue. A fuller lane queue takes precedence.
     pub fn queue(&self, length: u64, limit: u64) {
         self.parts.queue(length, limit);
     }
@@ -307,7 +306,7 @@ impl Telemetry {
         self.parts.breakers(worst, trips);
     }
 
-    /// The node works like this from here on.
+    /// Sets the operating mode.
     pub fn mode(&self, mode: Mode) {
         self.parts.mode(mode);
     }
@@ -317,7 +316,7 @@ impl Telemetry {
         self.parts.fallback(is_active);
     }
 
-    /// An operation on Redis took so long.
+    /// Records the latency of a successful Redis operation.
     pub fn redis_answered(&self, latency: Duration) {
         self.parts.redis_answered(latency);
     }
@@ -332,7 +331,7 @@ impl Telemetry {
         self.parts.redis_dropped(units);
     }
 
-    /// True if Redis is reached. Until this or an answer is told, there is none as far as samples know.
+    /// Sets whether Redis is reachable. Samples omit Redis until this or a latency is first reported.
     pub fn redis_available(&self, is_available: bool) {
         self.parts.redis_available(is_available);
     }

@@ -1,4 +1,4 @@
-//! Calls to AI providers, by provider and model.
+//! Metrics for LLM calls, by provider and model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::names;
 /// The most models with series of their own.
 const MAX_MODELS: usize = 200;
 
-/// A model that was slow says so for as long after its last call.
+/// How long a model stays marked as slow after its last call.
 const MEMORY: Duration = Duration::from_secs(60);
 
 /// Counters of the models that were called.
@@ -76,7 +76,7 @@ impl LlmMetrics {
         let mut models = self.0.lock();
         let key = (call.provider.to_owned(), call.model.to_owned());
 
-        // A model is known once a provider has answered for it: clients may name whatever they like.
+        // Clients can send any model name, so a model gets a series only after a successful response.
         let is_unknown = !models.contains_key(&key) && (!call.is_answered || models.len() >= MAX_MODELS);
         let key = if is_unknown { (key.0, OTHER.to_owned()) } else { key };
         let labels = [("provider", key.0.as_str()), ("model", key.1.as_str())];

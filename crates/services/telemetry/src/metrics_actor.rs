@@ -1,4 +1,4 @@
-//! Takes a sample a second, and tells it to whoever wants it.
+//! Samples the node's metrics every second, and broadcasts each sample to subscribers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::process::ProcessorTime;
 /// Interval at which a sample is taken.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Takes samples for as long as the node is there. Decisions do not know of it: it reads what they count.
+/// Samples the counters until the node is dropped. Runs outside the request path.
 pub struct MetricsActor {
     telemetry: Arc<Telemetry>,
     node: Weak<Node>,
@@ -76,7 +76,7 @@ impl MetricsActor {
         }
     }
 
-    /// Fill level of the disk, as far as is known: a file system that hangs keeps nobody waiting, and says nothing.
+    /// Returns the last measured disk usage without blocking, or `None` if the file system hangs.
     #[expect(clippy::disallowed_methods, reason = "a file system may hang, and the server is no part of simulations")]
     fn fill(&mut self) -> Option<f64> {
         match self.filling.take() {

@@ -1,5 +1,4 @@
-//! Reports of the parts of a node on themselves: batches, queue, circuit breaker, mode, Redis. Where a part is not there, its metrics
-//! stay at 0.
+//! Component metrics: batches, queues, circuit breakers, mode and Redis. An absent component's metrics stay at 0.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -22,11 +21,11 @@ static BATCH_SIZES: Scale = Scale { unit: 1.0, bounds: &[1, 2, 4, 8, 16, 32, 64,
 /// Outcome of a batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum BatchOutcome {
-    /// Everything of it was done.
+    /// All items were granted.
     Successful,
-    /// Some of it was done.
+    /// Some items were granted.
     Partial,
-    /// Nothing of it was done.
+    /// No items were granted.
     Failed,
 }
 
@@ -77,7 +76,7 @@ struct Shown {
     redis_latency_ms: Option<Gauge>,
 }
 
-/// State of the parts.
+/// The status of a node's components.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PartsStatus {
     /// Batches since the start.

@@ -1,4 +1,4 @@
-//! Metrics of the process, as all exporters of Prometheus have them.
+//! The standard Prometheus process metrics.
 
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};

@@ -1,4 +1,4 @@
-//! The counters and gauges of a node, and their text for Prometheus.
+//! Stores a node's counters and gauges, and renders them in the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

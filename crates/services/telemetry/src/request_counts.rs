@@ -1,4 +1,4 @@
-//! Requests of one endpoint, counted as they are decided.
+//! Request and latency counters for one endpoint.
 
 use std::array::from_fn;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Which tiers and endpoints have series of their own.
+//! Per-tier and per-endpoint series, with bounded label cardinality.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -22,8 +22,8 @@ const MAX_VALUES: usize = 200;
 /// Label of all values without series of their own.
 pub(super) const OTHER: &str = "other";
 
-/// The tiers and endpoints that have been named by limits since the start. One that is named no more keeps its series, because a series
-/// that ends looks like a node that does.
+/// The tiers and endpoints named by any limit since startup. Series are never removed, because a disappearing series
+/// looks like a node failure.
 pub(super) struct Series {
     /// Of the limits that were looked at last.
     version: Option<u64>,

@@ -1,8 +1,8 @@
-//! The most frequent of many, in bounded memory: Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and
-//! Top-k Elements in Data Streams, ICDT 2005).
+//! Finds the most frequent elements in bounded memory with Space-Saving (Metwally, Agrawal, El Abbadi: Efficient
+//! Computation of Frequent and Top-k Elements in Data Streams, ICDT 2005).
 //!
-//! Each counter may count too much by what its place had counted when its element took it. Here the counters are so few that looking
-//! at all of them is quicker than to keep them in order.
+//! A counter overestimates by at most the count of the element that it evicted. With so few counters, a linear scan is
+//! faster than keeping them sorted.
 
 /// Counts the most frequent of what it is offered.
 pub(super) struct SpaceSaving<T> {
@@ -15,14 +15,14 @@ pub(super) struct SpaceSaving<T> {
 }
 
 impl<T: Default> SpaceSaving<T> {
-    /// One with so many counters, at least 1. Whatever is more than that part of all that was offered has one of them.
+    /// Creates a summary with `capacity` counters, at least 1. It retains any element above `1 / capacity` of the
+    /// total.
     pub(super) fn new(capacity: usize) -> Self {
         let (hashes, counts, errors) = (Vec::new(), Vec::new(), Vec::new());
         Self { capacity, hashes, counts, errors, elements: Vec::new() }
     }
 
-    /// Counts an element `weight` times. Where it has no counter yet, it gets one, and `write` is to make of whatever had that counter
-    /// before the new element.
+    /// Counts an element `weight` times. If it is new, `write` must store it in the assigned slot.
     pub(super) fn offer(&mut self, hash: u64, weight: u64, write: impl FnOnce(&mut T)) {
         if let Some(place) = self.hashes.iter().position(|known| *known == hash) {
             self.counts[place] += weight;

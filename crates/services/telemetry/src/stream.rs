@@ -1,4 +1,4 @@
-//! The metric stream: a sample a second, to whoever wants it.
+//! Broadcasts per-second samples to subscribers.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use tollgate_alerts::sample::Sample;
 /// Samples that wait for a subscriber at most: a quarter of a minute. Beyond that it loses the oldest.
 const SAMPLES: usize = 16;
 
-/// Where samples are told.
+/// The sending side of the sample stream.
 pub(super) struct Stream(broadcast::Sender<Arc<Sample>>);
 
-/// The samples of a node for one subscriber. One that is slow loses old ones, which is counted, and delays nobody.
+/// A subscription to a node's samples. A slow subscriber never blocks the sender: its oldest samples are dropped and
+/// counted.
 pub struct Samples {
     receiver: broadcast::Receiver<Arc<Sample>>,
     dropped: Counter,
@@ -30,7 +31,7 @@ impl Stream {
     }
 
     pub(super) fn tell(&self, sample: Sample) {
-        // Without subscribers nobody misses it.
+        // Sending fails only if there are no subscribers.
         drop(self.0.send(Arc::new(sample)));
     }
 }

@@ -1,4 +1,4 @@
-//! Counters that threads do not take from each other.
+//! Striped values, which reduce contention between threads.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Copies of each counter. With more threads than that some share one, which costs time and loses nothing.
 const STRIPES: usize = 8;
 
-/// Something that is there once for each of a few groups of threads, so that two threads seldom write to one line of a cache.
+/// One copy of a value per group of threads, so that two threads rarely write to the same cache line.
 #[derive(Default)]
 pub(super) struct Striped<T>([Padded<T>; STRIPES]);
 

@@ -1,4 +1,4 @@
-//! The metrics of a node as a whole.
+//! Tests of the metrics that a node exports.
 
 use tollgate_limiter::{BucketStatus, Costs, Limit, Pattern, Selector};
 use tollgate_node::LimitVerdict;

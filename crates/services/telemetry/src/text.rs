@@ -1,10 +1,10 @@
-//! Lines of the Prometheus text format.
+//! Helpers for writing the Prometheus text format.
 
 use std::fmt::{Arguments, Write};
 
 use crate::names::Metric;
 
-/// Appends what stands before the values of a metric: what it says, and of what kind it is.
+/// Appends a metric's `HELP` and `TYPE` lines.
 pub(super) fn header(text: &mut String, metric: &Metric, kind: &str) {
     let Metric { name, help } = metric;
     line(text, format_args!("# HELP {name} {help}"));
@@ -13,7 +13,7 @@ pub(super) fn header(text: &mut String, metric: &Metric, kind: &str) {
 
 /// Appends a line.
 pub(super) fn line(text: &mut String, line: Arguments<'_>) {
-    writeln!(text, "{line}").expect("text takes whatever is written to it");
+    writeln!(text, "{line}").expect("writing to a String cannot fail");
 }
 
 /// Escapes the value of a label.

@@ -1,4 +1,4 @@
-//! Intervals on disk: a file a day, a line of JSON each.
+//! Stores analytics intervals on disk: one file per day, one JSON line per interval.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -38,7 +38,7 @@ impl Archive {
         }
         file.write_all(&line)?;
 
-        // By their number: a clock that was wrong once must not cost what was measured before.
+        // Prune by file count, not by date, so that a clock jump cannot delete the history.
         let files = self.files()?;
         for file in &files[..files.len().saturating_sub(self.days)] {
             fs::remove_file(file)?;
@@ -61,7 +61,7 @@ impl Archive {
                     // One that a crash has cut short, or the end of the file.
                     Err(error) if error.is_eof() => continue,
                     Err(error) => {
-                        tracing::warn!(%error, "a line of the analytics is no interval");
+                        tracing::warn!(%error, "skipping malformed line in analytics file");
                         continue;
                     }
                 };

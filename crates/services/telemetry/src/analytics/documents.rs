@@ -1,4 +1,4 @@
-//! Measurements in the forms of the API.
+//! Converts measurements to API types.
 
 use crate::LlmTotals;
 use tollgate_adaptive::{Mode, Reason};
@@ -106,7 +106,7 @@ pub fn batch_stats(Batches { successful, partial, failed }: Batches) -> BatchSta
     BatchStats { successful, partial, failed }
 }
 
-/// Requests by what became of them.
+/// Converts request counts, and computes their latency percentiles.
 pub fn request_stats(requests: &Requests) -> RequestStats {
     let Requests { allowed, denied, failed, degraded, latencies } = *requests;
 

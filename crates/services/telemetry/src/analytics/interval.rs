@@ -1,4 +1,4 @@
-//! Sums of the samples of an interval. Pure.
+//! Aggregates samples into an analytics interval. Does no I/O.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

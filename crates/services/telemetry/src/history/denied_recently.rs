@@ -1,4 +1,4 @@
-//! Denials within the last minute.
+//! Tracks the limits and keys with the most denials in the last minute.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Counts of a rolling window, in slots that each stand for a span of time.
+//! Ring buffers of time slots, which hold the counts of a rolling window.
 
 use std::array::from_fn;
 
