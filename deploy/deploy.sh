@@ -6,11 +6,11 @@ usage() {
     cat <<EOF
 usage: deploy.sh [--prod] [--down]
 
-Starts three nodes with Prometheus and Grafana by Docker Compose.
+Starts three nodes with Prometheus and Grafana using Docker Compose.
 Without a container engine it starts three local processes instead.
 
-  --prod  with TLS, tokens, resource limits and restarts; needs a container engine
-  --down  stop what was started, and keep the data
+  --prod  enable TLS, tokens, resource limits and restarts; needs a container engine
+  --down  stop the deployment and keep its data
 EOF
 }
 
@@ -26,7 +26,7 @@ fail() {
     exit 1
 }
 
-# Prints the Compose command, if there is one and an engine answers.
+# Prints the Compose command, if Compose is installed and a container engine is running.
 find_compose() {
     docker info >/dev/null 2>&1 || return 0
     if docker compose version >/dev/null 2>&1; then
@@ -72,11 +72,11 @@ start_containers() {
 }
 
 start_processes() {
-    echo "No container engine with Compose answers: using three local nodes instead, without Prometheus and Grafana."
+    echo "No container engine with Compose found: using three local nodes instead, without Prometheus and Grafana."
     first_port=${TOLLGATE_HTTP_BASE:-8081}
     logs="$data/*.log"
     if (running 1 && running 2 && running 3) >/dev/null; then
-        echo "They are running already."
+        echo "The nodes are already running."
         return
     fi
 
@@ -90,7 +90,7 @@ start_processes() {
 
 is_ready() { request "$1" /ready >/dev/null; }
 
-# The request brings its own limit, so that a shard has to decide it whatever is configured.
+# The request has an inline limit, so a shard must decide it regardless of the configuration.
 decides() {
     request "$1" /v1/acquire --data '{"prefix":"smoke-test","endpoint":"deploy","limit":{"requests_per_minute":600}}' |
         grep -q '"degraded":false'
@@ -143,13 +143,13 @@ for argument in "$@"; do
     esac
 done
 
-# Local nodes have neither TLS nor tokens, so they must not stand in for production.
+# Local nodes have neither TLS nor tokens, so --prod must not fall back to them.
 compose_command=$(find_compose)
 if [ "$prod" = yes ] && [ -z "$compose_command" ]; then
     fail "--prod needs a running container engine with Compose (check 'docker info'); without one, use the systemd service: see docs/operations/deploy.md"
 fi
 
-# Production is a project of its own, or a trial would replace its containers.
+# Production uses a separate Compose project, so that a trial cannot replace its containers.
 if [ "$prod" = yes ]; then
     compose_command="$compose_command -p tollgate-prod"
     BIND_ADDRESS=${BIND_ADDRESS:-$(sed -n 's/^BIND_ADDRESS=//p' "$root/compose/.env")}

@@ -1,4 +1,4 @@
-# Three nodes on one host with TLS, tokens, resource limits and restarts. This file stands alone.
+# Three nodes on one host with TLS, tokens, resource limits and restarts. Use it without docker-compose.yml.
 #
 # `deploy/deploy.sh --prod` creates ./secrets and the first tokens. After that:
 #
@@ -27,7 +27,7 @@ x-node: &node
     args: [SOURCE_COMMIT]
   depends_on:
     keys: {condition: service_completed_successfully}
-  # A node hands its shards over and exits within 10 s.
+  # A node transfers its shard leadership and exits within 10 s.
   stop_grace_period: 20s
   read_only: true
   # No CPU limit: a throttled node misses heartbeats.
@@ -61,8 +61,8 @@ services:
     ports: ["${BIND_ADDRESS:-0.0.0.0}:8083:8080"]
     volumes: ["prod-data-3:/data", *keys, *config]
 
-  # Compose mounts secrets with their owner on the host, and a node refuses keys that everybody can read.
-  # So every `up` copies them for the nodes' user. Running nodes notice the changed files.
+  # Compose mounts secrets with their host owner, and a node rejects world-readable keys.
+  # Every `up` therefore copies them for the nodes' user. Running nodes reload the changed files.
   keys:
     image: busybox:1.37
     network_mode: none

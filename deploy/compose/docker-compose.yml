@@ -15,7 +15,7 @@ x-node: &node
     args: [SOURCE_COMMIT]
   depends_on:
     keys: {condition: service_completed_successfully}
-  # A node hands its shards over and exits within 10 s.
+  # A node transfers its shard leadership and exits within 10 s.
   stop_grace_period: 20s
   environment:
     TOLLGATE_CONFIG: /etc/tollgate/tollgate.yaml
@@ -75,7 +75,7 @@ services:
       - ./grafana/dashboards.yaml:/etc/grafana/provisioning/dashboards/tollgate.yaml:ro
       - ../grafana/tollgate.json:/etc/grafana/dashboards/tollgate.json:ro
 
-  # Only for older limiters that still count in Redis.
+  # Only needed to share counters with legacy Redis rate limiters.
   redis:
     image: redis:7.2-alpine
     profiles: [redis]

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Creates the secrets of docker-compose.prod.yml that are missing, in ./secrets beside this script.
 #
-# TLS_NAMES  further names for a new certificate, such as DNS:limits.example.com,IP:192.0.2.7
+# TLS_NAMES  additional names for a new certificate, such as DNS:limits.example.com,IP:192.0.2.7
 set -eu
 umask 077
 secrets=$(dirname "$0")/secrets
@@ -15,7 +15,7 @@ done
 
 new_key() { openssl ecparam -name prime256v1 -genkey -noout -out "$1"; }
 
-# The authority outlives the certificate, so that clients need no change when it is renewed.
+# The CA outlives the certificate, so a renewal needs no change in the clients.
 if [ ! -s tls.crt ]; then
     if [ ! -s ca.crt ]; then
         new_key ca.key
@@ -34,5 +34,5 @@ fi
 
 # Only a running cluster can issue the token, but Compose needs the file before that.
 touch prometheus.token
-# Prometheus and Grafana read these as their own users. On the host, the directory keeps others out.
+# Prometheus and Grafana read these as their own users. On the host, the directory's mode protects them.
 chmod 644 ca.crt grafana.password prometheus.token

@@ -12,7 +12,7 @@ if ! cargo deb --version >/dev/null 2>&1; then
 fi
 [ -n "${TOLLGATE_BIN:-}" ] || "$root/deploy/dist.sh" >&2
 
-# The binary generates its manual and completions, which `cargo deb` cannot ask it for.
+# Generate the man pages and shell completions here, because `cargo deb` cannot run the binary.
 assets=$root/target/deb-assets
 rm -rf "$assets"
 mkdir -p "$assets/man"

@@ -15,7 +15,7 @@ helmCharts:
     # The nodes' DNS names contain the namespace, so change it here and not by a transformer.
     namespace: tollgate
     valuesInline:
-      # The chart would generate other keys at every build.
+      # The chart would generate new keys at every build.
       keys: {existingSecret: tollgate-keys}
 
 secretGenerator:

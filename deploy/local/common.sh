@@ -1,10 +1,10 @@
-# What up and down share. Sourced with $here set to this directory.
+# Shared by up and down. Source it with $here set to this directory.
 
 data=${TOLLGATE_LOCAL_DATA:-$here/data}
-# The same folder is the same text, from wherever it is named.
+# Canonicalize the path, because `running` compares it as text.
 if [ -d "$data" ]; then data=$(cd "$data" && pwd -P); fi
 
-# Prints the process of node $1, if up has started it and it still runs: its number may be another program's by now.
+# Prints the PID of node $1 if it is running. Checks the command line, because the PID may have been reused.
 running() {
     [ -s "$data/$1.pid" ] || return 1
     pid=$(cat "$data/$1.pid")

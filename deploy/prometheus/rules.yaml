@@ -1,40 +1,42 @@
-# Tollgate's built-in alert rules, for those who would rather have Prometheus raise them. Needs Prometheus 2.42 or later.
+# Tollgate's built-in alert rules, as Prometheus rules. Requires Prometheus 2.42 or later.
 #
-# Nodes raise the same alerts themselves (`alerts` in their configuration), from samples that each takes every second and without a
-# Prometheus. Use one of the two, or tell the same people twice.
+# The nodes evaluate the same rules themselves, from samples taken every second (`alerts` in their configuration). Send
+# notifications from only one of the two, or you receive duplicates.
 #
-# How these are the same: each alert has the name of its built-in rule as the label `rule`, what it looks at as `signal`, and the same
-# threshold, `for`, `keep_firing_for` and `severity`. Built-in rules tell Slack of what is a warning or an error and PagerDuty of what is
-# critical, with two exceptions: circuit_open is an error and goes to PagerDuty, and mode_emergency goes to both. Routes of an
-# Alertmanager can do so by `severity` and `rule`.
+# The `rule` and `signal` labels of each alert name its built-in rule and that rule's signal. The threshold, `for`,
+# `keep_firing_for` and `severity` are the same. Built-in rules send warnings and errors to Slack, and critical alerts
+# to PagerDuty. The exceptions: circuit_open is an error but goes to PagerDuty, and mode_emergency and no_room go to
+# both. To reproduce this in Alertmanager, route by `severity` and `rule`.
 #
-# How they differ, beside what is said at each:
-# - What is of the whole cluster is of a `job` here: scrape each cluster as a job of its own. What is of a node is of an `instance`.
-# - Counts of a minute are extrapolated from the scrapes in it. With one every 5 s, what came all at once counts for up to a tenth more.
+# Differences from the built-in rules, in addition to those noted at each alert:
+# - A `job` is a cluster and an `instance` is a node. Scrape each cluster as a separate job.
+# - Per-minute counts are extrapolated from the scrapes. At a 5 s interval, a burst is overestimated by up to 10%.
 #   Scrape at least every 10 s.
-# - An alert whose data ends is over, where the built-in one waits to see more. TollgateNodeDown says why the data ended.
-# - `alerts` in the configuration of the nodes changes nothing here. Who changes a threshold there changes it here, too.
+# - An alert resolves when its series disappears, whereas a built-in alert waits for more data. TollgateNodeDown reports
+#   the missing node.
+# - The nodes' `alerts` settings do not affect this file. Change thresholds in both places.
 #
-# Each `runbook_url` is a path in the repository. Replace the part before `#` by the URL of your copy to make it a link.
+# Each `runbook_url` is a path in the repository. To make it a link, replace the part before `#` with your copy's URL.
 groups:
   - name: tollgate
     interval: 5s
     rules:
-      # What more than one alert below looks at.
+      # Recording rules shared by the alerts below.
 
-      # In how many seconds of the last minute requests were decided without their group, of the node that did so most often. Counted in
-      # scrapes: with one every 5 s, a single such request is 5 s.
+      # Seconds of the last minute with degraded decisions, on the worst node. The resolution is the scrape interval: at
+      # 5 s, a single degraded request counts as 5 s.
       - record: job:tollgate_degraded_seconds:1m
         expr: max by (job) (60 * changes(tollgate_degraded_total[1m]) / count_over_time(tollgate_degraded_total[1m]))
       - record: job:tollgate_breaker_trips:increase1m
         expr: round(sum by (job) (increase(tollgate_breaker_trips_total[1m])))
-      # 1 while a node does not reach its Redis. A node without Redis has none: it never reached one, and no operation failed.
+      # 1 while a node cannot reach Redis. A node without Redis has no series, because it has neither successful nor
+      # failed operations.
       - record: instance:tollgate_redis_away:bool
         expr: |
           (1 - tollgate_redis_available)
             and (tollgate_redis_failures_total > 0 or max_over_time(tollgate_redis_available[1h]) > 0)
 
-      # Requests that get no decision, or get it late.
+      # Errors and latency.
 
       - alert: TollgateErrorRate
         expr: |
@@ -45,11 +47,12 @@ groups:
         labels: {severity: error, rule: error_rate, signal: error_rate}
         annotations:
           runbook_url: docs/operations/runbook.md#error_rate
-          summary: '{{ $value | printf "%.1f" }} % of the requests to {{ $labels.job }} get no decision'
-          description: Nodes could not decide these requests and answered with an error. Callers choose themselves what to let pass.
+          summary: '{{ $value | printf "%.1f" }}% of requests to {{ $labels.job }} get no decision'
+          description: >-
+            Nodes returned errors instead of decisions. Each client must choose whether to allow these requests.
           action: >-
-            Look at `tollgate_requests_total` by `outcome`. `overloaded` and `no_room` want more nodes or less load; `unavailable` wants the
-            shards' leaders back, see `tollgate cluster`.
+            Group `tollgate_requests_total` by `outcome`. For `overloaded` or `no_room`, add nodes or reduce the load.
+            For `unavailable`, find the leaderless shards with `tollgate cluster`.
 
       - alert: TollgateResponseTime
         expr: 1000 * histogram_quantile(0.99, sum by (job, le) (rate(tollgate_decision_seconds_bucket[1m]))) > 500
@@ -58,12 +61,12 @@ groups:
         labels: {severity: warning, rule: response_time, signal: response_time}
         annotations:
           runbook_url: docs/operations/runbook.md#response_time
-          summary: 'The slowest 1 % of decisions of {{ $labels.job }} take over {{ $value | printf "%.0f" }} ms'
+          summary: 'The p99 decision latency of {{ $labels.job }} is {{ $value | printf "%.0f" }} ms'
           description: >-
-            Most of that time is waiting: for a commit (slow disk, slow network between nodes), for a new leader, or for a turn (`wait_ms`).
+            Slow requests usually wait for a commit (slow disk or network), a leader election or capacity (`wait_ms`).
           action: >-
-            Compare with the commit latency and the store latency on the dashboard. If only those are high, look at the disks; if neither
-            is, look for requests that queue on purpose, or for a machine without CPU to spare.
+            Check commit latency and store latency on the dashboard. If both are high, check the disks. If both are
+            normal, check for clients that set `wait_ms` and for CPU starvation.
 
       - alert: TollgateQueueFull
         expr: 100 * max by (job) (tollgate_queue_length / clamp_min(tollgate_queue_limit, 1)) > 80
@@ -72,11 +75,11 @@ groups:
         labels: {severity: warning, rule: queue_full, signal: queue_full}
         annotations:
           runbook_url: docs/operations/runbook.md#queue_full
-          summary: 'A queue of {{ $labels.job }} is {{ $value | printf "%.0f" }} % full'
-          description: When it is full, further requests are refused at once.
+          summary: 'A request queue in {{ $labels.job }} is {{ $value | printf "%.0f" }}% full'
+          description: A full queue rejects new requests immediately.
           action: >-
-            See whether commits are slow (commit latency on the dashboard), whether one bucket has too many clients that wait (`wait_ms`), or
-            whether the load has grown.
+            Check for high commit latency on the dashboard, for many clients waiting on one bucket (`wait_ms`), and for
+            increased load.
 
       - alert: TollgateBatchFailures
         expr: |
@@ -87,22 +90,24 @@ groups:
         labels: {severity: error, rule: batch_failures, signal: batch_failures}
         annotations:
           runbook_url: docs/operations/runbook.md#batch_failures
-          summary: 'Something failed in {{ $value | printf "%.1f" }} % of the batches of {{ $labels.job }}'
-          description: What failed in a batch was not done, or not all of it.
-          action: Look at Redis and the circuit breaker first; the nodes' logs name the batches that failed and why.
+          summary: '{{ $value | printf "%.1f" }}% of batches in {{ $labels.job }} were not fully granted'
+          description: Some or all items of these `acquire_batch` requests were not granted.
+          action: Check for exhausted limits with `tollgate stats`, and for open circuit breakers with `tollgate mode`.
 
-      # Redis and the circuit before it.
+      # Circuit breakers and Redis.
 
-      # One is fired by any opening, the other by more than three a minute.
+      # The first alert fires when any breaker opens, the second at more than three trips per minute.
       - alert: TollgateCircuitOpen
         expr: job:tollgate_breaker_trips:increase1m > 0
         keep_firing_for: 1m
         labels: {severity: error, rule: circuit_open, signal: circuit_trips}
         annotations:
           runbook_url: docs/operations/runbook.md#circuit_trips
-          summary: 'A circuit breaker of {{ $labels.job }} has opened'
-          description: Calls to what is behind it failed again and again. Until it closes, nodes do without.
-          action: Look at what is behind it, Redis as a rule. It closes by itself when calls go through again.
+          summary: 'A circuit breaker in {{ $labels.job }} has opened'
+          description: Calls to an upstream failed repeatedly. The breaker blocks further calls until it closes.
+          action: >-
+            Find the failing upstream with `tollgate stats` and `tollgate health`. The breaker closes automatically
+            after a successful probe.
 
       - alert: TollgateCircuitTrips
         expr: job:tollgate_breaker_trips:increase1m > 3
@@ -110,11 +115,10 @@ groups:
         labels: {severity: critical, rule: circuit_trips, signal: circuit_trips}
         annotations:
           runbook_url: docs/operations/runbook.md#circuit_trips
-          summary: 'Circuit breakers of {{ $labels.job }} have opened {{ $value }} times within a minute'
-          description: What is behind them comes back and fails again at once. Requests alternate between both ways of being decided.
-          action: Repair what is behind them, or take it out of use until it is well; a longer `circuit_breaker.timeout` calms it meanwhile.
+          summary: 'Circuit breakers in {{ $labels.job }} opened {{ $value }} times within a minute'
+          description: Several upstreams are failing, or one keeps recovering and failing again.
+          action: Repair the upstream or take it out of service. Raise `circuit_breaker.timeout` to reduce flapping.
 
-      # Without `metrics.legacy_names` there is no such series, and this never fires.
       - alert: TollgateRedisLatency
         expr: max by (job) (tollgate_redis_latency_seconds) * 1000 > 100
         for: 30s
@@ -122,11 +126,12 @@ groups:
         labels: {severity: warning, rule: redis_latency, signal: redis_latency}
         annotations:
           runbook_url: docs/operations/runbook.md#redis_latency
-          summary: 'Redis takes {{ $value | printf "%.0f" }} ms to answer {{ $labels.job }}'
-          description: The last operation of at least one node took so long.
-          action: Look at Redis' own slow log, its memory and its network. Decisions in memory do not wait for it.
+          summary: 'Redis latency in {{ $labels.job }} is {{ $value | printf "%.0f" }} ms'
+          description: >-
+            The last Redis operation was slow on at least one node. In-memory decisions do not wait for Redis.
+          action: Check the Redis slow log, Redis memory usage and the network.
 
-      # The threshold of these two is their `for`: nodes tell whether Redis is away, but not for how long.
+      # These two use `for` as their threshold, because nodes do not export the duration of a Redis outage.
       - alert: TollgateRedisUnavailable
         expr: instance:tollgate_redis_away:bool > 0
         for: 5m
@@ -134,9 +139,9 @@ groups:
         labels: {severity: warning, rule: redis_unavailable, signal: redis_unavailable}
         annotations:
           runbook_url: docs/operations/runbook.md#redis_unavailable
-          summary: '{{ $labels.instance }} has not reached Redis for 5 minutes'
-          description: The node goes on without it.
-          action: See whether Redis runs and can be reached from that node (`redis-cli -u URL ping`), and whether its password has changed.
+          summary: '{{ $labels.instance }} has been unable to reach Redis for 5 minutes'
+          description: The node continues to make decisions, but legacy limiters cannot see its usage.
+          action: Run `redis-cli -u URL ping` from that node, and check whether the password has changed.
 
       - alert: TollgateRedisUnavailableLong
         expr: instance:tollgate_redis_away:bool > 0
@@ -145,41 +150,39 @@ groups:
         labels: {severity: critical, rule: redis_unavailable_long, signal: redis_unavailable}
         annotations:
           runbook_url: docs/operations/runbook.md#redis_unavailable
-          summary: '{{ $labels.instance }} has not reached Redis for 15 minutes'
-          description: The node goes on without it, and nobody has repaired it yet.
-          action: See whether Redis runs and can be reached from that node (`redis-cli -u URL ping`), and whether its password has changed.
+          summary: '{{ $labels.instance }} has been unable to reach Redis for 15 minutes'
+          description: The node continues to make decisions, but legacy limiters cannot see its usage.
+          action: Run `redis-cli -u URL ping` from that node, and check whether the password has changed.
 
-      # Who is denied.
+      # Denials.
 
-      # The built-in rule counts each limit's denials. No metric has a limit's name as a label, so these are of each tier, whichever limits
-      # denied them: a tier that meets several limits fires earlier. Without `metrics.legacy_names` there is no such series.
+      # The built-in rule counts denials per limit. No metric is labeled by limit, so this rule counts them per tier. It
+      # fires earlier if a tier's requests match several limits.
       - alert: TollgateBreaches
         expr: round(sum by (job, tier) (increase(tollgate_breaches_total[1m]))) > 100
         keep_firing_for: 1m
         labels: {severity: warning, rule: breaches, signal: breaches}
         annotations:
           runbook_url: docs/operations/runbook.md#breaches
-          summary: '{{ $value }} requests of tier {{ $labels.tier }} were denied by {{ $labels.job }} within a minute'
-          description: Either somebody asks for too much, or a limit is too tight for what is usual.
-          action: >-
-            `tollgate stats` names the limits and keys that are denied most. Nothing is broken: do not raise a limit at night without
-            need.
+          summary: '{{ $labels.job }} denied {{ $value }} requests of tier {{ $labels.tier }} within a minute'
+          description: A client is sending too many requests, or a limit is too low. Tollgate itself is healthy.
+          action: Find the most denied limits and keys with `tollgate stats`. Raise a limit only for legitimate traffic.
 
-      # The built-in rule counts each key's denials. No label ever holds a key, so these are of each endpoint, whoever was denied there: it
-      # fires whenever the built-in one does, and also when many keys are denied a little each.
+      # The built-in rule counts denials per key. No metric is labeled by key, so this rule counts them per endpoint. It
+      # fires whenever the built-in rule does, and also when many keys have a few denials each.
       - alert: TollgateExcessiveUse
         expr: round(sum by (job, endpoint) (increase(tollgate_endpoint_requests_total{outcome="denied"}[1m]))) > 100
         keep_firing_for: 1m
         labels: {severity: warning, rule: excessive_use, signal: key_denials}
         annotations:
           runbook_url: docs/operations/runbook.md#key_denials
-          summary: '{{ $value }} requests to endpoint {{ $labels.endpoint }} of {{ $labels.job }} were denied within a minute'
-          description: One key may be asking far too often, or many a little.
-          action: '`tollgate stats` names the keys that are denied most. If it is one, speak to whoever owns it.'
+          summary: '{{ $labels.job }} denied {{ $value }} requests to endpoint {{ $labels.endpoint }} within a minute'
+          description: One key is far over its limit, or many keys are slightly over theirs.
+          action: Find the most denied keys with `tollgate stats`. If one key dominates, contact its owner.
 
-      # What keeps the limiter from deciding as it should.
+      # Cluster health.
 
-      # It is over when no second was so, hence the second line.
+      # The second line keeps the alert firing until a whole minute has no degraded decision.
       - alert: TollgateDegraded
         expr: |
           job:tollgate_degraded_seconds:1m > 5
@@ -188,16 +191,16 @@ groups:
         labels: {severity: critical, rule: limiter_failing, signal: degraded}
         annotations:
           runbook_url: docs/operations/runbook.md#degraded
-          summary: '{{ $labels.job }} decides requests without a quorum'
+          summary: '{{ $labels.job }} is deciding requests without a quorum'
           description: >-
-            A node does not reach the group of some shard, so the limits' `on_unavailable` decides. Limits may be exceeded or deny too
-            much.
+            A node cannot reach a shard's quorum, so each limit follows its `on_unavailable` setting. Limits may allow
+            or deny too many requests.
           action: >-
-            `tollgate cluster` on each node shows who is not heard and which shards have no leader. Bring nodes back or repair the
-            network.
+            Run `tollgate cluster` against each node to find unreachable peers and leaderless shards. Start the missing
+            nodes or repair the network.
 
-      # Nodes tell how many shards have no leader as far as they know, but not which and for how long: the threshold, 5 s, is the `for`, and
-      # nodes that each miss the leader of another shard count as if it were the same.
+      # Nodes export only the number of leaderless shards, so `for` implements the 5 s threshold. The alert also fires
+      # if each node lacks the leader of a different shard.
       - alert: TollgateShardWithoutLeader
         expr: min by (job) (tollgate_shards_leaderless) > 0
         for: 5s
@@ -205,11 +208,11 @@ groups:
         labels: {severity: critical, rule: limiter_failing, signal: leaderless}
         annotations:
           runbook_url: docs/operations/runbook.md#leaderless
-          summary: '{{ $value }} shards of {{ $labels.job }} have no leader'
+          summary: '{{ $value }} shards in {{ $labels.job }} have no leader'
           description: >-
-            Requests that meet these shards wait for `cluster.deadline` and are refused with 503; after `cluster.quorum_timeout` the limits'
-            `on_unavailable` decides.
-          action: '`tollgate cluster` names the shards and who keeps them. Most of those nodes must run and reach each other.'
+            Requests to these shards fail with 503 after `cluster.deadline`. After `cluster.quorum_timeout`, each limit
+            follows its `on_unavailable` setting.
+          action: Find the shards' replicas with `tollgate cluster`. A majority must be running and connected.
 
       - alert: TollgateDiskFailed
         expr: (1 - tollgate_store_healthy) > 0
@@ -217,10 +220,12 @@ groups:
         labels: {severity: critical, rule: limiter_failing, signal: disk_failed}
         annotations:
           runbook_url: docs/operations/runbook.md#disk_failed
-          summary: 'The disk of {{ $labels.instance }} takes no writes any more'
-          description: The node has stopped what it kept; the others have taken over what they can.
+          summary: '{{ $labels.instance }} cannot write to its disk'
+          description: >-
+            The node has stopped serving its shards. Other nodes take over the shards that still have a quorum.
           action: >-
-            Look at the node's log and the kernel's. Free or replace the disk, then start the node anew. Do not stop another one before.
+            Check the node's log and the kernel log. Free space or replace the disk, then restart the node. Do not stop
+            another node until then.
 
       - alert: TollgateNoRoom
         expr: tollgate_no_room > 0
@@ -228,9 +233,10 @@ groups:
         labels: {severity: critical, rule: no_room, signal: no_room}
         annotations:
           runbook_url: docs/operations/runbook.md#no_room
-          summary: '{{ $labels.instance }} has no room for new buckets'
-          description: New keys are answered as the `on_unavailable` of their limit says. Known keys are decided as before.
-          action: Look for a limit that counts by a label with unbounded values, before you raise `max_buckets` or `max_memory`.
+          summary: '{{ $labels.instance }} has no capacity for new buckets'
+          description: New keys follow their limit's `on_unavailable` setting. Existing keys are unaffected.
+          action: >-
+            Look for a limit keyed by a label with unbounded values before you raise `max_buckets` or `max_memory`.
 
       - alert: TollgateDiskFull
         expr: |
@@ -241,13 +247,12 @@ groups:
         labels: {severity: critical, rule: limiter_failing, signal: disk_full}
         annotations:
           runbook_url: docs/operations/runbook.md#disk_full
-          summary: 'The disk of {{ $labels.instance }} is {{ $value | printf "%.0f" }} % full'
-          description: When it is full, the node stops. It is over at 85 %.
-          action: >-
-            See with `du` whether the data directory or something else fills it, and free it. Do not delete files of the data directory.
+          summary: 'The disk of {{ $labels.instance }} is {{ $value | printf "%.0f" }}% full'
+          description: At 100%, the node stops leading shards. The alert resolves at 85%.
+          action: Find the largest directories with `du`, and free space. Do not delete files in the data directory.
 
-      # The built-in rule is raised by the leader of group 0 when it has not heard of a node for 5 s. Here it is Prometheus that hears
-      # nothing, and in the next one that leader, whose metrics cannot name the node.
+      # The built-in rule treats a node as down after the metadata group's leader has received nothing from it for 5 s.
+      # This alert uses failed scrapes instead. The next one uses that leader's metrics, which cannot name the node.
       - alert: TollgateNodeDown
         expr: (1 - up{job=~"tollgate.*"}) > 0
         for: 30s
@@ -256,10 +261,11 @@ groups:
         annotations:
           runbook_url: docs/operations/runbook.md#node_down
           summary: '{{ $labels.instance }} is down'
-          description: Prometheus cannot read its metrics. The others lead what it led; one more that fails may be one too many.
+          description: >-
+            Prometheus cannot scrape the node. Other nodes lead its shards, but another failure can cost the quorum.
           action: >-
-            See whether the machine and the process are there, and start it anew on its data. If it is gone for good, `tollgate cluster
-            remove` it.
+            Check the machine and the process, and restart the node on its existing data. If it is permanently lost,
+            remove it with `tollgate cluster remove`.
 
       - alert: TollgateNodeUnheard
         expr: max by (job) ((tollgate_nodes - tollgate_nodes_alive) and tollgate_raft_leader == 1) > 0
@@ -268,21 +274,22 @@ groups:
         labels: {severity: critical, rule: node_down, signal: node_down}
         annotations:
           runbook_url: docs/operations/runbook.md#node_down
-          summary: 'The cluster {{ $labels.job }} does not hear {{ $value }} of its nodes'
-          description: The node that leads group 0 has not heard of them. If Prometheus can read them, it is the network between nodes.
-          action: '`tollgate cluster` names them. Look at the peer addresses and the links between those machines.'
+          summary: '{{ $value }} nodes in {{ $labels.job }} are unreachable'
+          description: >-
+            The leader of the metadata group receives no messages from these nodes. If Prometheus can scrape them, the
+            fault is in the network between the nodes.
+          action: Find the nodes with `tollgate cluster`. Check their peer addresses and network links.
 
-      # No built-in rule: those are in the nodes, which are there.
+      # This alert has no built-in equivalent.
       - alert: TollgateNotScraped
         expr: absent(up{job=~"tollgate.*"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           runbook_url: docs/operations/runbook.md#not_scraped
-          summary: Prometheus looks at no node of Tollgate
-          description: No other alert of Tollgate can fire here meanwhile.
-          action: >-
-            Look at the job in Prometheus' configuration and at its service discovery. The rules expect its name to begin with tollgate.
+          summary: Prometheus has no Tollgate target
+          description: The other Tollgate rules cannot fire without a target.
+          action: Check the scrape configuration and service discovery. The job name must start with `tollgate`.
 
       - alert: TollgateModeChange
         expr: max by (job) (tollgate_mode) > 0.5
@@ -290,9 +297,10 @@ groups:
         labels: {severity: warning, rule: mode_change, signal: mode}
         annotations:
           runbook_url: docs/operations/runbook.md#mode
-          summary: '{{ $labels.job }} works in mode {{ if gt $value 1.5 }}emergency{{ else }}reduced{{ end }}'
-          description: Nodes do less than is configured, because something is wrong or because somebody has said so.
-          action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
+          summary: '{{ $labels.job }} is in {{ if gt $value 1.5 }}emergency{{ else }}reduced{{ end }} mode'
+          description: >-
+            The cluster has lowered its adaptive limits because of failing upstreams or an operator's override.
+          action: See `GET /v1/mode` for the cause. The mode recovers automatically, or when the override expires.
 
       - alert: TollgateModeEmergency
         expr: max by (job) (tollgate_mode) > 1.5
@@ -300,9 +308,11 @@ groups:
         labels: {severity: critical, rule: mode_emergency, signal: mode}
         annotations:
           runbook_url: docs/operations/runbook.md#mode
-          summary: '{{ $labels.job }} works in mode emergency'
-          description: Nodes do as little as there must be.
-          action: '`GET /v1/mode` says why. Look at the other alerts: it is the consequence of one of them, or was set by hand.'
+          summary: '{{ $labels.job }} is in emergency mode'
+          description: The cluster has cut adaptive limits to 10%, capped batch sizes and disabled retries.
+          action: >-
+            See `GET /v1/mode` for the cause. Unless an operator set the mode, check the other alerts for a failing
+            upstream.
 
       - alert: TollgateProviderSlow
         expr: max by (job, provider, model) (tollgate_llm_slow) > 0
@@ -311,11 +321,9 @@ groups:
         labels: {severity: warning, rule: provider_slow, signal: provider_slow}
         annotations:
           runbook_url: docs/operations/runbook.md#provider_slow
-          summary: 'Model {{ $labels.model }} of the AI provider {{ $labels.provider }} is slow'
-          description: Calls of {{ $labels.job }} to it take much longer than they usually do.
-          action: >-
-            `tollgate stats --llm` shows since when and by how much. Look at the provider's status page; a route with another provider
-            takes its calls over.
+          summary: 'Model {{ $labels.model }} of LLM provider {{ $labels.provider }} is slow'
+          description: Calls from {{ $labels.job }} to this model take much longer than usual.
+          action: Check `tollgate stats --llm` and the provider's status page. Consider routing to another provider.
 
       - alert: TollgateQueueStuck
         expr: max by (job, queue) (tollgate_jobs_stuck_seconds) > 300
@@ -323,11 +331,11 @@ groups:
         labels: {severity: error, rule: queue_stuck, signal: queue_stuck}
         annotations:
           runbook_url: docs/operations/runbook.md#queue_stuck
-          summary: 'Queue {{ $labels.queue }} of {{ $labels.job }} is stuck'
-          description: Messages have waited for more than five minutes while none was run.
+          summary: 'Job queue {{ $labels.queue }} in {{ $labels.job }} is stuck'
+          description: The queue has runnable messages but has run none for over five minutes.
           action: >-
-            `tollgate workers {{ $labels.queue }}` shows who runs it, and `/v1/workers/{id}/logs` what they wait for: a limit, or a provider
-            that fails.
+            List the workers with `tollgate workers {{ $labels.queue }}`. `GET /v1/workers/{id}/logs` shows whether a
+            limit or a failing provider blocks them.
 
       - alert: TollgateDeadLetters
         expr: sum by (job, queue) (increase(tollgate_jobs_failed_total[1m])) > 10
@@ -335,10 +343,11 @@ groups:
         labels: {severity: warning, rule: dead_letters, signal: dead_letters}
         annotations:
           runbook_url: docs/operations/runbook.md#dead_letters
-          summary: 'Messages of queue {{ $labels.queue }} of {{ $labels.job }} fail'
-          description: More than ten a minute have failed at their last attempt.
+          summary: 'Messages in job queue {{ $labels.queue }} of {{ $labels.job }} are failing'
+          description: Over ten messages per minute fail their final attempt.
           action: >-
-            `GET /v1/queues/{{ $labels.queue }}/dead` says why. When the cause is mended, `POST …/dead/redrive` runs them again.
+            Read the errors in `GET /v1/queues/{{ $labels.queue }}/dead`. Fix the cause, then retry the messages with
+            `POST /v1/queues/{{ $labels.queue }}/dead/redrive`.
 
       - alert: TollgateWorkersAway
         expr: max by (job, queue) (tollgate_jobs_workers_away) > 0
@@ -347,13 +356,14 @@ groups:
         labels: {severity: error, rule: workers_away, signal: workers_away}
         annotations:
           runbook_url: docs/operations/runbook.md#workers_away
-          summary: 'Queue {{ $labels.queue }} of {{ $labels.job }} has no workers'
-          description: Messages wait, and no worker of the queue is alive.
-          action: '`tollgate workers {{ $labels.queue }}` shows how many there should be, and changes that.'
+          summary: 'Job queue {{ $labels.queue }} in {{ $labels.job }} has no workers'
+          description: The queue has pending messages but no live workers.
+          action: Check or change the number of workers with `tollgate workers {{ $labels.queue }}`.
 
-  # The built-in rule adds up how far an endpoint's rate is above its mean, in standard deviations, less a slack of two: a cumulative sum.
-  # So does this one: it reads its own last value, so its interval belongs to it. What differs: the mean and the deviation are those of
-  # the last two hours, where the built-in ones forget half in an hour, and rates are of 20 s, so that there are always two scrapes.
+  # Like the built-in rule, this group computes a cumulative sum (CUSUM) of how far an endpoint's rate exceeds its mean,
+  # in standard deviations, minus a slack of two. The sum reads its own previous value, so do not change the interval.
+  # Here, the mean and deviation cover the last two hours, whereas the built-in ones have a half-life of an hour. Rates
+  # cover 20 s, so that they always include two scrapes.
   - name: tollgate_usage
     interval: 10s
     rules:
@@ -361,7 +371,7 @@ groups:
         expr: sum by (job, endpoint) (rate(tollgate_endpoint_requests_total[20s]))
       - record: job_endpoint:tollgate_endpoint_requests:mean2h
         expr: avg_over_time(job_endpoint:tollgate_endpoint_requests:rate20s[2h])
-      # At least a tenth of the mean, and one request a second: a rate that was constant is not unusual when it is one more.
+      # At least 10% of the mean and one request per second, so that a small rise in a constant rate is not a spike.
       - record: job_endpoint:tollgate_endpoint_requests:deviation2h
         expr: |
           clamp_min(
@@ -369,7 +379,8 @@ groups:
               > 0.1 * job_endpoint:tollgate_endpoint_requests:mean2h
               or 0.1 * job_endpoint:tollgate_endpoint_requests:mean2h,
             1)
-      # One value adds at most 8, so that a single one is no spike; the sum is at most 40, so that it is over soon. Learns for half an hour.
+      # One value adds at most 8, so a single outlier is not a spike. The sum is capped at 40, so the alert resolves
+      # quickly. The baseline needs 30 minutes of data.
       - record: job_endpoint:tollgate_usage_spike:sum
         expr: |
           clamp(
@@ -386,6 +397,7 @@ groups:
         labels: {severity: warning, rule: usage_spike, signal: usage_spike}
         annotations:
           runbook_url: docs/operations/runbook.md#usage_spike
-          summary: 'Endpoint {{ $labels.endpoint }} of {{ $labels.job }} is asked far more than usual'
-          description: Its rate has been well above that of the last two hours for a while.
-          action: See on the dashboard which endpoint and since when. A release or a campaign explains it, or a client has gone wild.
+          summary: 'Endpoint {{ $labels.endpoint }} of {{ $labels.job }} has a traffic spike'
+          description: The request rate has stayed well above its average of the last two hours.
+          action: >-
+            Check on the dashboard when the spike began. Look for a release, a campaign or a client in a retry loop.

@@ -1,10 +1,10 @@
 # promtool test rules deploy/prometheus/rules_test.yaml
 #
-# Where a test has jobs named at and above, one is exactly at the threshold and must be silent, the other is above it.
+# The job tollgate-at is exactly at the threshold and must not fire. The job tollgate-above exceeds it.
 rule_files:
   - rules.yaml
 
-# That of usage spikes, which count evaluations.
+# Matches the interval of the usage spike rules, which count evaluations.
 evaluation_interval: 10s
 
 tests:
@@ -37,11 +37,12 @@ tests:
           - exp_labels: {job: tollgate-above, rule: error_rate, severity: error, signal: error_rate}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#error_rate
-              summary: 5.5 % of the requests to tollgate-above get no decision
-              description: Nodes could not decide these requests and answered with an error. Callers choose themselves what to let pass.
+              summary: 5.5% of requests to tollgate-above get no decision
+              description: >-
+                Nodes returned errors instead of decisions. Each client must choose whether to allow these requests.
               action: >-
-                Look at `tollgate_requests_total` by `outcome`. `overloaded` and `no_room` want more nodes or less load; `unavailable`
-                wants the shards' leaders back, see `tollgate cluster`.
+                Group `tollgate_requests_total` by `outcome`. For `overloaded` or `no_room`, add nodes or reduce the
+                load. For `unavailable`, find the leaderless shards with `tollgate cluster`.
 
   - name: a 99th percentile of more than 500 ms fires after 30 s, one of 500 ms does not, and none without requests
     interval: 5s
@@ -390,15 +391,17 @@ tests:
           - exp_labels: {job: tollgate-reduced, rule: mode_change, severity: warning, signal: mode}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#mode
-              summary: tollgate-reduced works in mode reduced
-              description: Nodes do less than is configured, because something is wrong or because somebody has said so.
-              action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
+              summary: tollgate-reduced is in reduced mode
+              description: >-
+                The cluster has lowered its adaptive limits because of failing upstreams or an operator's override.
+              action: See `GET /v1/mode` for the cause. The mode recovers automatically, or when the override expires.
           - exp_labels: {job: tollgate-emergency, rule: mode_change, severity: warning, signal: mode}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#mode
-              summary: tollgate-emergency works in mode emergency
-              description: Nodes do less than is configured, because something is wrong or because somebody has said so.
-              action: '`GET /v1/mode` says why. It goes back by itself, or when what was set by hand ends.'
+              summary: tollgate-emergency is in emergency mode
+              description: >-
+                The cluster has lowered its adaptive limits because of failing upstreams or an operator's override.
+              action: See `GET /v1/mode` for the cause. The mode recovers automatically, or when the override expires.
 
   - name: a provider that is slow at any node fires, until a minute after
     interval: 5s
@@ -415,11 +418,9 @@ tests:
               {job: tollgate, rule: provider_slow, severity: warning, signal: provider_slow, provider: openai, model: gpt}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#provider_slow
-              summary: Model gpt of the AI provider openai is slow
-              description: Calls of tollgate to it take much longer than they usually do.
-              action: >-
-                `tollgate stats --llm` shows since when and by how much. Look at the provider's status page; a route with another
-                provider takes its calls over.
+              summary: Model gpt of LLM provider openai is slow
+              description: Calls from tollgate to this model take much longer than usual.
+              action: Check `tollgate stats --llm` and the provider's status page. Consider routing to another provider.
       - {eval_time: 200s, alertname: TollgateProviderSlow, exp_alerts: []}
 
   - name: a queue that is stuck, fails or has no workers fires, until a minute after
@@ -437,11 +438,11 @@ tests:
           - exp_labels: {job: tollgate, rule: queue_stuck, severity: error, signal: queue_stuck, queue: mail}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#queue_stuck
-              summary: Queue mail of tollgate is stuck
-              description: Messages have waited for more than five minutes while none was run.
+              summary: Job queue mail in tollgate is stuck
+              description: The queue has runnable messages but has run none for over five minutes.
               action: >-
-                `tollgate workers mail` shows who runs it, and `/v1/workers/{id}/logs` what they wait for: a limit, or a provider
-                that fails.
+                List the workers with `tollgate workers mail`. `GET /v1/workers/{id}/logs` shows whether a limit or a
+                failing provider blocks them.
       - {eval_time: 500s, alertname: TollgateQueueStuck, exp_alerts: []}
       - {eval_time: 30s, alertname: TollgateDeadLetters, exp_alerts: []}
       - eval_time: 90s
@@ -450,10 +451,11 @@ tests:
           - exp_labels: {job: tollgate, rule: dead_letters, severity: warning, signal: dead_letters, queue: mail}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#dead_letters
-              summary: Messages of queue mail of tollgate fail
-              description: More than ten a minute have failed at their last attempt.
+              summary: Messages in job queue mail of tollgate are failing
+              description: Over ten messages per minute fail their final attempt.
               action: >-
-                `GET /v1/queues/mail/dead` says why. When the cause is mended, `POST …/dead/redrive` runs them again.
+                Read the errors in `GET /v1/queues/mail/dead`. Fix the cause, then retry the messages with `POST
+                /v1/queues/mail/dead/redrive`.
       - {eval_time: 400s, alertname: TollgateDeadLetters, exp_alerts: []}
       - {eval_time: 80s, alertname: TollgateWorkersAway, exp_alerts: []}
       - eval_time: 100s
@@ -462,9 +464,9 @@ tests:
           - exp_labels: {job: tollgate, rule: workers_away, severity: error, signal: workers_away, queue: mail}
             exp_annotations:
               runbook_url: docs/operations/runbook.md#workers_away
-              summary: Queue mail of tollgate has no workers
-              description: Messages wait, and no worker of the queue is alive.
-              action: '`tollgate workers mail` shows how many there should be, and changes that.'
+              summary: Job queue mail in tollgate has no workers
+              description: The queue has pending messages but no live workers.
+              action: Check or change the number of workers with `tollgate workers mail`.
       - {eval_time: 400s, alertname: TollgateWorkersAway, exp_alerts: []}
 
   - name: without any data only that nothing is scraped fires, after a minute
@@ -508,7 +510,7 @@ tests:
       - {series: 'tollgate_endpoint_requests_total{job="tollgate",instance="1",endpoint="usual",outcome="allowed"}', values: '0+500x480 240550+550x235'}
       # or nothing.
       - {series: 'tollgate_endpoint_requests_total{job="tollgate",instance="1",endpoint="less",outcome="allowed"}', values: '0+500x480 240000x235'}
-      # Known for 20 minutes only.
+      # Only 20 minutes of history.
       - {series: 'tollgate_endpoint_requests_total{job="tollgate",instance="1",endpoint="new",outcome="allowed"}', values: '_x239 0+500x240 121500+1500x60 212000+500x160'}
     promql_expr_test:
       - {eval_time: 40m, expr: ALERTS, exp_samples: []}

@@ -1,10 +1,10 @@
-# A whole configuration of Prometheus for one cluster of three nodes:
+# A complete Prometheus configuration for one three-node cluster:
 #
 #   prometheus --config.file=deploy/prometheus/scrape.yaml
 #
-# Paths in it are relative to this file.
+# Paths are relative to this file.
 global:
-  # Rules count in scrapes: every 5 s is what they are made for, more than 10 s is too seldom for usage spikes.
+  # The rules assume a 5 s interval. Usage spike detection needs 10 s or less.
   scrape_interval: 5s
   scrape_timeout: 4s
   evaluation_interval: 5s
@@ -13,21 +13,21 @@ rule_files:
   - rules.yaml
 
 scrape_configs:
-  # One job is one cluster. A second cluster is a second job; the rules expect names that begin with tollgate.
+  # Use one job per cluster. The rules expect job names that start with tollgate.
   - job_name: tollgate
-    # /metrics over http are the defaults.
+    # The defaults apply: /metrics over HTTP.
     static_configs:
-      # The nodes' HTTP addresses (`--http`), not their peer addresses: here those of deploy/local/up.
+      # The nodes' HTTP addresses (`--http`), not their peer addresses. These match deploy/local/up.
       - targets:
           - 127.0.0.1:8081
           - 127.0.0.1:8082
           - 127.0.0.1:8083
-    # Instead of static_configs, where nodes come and go: a list that something else writes and Prometheus reads whenever it changes, such
-    # as [{"targets": ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"]}].
+    # If the set of nodes changes, replace static_configs with target files, which Prometheus reloads automatically.
+    # Example file: [{"targets": ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"]}].
     # file_sd_configs:
     #   - files: [/etc/prometheus/tollgate/*.json]
 
-# Without an Alertmanager alerts are shown by Prometheus, and nobody is told.
+# Without an Alertmanager, Prometheus shows alerts but sends no notifications.
 # alerting:
 #   alertmanagers:
 #     - static_configs:

@@ -11,11 +11,11 @@ rate_limits:
   pro: {requests_per_minute: 500, burst_limit: 100}
   enterprise: {requests_per_minute: 1000, burst_limit: 200}
 
-# Further limits.
+# Additional limits.
 #limits:
 #  - {name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}
 
-# A cluster: the same on all machines, except for `node`. `openssl rand -hex 32` makes a key.
+# Cluster settings: identical on all machines, except for `node`. Generate the key with `openssl rand -hex 32`.
 # Founders start without data: stop the service and run `systemctl clean --what=state tollgate` first.
 #cluster:
 #  node: 1
@@ -28,6 +28,6 @@ rate_limits:
 #  cert_file: /run/credentials/tollgate.service/secret_tls.crt
 #  key_file: /run/credentials/tollgate.service/secret_tls.key
 
-# The key that encrypts the keys of AI providers: the same on all machines.
+# The master key encrypts the API keys of LLM providers. Use the same key on all machines.
 #secrets:
 #  master_key_file: /run/credentials/tollgate.service/secret_master.key

@@ -6,13 +6,13 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Pod N is node N + 1. New pods join by themselves. Run `tollgate cluster prune --keep N` before lowering this.
+# Pod N is node N + 1. New pods join automatically. Run `tollgate cluster prune --keep N` before lowering this.
 replicas: 3
 
 cluster:
-  # Number of pods that form the cluster at the first installation. It never changes afterwards.
+  # Number of pods that form the cluster at the first installation. Never change it afterwards.
   founders: 3
-  # Set it once the cluster runs: a founder with an empty volume then joins the cluster instead of forming one.
+  # Set to true once the cluster is running. A founder with an empty volume then joins instead of forming a new cluster.
   founded: false
   # DNS domain of the Kubernetes cluster.
   domain: cluster.local
@@ -27,7 +27,7 @@ config:
 
 keys:
   # A Secret with `cluster.key` and `master.key`, each from `openssl rand -hex 32`. Default: one that is generated once.
-  # Required with `helm template`, Argo CD and kustomize, which would generate other keys every time.
+  # Required with `helm template`, Argo CD and kustomize, which would generate new keys every time.
   existingSecret: ""
 
 tls:
@@ -38,8 +38,8 @@ tls:
 service:
   type: ClusterIP
   port: 8080
-  # Without a quorum no pod is ready, and clients fall back by themselves. `true` lets them reach the pods, which
-  # answer by `on_unavailable`; it also sends them to pods that are starting or stopping.
+  # Without a quorum, no pod is ready and clients use their own fallback. With `true`, clients still reach the pods,
+  # which decide according to `on_unavailable`. They then also reach pods that are starting or stopping.
   publishNotReadyAddresses: false
   annotations: {}
 
@@ -53,13 +53,13 @@ resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# Time for which a stopping pod keeps answering, until the service no longer routes to it.
+# How long a stopping pod keeps serving requests, so that the service has time to stop routing to it.
 drainSeconds: 5
 
 networkPolicy:
-  # Only the pods of this release reach the peer port.
+  # Restricts the peer port to the pods of this release.
   enabled: true
-  # NetworkPolicy peers that reach the HTTP API; include Prometheus. Default: everybody.
+  # NetworkPolicy peers allowed to reach the HTTP API; include Prometheus. Default: all sources.
   clients: []
 
 # Both need the Prometheus Operator.

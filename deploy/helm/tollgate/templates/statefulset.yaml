@@ -60,7 +60,7 @@ spec:
           ports:
             - {name: api, containerPort: 8080}
             - {name: peer, containerPort: 9101}
-          # /ready and /health fail without a quorum, which no restart brings back.
+          # /ready and /health fail without a quorum, and a restart would not restore it.
           livenessProbe:
             tcpSocket: {port: api}
             periodSeconds: 10
@@ -102,7 +102,7 @@ spec:
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
-        # 288 is mode 0440: a node refuses keys that everybody can read.
+        # 288 is mode 0440: a node rejects world-readable keys.
         - name: keys
           secret: {secretName: {{ .Values.keys.existingSecret | default (printf "%s-keys" $name) | quote }}, defaultMode: 288}
         {{- with .Values.tls.existingSecret }}
