@@ -148,7 +148,9 @@ impl Workload {
             _ => String::new(),
         };
 
-        world.trace.event(world.now, format_args!("#{} is sent to node {node}: {ask:?}", self.history.operations.len()));
+        world
+            .trace
+            .event(world.now, format_args!("#{} is sent to node {node}: {ask:?}", self.history.operations.len()));
         let index = self.history.ask((node, machine.starts), world.now, ask.clone());
         let answers = Arc::clone(&self.answers);
         machine.spawn(move |node| async move {

@@ -92,12 +92,12 @@ async fn a_reload_with_a_mistake_in_the_alerts_keeps_what_was_and_says_so_in_one
     for (mistake, config, _) in MISTAKES {
         node.home.write_config(config);
         node.signal(Signal::HUP);
-        node.until_logged("the old one stays");
+        node.until_logged("keeping the current one");
         assert_eq!(configured(&node).await, before, "{mistake}");
     }
     let (code, log, _) = node.stop();
     assert_eq!(code, Some(0), "{log}");
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("the old one stays")).collect();
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("keeping the current one")).collect();
     assert_eq!(lines.len(), MISTAKES.len(), "{log}");
     for ((mistake, _, expected), line) in MISTAKES.into_iter().zip(lines) {
         check_line(mistake, line, expected);

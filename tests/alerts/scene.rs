@@ -154,7 +154,7 @@ impl Scene {
             let is_slack = receiver == "slack";
             let of = if is_slack { text.split([' ', ':']).nth(1) } else { body["rule"].as_str() };
             let status = if is_slack { text.split(['[', ']']).nth(1) } else { body["status"].as_str() };
-            let may_be_repeat = text.contains("may be a repeat") || body["may_be_repeat"] == json!(true);
+            let may_be_repeat = text.contains("possible duplicate") || body["may_be_repeat"] == json!(true);
             let status = status.unwrap_or_default().to_lowercase();
             (of == Some(rule)).then_some(Told { node: seen.node, status, may_be_repeat, is_taken: seen.is_taken })
         };

@@ -170,7 +170,7 @@ async fn however_sending_fails_no_secret_is_said_or_kept() {
         check_disk(&scene, node);
     }
     let undelivered = scene.alerts_at(next).await["undelivered"].to_string();
-    assert!(undelivered.contains("answered"), "it says what receivers said: {undelivered}");
+    assert!(undelivered.contains("returned"), "it says what receivers said: {undelivered}");
     for node in scene.cluster.started() {
         assert_eq!(scene.cluster.stop(node, SOON).await.0, Some(0));
     }

@@ -61,7 +61,7 @@ async fn a_request_that_is_refused_spoils_no_other_of_its_frame() {
 #[tokio::test]
 async fn a_malformed_frame_is_a_bad_request() {
     let answer = Node::start().call_text(Method::POST, "/v1/pipeline", "\x01\x00\x09app").await;
-    assert_eq!((answer.status, &answer.body["detail"]), (400, &json!("invalid frame at byte 3: it is truncated")));
+    assert_eq!((answer.status, &answer.body["detail"]), (400, &json!("invalid frame at byte 3: frame is truncated")));
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ async fn a_node_with_another_list_is_refused_and_the_others_go_on() {
 
 #[tokio::test]
 async fn a_node_that_would_join_the_node_of_its_own_number_is_refused() {
-    check_refused(|three, _| words("--node 1 --join", &three[0].peer), &["number", "cluster.node"]).await;
+    check_refused(|three, _| words("--node 1 --join", &three[0].peer), &["already in use", "cluster.node"]).await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ async fn expect_refusal(cluster: &mut Cluster, node: usize) {
     assert_eq!(cluster.ended(node, READY).await, Some(2));
     let log = &cluster.log(node)[before..];
     assert!(log.contains("is an old copy") && log.contains("empty directory"), "{log}");
-    assert!(!log.contains("the limits of the configuration are applied"), "it has answered: {log}");
+    assert!(!log.contains("applied configured limits"), "it has answered: {log}");
 }
 
 #[tokio::test]

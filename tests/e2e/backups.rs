@@ -113,7 +113,7 @@ async fn a_backup_that_cannot_be_restored_whole_changes_nothing() {
     let (same_key, other_key) = (node_with_master_key("a"), node_with_master_key("b"));
     let elsewhere = backup.replace(&provider.url, "http://thief.example");
     for (node, text, expected) in [
-        (&same_key, backup.replace(r#""format":1"#, r#""new":0,"format":2"#), "the release that wrote it"),
+        (&same_key, backup.replace(r#""format":1"#, r#""new":0,"format":2"#), "the release that created the backup"),
         (&same_key, backup[..backup.len() - 9].to_owned(), "JSON"),
         (&same_key, backup.replace(r#""chat""#, r#""a b""#), "routes[0].name"),
         (&same_key, backup.replacen(&provider.url, "http://thief.example", 1), "providers[0].sealed_key"),

@@ -89,7 +89,7 @@ async fn at_max_memory_new_keys_are_answered_as_their_limit_says_and_the_operato
     let fires = async || node.get("/v1/alerts").await.body["firing"].to_string().contains("no_room");
     until("the alert fires", std::time::Duration::from_secs(30), fires).await;
     assert_eq!(node.call(Method::DELETE, "/v1/limits/l", Value::Null).await.status, 204);
-    node.until_logged("there is room for new buckets again");
+    node.until_logged("capacity for new buckets is available again");
 }
 
 #[tokio::test]

@@ -11,13 +11,13 @@ const NOWHERE: &str = "http://127.0.0.1:1";
 fn config_check_accepts_what_a_node_does_and_names_the_mistake_otherwise() {
     for (yaml, flags, code, expected) in [
         ("limits: [{name: a, rate: 1, per: 1s}]", "", 0, "is valid: node 1, limits: 4"),
-        ("\nlimts: []", "", 2, "tollgate.yaml:2:1: limts: is not a key"),
+        ("\nlimts: []", "", 2, "tollgate.yaml:2:1: limts: unknown key"),
         ("cluster: {key_file: /no/such.key}", "", 0, "is valid"),
         ("cluster: {key_file: /no/such.key}", " --credentials", 2, "/no/such.key"),
         ("cluster: {pod_name: my-gate-11, nodes: {1: 'a:1'}}", "", 0, "node 12,"),
         ("cluster: {pod_name: gate-7f9c}", "", 2, "cluster.pod_name: must end in the pod's ordinal"),
-        ("cluster: {pod_name: gate-0, node: 1}", "", 2, "cluster.pod_name: is given beside `node`"),
-        ("cluster: {founded: true}", "", 2, "cluster.founded: needs another node"),
+        ("cluster: {pod_name: gate-0, node: 1}", "", 2, "cluster.pod_name: conflicts with `node`"),
+        ("cluster: {founded: true}", "", 2, "cluster.founded: requires another node"),
         ("cluster: {advertise: 'a:0'}", "", 2, "cluster.advertise: must have a port"),
         ("alerts: {runbook_url: wiki}", "", 2, "alerts.runbook_url: must be a URL"),
     ] {

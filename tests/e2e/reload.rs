@@ -73,7 +73,7 @@ async fn a_file_with_a_mistake_keeps_what_was_and_says_so() {
     assert_eq!(node.get("/v1/limits/only").await.body["rate"], json!(3));
     let (_, log, _) = node.stop();
     let line = log.lines().find(|line| line.contains("tollgate.yaml:2")).unwrap_or_else(|| panic!("{log}"));
-    assert!(line.contains("rate") && line.contains("the old one stays"), "{line}");
+    assert!(line.contains("rate") && line.contains("keeping the current one"), "{line}");
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn an_older_file_is_ignored_with_a_warning_unless_it_is_forced_and_limits_
 async fn an_older_file_does_not_set_providers_back() {
     let file = |id| format!("providers: [{{id: {id}, kind: openai_compatible, base_url: 'http://127.0.0.1:1/v1'}}]");
     let mut node = Home::with_config(&file("later")).start();
-    node.until_logged("the providers and routes of the configuration are applied");
+    node.until_logged("applied configured providers and routes");
     node.home.write_config(&file("earlier"));
     let config = std::fs::File::open(node.home.config()).expect("it is there");
     config.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
@@ -128,7 +128,7 @@ fn a_file_that_blocks_its_reader_is_given_up_and_the_node_still_stops() {
     std::fs::remove_file(node.home.config()).expect("it is there");
     rustix::fs::mkfifoat(rustix::fs::CWD, node.home.config(), rustix::fs::Mode::RWXU).expect("a FIFO can be made");
     node.signal(Signal::HUP);
-    node.until_logged("was not read within");
+    node.until_logged("reading configuration or credentials timed out");
     node.signal(Signal::HUP);
     assert_eq!(node.stop().0, Some(0));
 }

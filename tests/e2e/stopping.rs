@@ -42,5 +42,5 @@ async fn clients_that_wait_get_their_turn_or_are_told_to_ask_again_before_the_no
     let node = Arc::into_inner(node).expect("nobody asks any more");
     let (code, log, _) = node.stop();
     assert_eq!(code, Some(0), "{log}");
-    assert!(!log.contains("cut off"), "{log}");
+    assert!(!log.contains("aborting requests in flight"), "{log}");
 }

@@ -33,7 +33,7 @@ async fn a_file_is_submitted_and_its_results_are_written() {
     let submitted = run(&service, &submit);
     assert_eq!(submitted.status.code(), Some(0), "{submitted:?}");
     assert!(text(&submitted.stdout).contains("completed"), "{submitted:?}");
-    assert!(text(&submitted.stderr).starts_with("line 3 is left out: "), "{submitted:?}");
+    assert!(text(&submitted.stderr).starts_with("skipped line 3: "), "{submitted:?}");
     let results = fs::read_to_string(&results).expect("it was written");
     assert_eq!(results.lines().count(), 3, "{results}");
     assert!(results.contains("second"), "{results}");
@@ -42,7 +42,7 @@ async fn a_file_is_submitted_and_its_results_are_written() {
         (["queues", "pause", "mail"], "paused"),
         (["queues", "resume", "mail"], "running"),
         (["queues", "drain", "mail"], "draining"),
-        (["queues", "delete", "mail"], "mail is deleted"),
+        (["queues", "delete", "mail"], "deleted queue mail"),
     ] {
         let output = run(&service, &arguments);
         assert_eq!(output.status.code(), Some(0), "{arguments:?}: {output:?}");

@@ -35,13 +35,13 @@ async fn whatever_goes_wrong_is_told_in_the_form_of_the_provider_and_gives_back_
         ("a provider that is away", "both/m", "Hello", 200, "Every gate"),
         ("a provider that hangs", "patient/m", "/slow 1 60000", 200, "Every gate"),
         ("two errors, and then an answer", "example/m", "/fail 2 500", 200, "Every gate"),
-        ("a mistake of the client's", "example/m", "/status 400", 400, "as the message asks for"),
-        ("a page instead of JSON", "example/m", "/html", 502, "something else than JSON"),
-        ("an error that looks like an answer", "example/m", "/error", 502, "has answered with an error"),
-        ("no answer in time", "example/late", "/delay 60000", 504, "has not answered in time"),
-        ("nobody there", "away/m", "Hello", 502, "was not reached"),
+        ("a mistake of the client's", "example/m", "/status 400", 400, "simulated failure"),
+        ("a page instead of JSON", "example/m", "/html", 502, "a response that is not JSON"),
+        ("an error that looks like an answer", "example/m", "/error", 502, "returned an error"),
+        ("no answer in time", "example/late", "/delay 60000", 504, "timed out"),
+        ("nobody there", "away/m", "Hello", 502, "is unreachable"),
         ("a limit of the provider that lasts longer than the call may", "example/m", "/status 429 60", 429, "asks for"),
-        ("a provider that has asked for a pause", "example/m", "Hello again", 429, "has no units left at present"),
+        ("a provider that has asked for a pause", "example/m", "Hello again", 429, "is rate limiting requests"),
     ] {
         let answer = ask(url, model, text, json!({})).await;
         assert_eq!(answer.status, status, "{claim}: {answer:?}");
@@ -78,20 +78,25 @@ async fn a_stream_that_breaks_off_ends_in_an_error_and_bodies_that_are_no_calls_
     assert!(whole.ends_with("data: [DONE]\n\n") && !whole.contains("usage"), "{whole}");
     let broken = stream("/pace 20\n/break 3").await;
     assert_eq!(broken.matches("data: ").count(), 4, "three events and an error: {broken}");
-    assert!(broken.contains("the provider closed the stream before its end"), "{broken}");
+    assert!(broken.contains("the provider closed the stream before the response was complete"), "{broken}");
 
     let hurried = json!({"providers": [{"id": "example"}], "models": ["example"], "deadline_ms": 1_000});
     set(url, Method::PUT, "/v1/routes/example", &hurried).await;
     let late = stream("/pace 200\n/tokens 50").await;
     let events = late.matches("data: ").count();
-    assert!((3..10).contains(&events) && late.contains("not complete in time"), "{late}");
+    assert!((3..10).contains(&events) && late.contains("timed out before the response"), "{late}");
 
     for (path, body, status, expected) in [
         ("openai/v1/chat/completions", "hello", 400, "the body is not a JSON object"),
         ("openai/v1/chat/completions", "{}", 400, "`model` is missing"),
-        ("openai/v1/chat/completions", r#"{"model": "example", "n": 1e400}"#, 400, "`example` refuses the call (400)"),
-        ("anthropic/v1/messages", r#"{"model": "m"}"#, 400, "speak OpenAI's form alone"),
-        ("openai/v1/nothing", "{}", 404, "there is no /openai/v1/nothing"),
+        (
+            "openai/v1/chat/completions",
+            r#"{"model": "example", "n": 1e400}"#,
+            400,
+            "`example` rejected the request (400)",
+        ),
+        ("anthropic/v1/messages", r#"{"model": "m"}"#, 400, "support only the OpenAI API"),
+        ("openai/v1/nothing", "{}", 404, "no such route: /openai/v1/nothing"),
     ] {
         let answer = call(&client, Method::POST, format!("{url}/{path}"), body).await.expect("it answers");
         let told = answer.body["error"]["message"].as_str().unwrap_or_default();

@@ -32,7 +32,7 @@ def by_openai(url: str) -> None:
         (
             {"model": "gpt", "messages": LONG_QUESTION, "extra_headers": {"x-tollgate-labels": "user=greedy"}},
             openai.UnprocessableEntityError,
-            "never fits",
+            "exceeds the capacity",
         ),
     ]:
         try:

@@ -74,7 +74,7 @@ async fn a_node_that_restarts_at_once_costs_each_question_at_most_one_more_call(
     assert!(answers.iter().all(|answer| answer.status == 200), "{answers:?}");
     let calls = provider.counted().await.answered;
     assert!(calls <= 2 * QUESTIONS as u64, "{calls} calls");
-    assert!((1..=2).all(|node| !cluster.log(node).contains("does not answer")), "a question was lost unnoticed");
+    assert!((1..=2).all(|node| !cluster.log(node).contains("did not respond")), "a question was lost unnoticed");
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn a_provider_that_fails_is_left_alone_by_all_nodes() {
     assert!(attempts <= 330, "{attempts} attempts for 300 calls");
     let is_open = async || {
         let told = join_all(urls.iter().map(|url| ask(url, "chat/m", "Hello", json!({})))).await;
-        told.iter().all(|answer| answer.status == 503 && answer.body.to_string().contains("is not called"))
+        told.iter().all(|answer| answer.status == 503 && answer.body.to_string().contains("circuit breaker"))
     };
     until("the circuit breaker is open at all nodes", Duration::from_secs(5), is_open).await;
 }

@@ -48,7 +48,7 @@ async fn nodes_with_certificates_of_one_authority_form_a_cluster() {
     // A node that joins with another's certificate, an expired one, and one of another authority; then with its own.
     let ca = ours.certificate();
     let wrong = [
-        ("names neither its host nor its number", ours.certify(&["node-2"], FAR)),
+        ("matches neither the node's host nor its number", ours.certify(&["node-2"], FAR)),
         ("CertificateExpired", ours.certify(&["node-4"], 2020)),
         ("UnknownCA", theirs.certify(&["node-4"], FAR)),
     ];

@@ -137,5 +137,5 @@ fn a_log_can_be_read_by_machines_and_kept_in_files() {
     let log = fs::read_to_string(&written[0]).expect("it is text");
     let lines: Vec<serde_json::Value> =
         log.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{line}"))).collect();
-    assert!(lines.iter().any(|line| line["message"] == "takes part in its cluster"), "{log}");
+    assert!(lines.iter().any(|line| line["message"] == "joined cluster"), "{log}");
 }

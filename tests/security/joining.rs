@@ -51,7 +51,7 @@ async fn a_node_that_is_alone_opens_its_port_with_the_first_token() {
     cluster.start(second);
     assert_eq!(cluster.ended(second, READY).await, Some(2));
     let log = cluster.log(second);
-    assert!(log.contains("token can be read by anybody on this machine"), "{log}");
+    assert!(log.contains("token is accessible to all users"), "{log}");
     fs::set_permissions(&token, Permissions::from_mode(0o600)).expect("it is ours");
     cluster.start(second);
     cluster.ready().await;
@@ -70,5 +70,5 @@ async fn a_node_that_is_alone_opens_its_port_with_the_first_token() {
     cluster.start(third);
     assert_eq!(cluster.ended(third, READY).await, Some(2));
     let log = cluster.log(third);
-    assert!(log.contains("another node has used it") && log.contains("tollgate cluster token"), "{log}");
+    assert!(log.contains("was already used") && log.contains("tollgate cluster token"), "{log}");
 }

@@ -132,7 +132,7 @@ async fn a_copy_of_a_data_directory_does_not_take_part() {
     let second = cluster.add(&fourth[0], &["--node", "3", "--nodes", &nodes]);
     cluster.start(second);
     until("the copy is refused", Duration::from_secs(30), async || {
-        cluster.log(second).contains("another process runs with the data of this node")
+        cluster.log(second).contains("running on copies of this node's data directory")
     })
     .await;
     let is_exact = async |node| {
@@ -162,5 +162,5 @@ fn a_cluster_that_others_could_join_does_not_start() {
     let nodes = ["--peer", "127.0.0.1:0", "--nodes", "1=192.0.2.1:9101,2=192.0.2.2:9101"];
     check(&[], &nodes, &["192.0.2.1:9101 is not on loopback", "cluster.key_file", "openssl rand -hex 32"]);
     check(&[], &["--peer", "192.0.2.1:1", "--join", "192.0.2.2:9101"], &["not on loopback", "tollgate cluster token"]);
-    check(&[("TOLLGATE_CLUSTER__KEY_FILE", &key)], &nodes, &["can be read by anybody", "chmod 600"]);
+    check(&[("TOLLGATE_CLUSTER__KEY_FILE", &key)], &nodes, &["is accessible to all users", "chmod 600"]);
 }

@@ -19,8 +19,10 @@ pub(crate) fn labels() -> Object {
         .max_length(Some(MAX_LABEL_VALUE_BYTES))
         .build();
     ObjectBuilder::new()
-        .description(Some("Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of \
-            UTF-8. Integers and booleans are converted to strings."))
+        .description(Some(
+            "Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of \
+            UTF-8. Integers and booleans are converted to strings.",
+        ))
         .max_properties(Some(MAX_LABELS))
         .property_names(Some(Schema::from(string_schema(LABEL_NAME_PATTERN).build())))
         .additional_properties(Some(AdditionalProperties::RefOr(RefOr::T(Schema::from(value)))))

@@ -65,7 +65,11 @@ pub(crate) fn validate_label_name(field: &str, name: &str) -> Result<(), FieldEr
 
 /// Checks the name of a unit that was given in `field`.
 pub(crate) fn validate_unit(field: &str, unit: &str) -> Result<(), FieldError> {
-    check(is_made_of(unit, MAX_LABEL_NAME_BYTES, b"_.-"), field, "unit names must be 1 to 64 characters of A-Z a-z 0-9 _ . -")
+    check(
+        is_made_of(unit, MAX_LABEL_NAME_BYTES, b"_.-"),
+        field,
+        "unit names must be 1 to 64 characters of A-Z a-z 0-9 _ . -",
+    )
 }
 
 /// Checks a label value or pattern.

@@ -97,7 +97,7 @@ def test_a_batch_gets_what_fits_and_learns_from_reports(client: Client, endpoint
 
 def test_refusals_name_the_field(client: Client, endpoint: str) -> None:
     client.put_limit(endpoint, match={"endpoint": endpoint}, rate=1, per="1h")
-    with pytest.raises(Refused, match="never fits") as too_much:
+    with pytest.raises(Refused, match="exceeds the capacity") as too_much:
         client.acquire(endpoint, cost=2)
     assert (too_much.value.status, too_much.value.field) == (422, "cost")
     with pytest.raises(Refused) as unknown:

@@ -46,8 +46,7 @@ impl Bounds {
     pub const DEPOSED: Self = Self { name: "two deposed leaders", leaders: 3, grant: 2, receipts: 0, ..Self::SMALL };
 
     /// Clocks that are late by more than a bucket takes to fill.
-    pub const LATE: Self =
-        Self { name: "large clock lag", horizon_lead: 2, lateness: 3, receipts: 0, ..Self::SMALL };
+    pub const LATE: Self = Self { name: "large clock lag", horizon_lead: 2, lateness: 3, receipts: 0, ..Self::SMALL };
 
     /// Three admissions at a time that may be given back, in any order.
     pub const OVERLAPS: Self = Self {

@@ -122,7 +122,7 @@ fn missing_cluster_key_is_reported_before_the_migration_begins() {
     let fixture = Fixture::unpack("replaced");
     for flags in [&[][..], &["--peer", "0.0.0.0:0", "--advertise", "127.0.0.1:1", "--join", "127.0.0.1:2"]] {
         let error = start_error(&fixture, flags);
-        assert!(error.contains("give all nodes one key") && error.contains("cluster.key_file"), "{error}");
+        assert!(error.contains("give all nodes the same key") && error.contains("cluster.key_file"), "{error}");
         assert_eq!(open(&fixture).metadata(GroupId(0), MetadataKey::Identity).expect("it has an identity")[0], 3);
     }
 }

@@ -106,7 +106,7 @@ async fn a_key_that_holds_something_else_is_left_alone() {
     assert_eq!(acquire(&node, "a", 2).await, 2);
     assert_eq!(acquire(&node, "b", 2).await, 2);
     until("Redis has the others", SOON, async || redis.requests("b") == 2).await;
-    node.until_logged("a key in Redis cannot be used");
+    node.until_logged("failed to access Redis key");
     assert_eq!(redis.cli("GET app:a:requests"), "mine");
     assert_eq!(redis_health(&node).await, json!(["ok", "ok"]));
 }
@@ -144,7 +144,7 @@ async fn refunds_and_resets_survive_a_restart() {
     let mut node = Home::with_config(&config.to_string()).start();
     let remaining =
         async |node: &Node, limit: &str| node.get(&format!("/v1/buckets/{limit}")).await.body["remaining"].clone();
-    node.until_logged("charged what older limiters");
+    node.until_logged("imported legacy usage");
 
     (0..3).for_each(|_| redis.admit("reset"));
     assert_eq!(acquire(&node, "reset", 2).await, 2);
@@ -160,7 +160,7 @@ async fn refunds_and_resets_survive_a_restart() {
     ["refund", "reset"].into_iter().for_each(|endpoint| redis.admit(endpoint));
     until("the requests are old enough", SOON, async || redis.now() > stopped + 1.0).await;
     let mut node = home.start();
-    node.until_logged("charged what older limiters");
+    node.until_logged("imported legacy usage");
     for (limit, left) in [("refund", 98), ("reset", 99)] {
         until("only the request during the restart is charged", SOON, async || remaining(&node, limit).await == left)
             .await;

@@ -60,7 +60,7 @@ async fn a_user_needs_few_rights_and_lacks_only_what_is_refused() {
     .await;
     let of_others = node.post("/v1/acquire", json!({"prefix": "other", "endpoint": "a"})).await;
     assert_eq!(of_others.status, 200);
-    node.until_logged("a key in Redis cannot be used");
+    node.until_logged("failed to access Redis key");
     assert_eq!(acquire(&node, "a", 3).await, 3);
     until("Redis has what it may", SOON, async || redis.requests("a") == 3).await;
     assert_eq!(acquire(&node, "both", 3).await, 2);
@@ -96,7 +96,7 @@ async fn a_wrong_password_is_told_and_not_shown() {
     assert_eq!(redis.cli("CONFIG SET requirepass right"), "OK");
     let url = format!("redis: {{url: 'redis://:wr0ng@127.0.0.1:{}'}}\n", redis.port);
     let mut node = Home::with_config(&url).start();
-    node.until_logged("Redis does not answer as it should");
+    node.until_logged("Redis is unavailable; continuing without it");
     assert_eq!(acquire(&node, "a", 1).await, 1);
     assert_eq!(redis_health(&node).await, json!(["degraded", "unavailable"]));
     let health = node.send(Method::GET, "/health", "").await.text().await.expect("it is text");
@@ -179,9 +179,9 @@ async fn servers_with_tls_are_told_with_the_right_certificates_only() {
     until("Redis has them", SOON, async || redis.requests("a") == 3).await;
 
     let mut stranger = Home::with_config(&format!("redis: {}\n", config(""))).start();
-    stranger.until_logged("Redis does not answer as it should");
+    stranger.until_logged("Redis is unavailable; continuing without it");
     let missing = Home::with_config("redis: {url: 'rediss://a', tls: {ca_file: nowhere.pem}}").refused();
-    assert!(missing.contains("nowhere.pem cannot be read"), "{missing}");
+    assert!(missing.contains("redis: failed to read") && missing.contains("nowhere.pem"), "{missing}");
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn a_redis_that_may_delete_keys_is_told_of() {
     let redis = Redis::start().await;
     assert_eq!(redis.cli("CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru"), "OK");
     let mut node = redis.home("").start();
-    node.until_logged("set its maxmemory-policy to noeviction");
+    node.until_logged("set maxmemory-policy to noeviction");
 }
 
 #[tokio::test]
@@ -197,7 +197,7 @@ async fn a_server_that_is_no_redis_holds_up_nothing() {
     let other = Node::start();
     let address = other.url.strip_prefix("http://").expect("it has a scheme");
     let mut node = Home::with_config(&format!("redis: {{url: 'redis://{address}'}}\n")).start();
-    node.until_logged("Redis does not answer as it should");
+    node.until_logged("Redis is unavailable; continuing without it");
     assert_eq!(acquire(&node, "a", 3).await, 3);
     assert_eq!(redis_health(&node).await, json!(["degraded", "unavailable"]));
 }

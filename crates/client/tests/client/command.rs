@@ -390,7 +390,8 @@ async fn the_nodes_of_a_cluster_are_changed() {
 async fn workers_are_shown_and_scaled() {
     let worker = json!({"id":"worker_1_a","node":1,"queue":"mail","in_flight":2,"heard_at":"2026-01-01T00:00:00Z"});
     let workers = json!({"wanted": {"per_node": 2}, "workers": [worker]});
-    let text = "2 on each node\n\nID          NODE  RUNNING  LAST SEEN\nworker_1_a  1     2        2026-01-01T00:00:00Z\n";
+    let text =
+        "2 on each node\n\nID          NODE  RUNNING  LAST SEEN\nworker_1_a  1     2        2026-01-01T00:00:00Z\n";
     for (line, request) in [
         ("tollgate workers mail", "GET /v1/queues/mail/workers"),
         ("tollgate workers mail --per-node 2", r#"PUT /v1/queues/mail/workers {"per_node":2}"#),

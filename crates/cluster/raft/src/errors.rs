@@ -16,9 +16,7 @@ pub enum GroupStartError {
         source: io::Error,
     },
     /// The log was purged up to a snapshot that is missing.
-    #[error(
-        "cannot recover group {group}: its snapshot is lost and its log starts at index {first}"
-    )]
+    #[error("cannot recover group {group}: its snapshot is lost and its log starts at index {first}")]
     SnapshotLost {
         /// The group.
         group: GroupId,

@@ -148,7 +148,9 @@ fn check_message(
                 format!("{id} is ready, and its batch is held: {is_held}, scheduled: {is_lined_up}")
             })?;
             let holder = KEYS.get(store, &key)?;
-            expect(!is_parked || holder.is_some_and(|holder| holder != id), || format!("{id} is parked, but no other message holds its key"))?;
+            expect(!is_parked || holder.is_some_and(|holder| holder != id), || {
+                format!("{id} is parked, but no other message holds its key")
+            })?;
         }
         MessagePhase::Leased(lease) => {
             let is_held = LEASED.get(store, &(lease.worker, id))?.is_some();

@@ -61,7 +61,7 @@ pub(crate) fn note(
     };
     delivery.note = match outcome {
         AttemptOutcome::Delivered => String::new(),
-        AttemptOutcome::Gone => "the receiver wants no more: it answered 410".to_owned(),
+        AttemptOutcome::Gone => "the receiver returned 410 Gone".to_owned(),
         AttemptOutcome::Failed(reason) => reason.clone(),
     };
     set_phase(transaction, key, &mut delivery, phase)?;

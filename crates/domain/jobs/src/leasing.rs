@@ -175,7 +175,7 @@ fn conclude(
         CallResult::Postponed { wait_ms, is_limited } => {
             record.message.attempts -= u32::from(!Planted::WaitsCostAttempts.is_made());
             if *is_limited && settings(transaction, &record)?.on_limit == OnLimit::Fail {
-                let (class, error) = ("rate_limit".to_owned(), "a limit has no room".to_owned());
+                let (class, error) = ("rate_limit".to_owned(), "rate limit exceeded".to_owned());
                 let call = CallSummary { class, error, ..CallSummary::default() };
                 return closing::end(transaction, record, Outcome::Failed, call);
             }

@@ -97,7 +97,7 @@ fn take_back(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), 
         };
         let call = CallSummary {
             class: "worker_lost".to_owned(),
-            error: "the worker that had the message has stopped".to_owned(),
+            error: "the worker stopped while it was processing the message".to_owned(),
             ..CallSummary::default()
         };
         let attempts = settings(transaction, &record)?.attempts;

@@ -116,7 +116,8 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
 
     fn record(&self, key: &[u8], value: &[u8]) -> Result<(K, V), StoreError> {
         let mut rest = key.get(1..).unwrap_or_default();
-        let key = K::decode(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| self.damaged("invalid key encoding"))?;
+        let key =
+            K::decode(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| self.damaged("invalid key encoding"))?;
         Ok((key, self.value(value)?))
     }
 

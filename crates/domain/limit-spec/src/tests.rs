@@ -188,10 +188,7 @@ fn a_concurrency_limit_has_permits_and_no_rate() {
 fn a_reservation_can_be_settled_for_a_second_to_a_week() {
     refuses(&[
         ("rate: 1, per: 1s, ttl: 999ms", "ttl: must be from 1s to 7d (the reservation lifetime)"),
-        (
-            "rate: 1, per: 1s, ttl: 604801s",
-            "ttl: must be from 1s to 7d (the reservation lifetime)",
-        ),
+        ("rate: 1, per: 1s, ttl: 604801s", "ttl: must be from 1s to 7d (the reservation lifetime)"),
     ]);
 }
 

@@ -68,9 +68,7 @@ pub enum ResolveError {
         example: String,
     },
     /// The request names only a route, and neither the route nor its providers list a model.
-    #[error(
-        "the route `{0}` lists no models; use `{0}/MODEL`, or add models with `tollgate routes put`"
-    )]
+    #[error("the route `{0}` lists no models; use `{0}/MODEL`, or add models with `tollgate routes put`")]
     NoModel(String),
     /// No providers are configured.
     #[error("no providers are configured; see `tollgate providers add --help`")]

@@ -144,7 +144,8 @@ impl AuditEntry {
     fn encoded_bytes(&self) -> usize {
         let mut size = SizeWriter::default();
         let configuration = bincode::config::standard().with_fixed_int_encoding();
-        bincode::serde::encode_into_writer(self, &mut size, configuration).expect("measuring the encoded size cannot fail");
+        bincode::serde::encode_into_writer(self, &mut size, configuration)
+            .expect("measuring the encoded size cannot fail");
         size.bytes_written
     }
 }

@@ -41,9 +41,7 @@ pub enum ChangeError {
     #[error("no such silence, or it has already ended")]
     UnknownSilence,
     /// The silences have reached their maximum number or size.
-    #[error(
-        "too many silences: the maximum is {MAX_SILENCES}, with {MAX_SILENCES_BYTES} bytes of text in total"
-    )]
+    #[error("too many silences: the maximum is {MAX_SILENCES}, with {MAX_SILENCES_BYTES} bytes of text in total")]
     TooManySilences,
     /// The change conflicts with one that was applied first.
     #[error("a conflicting change was applied first")]

@@ -40,7 +40,9 @@ pub enum Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MoveMeta { voters, learners } => write!(f, "move the metadata group to voters {voters:?} and learners {learners:?}"),
+            Self::MoveMeta { voters, learners } => {
+                write!(f, "move the metadata group to voters {voters:?} and learners {learners:?}")
+            }
             Self::LeaveMeta { to } => write!(f, "transfer metadata leadership to node {to}"),
             Self::MoveShard { shard, leader, replicas } => {
                 write!(f, "node {leader} moves shard {shard} to {replicas:?}")

@@ -168,9 +168,7 @@ impl Alerts {
         }
         let configured = self.receivers.names();
         match names.iter().position(|name| !configured.contains(&name.as_str())) {
-            Some(index) => {
-                Err(FieldError::new(format!("{field}[{index}]"), "is not configured in `alerts.receivers`"))
-            }
+            Some(index) => Err(FieldError::new(format!("{field}[{index}]"), "is not configured in `alerts.receivers`")),
             None => Ok(()),
         }
     }
@@ -192,14 +190,14 @@ fn check_clear(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
 fn check_metric(rule: &AlertRule, built_in: &[Rule]) -> Result<(), FieldError> {
     let signals = match &rule.metric {
         Some(_) if !built_in.is_empty() => {
-            return Err(FieldError::new("metric", "cannot be set on a built-in rule: use another name to define a custom rule"));
+            return Err(FieldError::new(
+                "metric",
+                "cannot be set on a built-in rule: use another name to define a custom rule",
+            ));
         }
         Some(metric) => vec![signal_named(metric)?],
         None if built_in.is_empty() => {
-            return Err(FieldError::new(
-                "metric",
-                "is required for a custom rule (no built-in rule has this name)",
-            ));
+            return Err(FieldError::new("metric", "is required for a custom rule (no built-in rule has this name)"));
         }
         None => built_in.iter().map(|built_in| built_in.signal).collect(),
     };

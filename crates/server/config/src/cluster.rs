@@ -143,7 +143,8 @@ impl Cluster {
     }
 
     fn check_proofs(&self) -> Result<(), FieldError> {
-        let beside = |field, other| Err(FieldError::new(field, format!("conflicts with `{other}`: set only one of them")));
+        let beside =
+            |field, other| Err(FieldError::new(field, format!("conflicts with `{other}`: set only one of them")));
         match (&self.tls, &self.key_file, &self.join_token_file) {
             (Some(_), Some(_), _) => beside("tls", "key_file"),
             (Some(_), _, Some(_)) => beside("tls", "join_token_file"),

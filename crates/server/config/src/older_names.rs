@@ -34,9 +34,7 @@ pub(super) fn set_limit(environment: &Environment, tree: &mut Node) -> Result<Ve
     let names = [CAPACITY, REFILL_RATE].into_iter().filter(|name| environment.value(name).is_some());
     let Some(name) = names.clone().next() else { return Ok(Vec::new()) };
     if tree.get("rate_limits").is_some() || tree.get("limits").is_some() {
-        return Ok(names
-            .map(|name| format!("{name} has no effect: the configuration file defines limits"))
-            .collect());
+        return Ok(names.map(|name| format!("{name} has no effect: the configuration file defines limits")).collect());
     }
 
     let capacity = environment.value(CAPACITY).unwrap_or(DEFAULT_CAPACITY).trim();

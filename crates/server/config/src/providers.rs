@@ -78,7 +78,10 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
         ));
     }
     if document.config.as_ref().is_some_and(|config| config.get("api_key").is_some()) {
-        return Err(FieldError::new("config.api_key", "would be stored unencrypted: use the provider's `api_key` field"));
+        return Err(FieldError::new(
+            "config.api_key",
+            "would be stored unencrypted: use the provider's `api_key` field",
+        ));
     }
     let config = document.config.as_ref().map(ToString::to_string).unwrap_or_default();
     if config.len() > MAX_CONFIG_BYTES {
@@ -280,7 +283,10 @@ fn checked_url(url: &str) -> Result<String, FieldError> {
     validate_url("base_url", url, &["https://", "http://"])?;
     let authority = url.split('/').nth(2).unwrap_or_default();
     if authority.contains('@') {
-        return Err(FieldError::new("base_url", "must not contain credentials: use `api_key`, which is stored encrypted"));
+        return Err(FieldError::new(
+            "base_url",
+            "must not contain credentials: use `api_key`, which is stored encrypted",
+        ));
     }
     if url.contains(['?', '#']) {
         return Err(FieldError::new("base_url", "must have neither a query nor a fragment"));
@@ -315,9 +321,7 @@ fn limits_from_document(document: ProviderLimitsDocument) -> Result<ProviderLimi
     };
     let named = [("rpm", rpm), ("tpm", tpm), ("itpm", itpm), ("otpm", otpm), ("concurrency", concurrency)];
     match named.into_iter().find(|(_, limit)| *limit == Some(0)) {
-        Some((name, _)) => {
-            Err(FieldError::new(format!("limits.{name}"), "must be at least 1; omit it for no limit"))
-        }
+        Some((name, _)) => Err(FieldError::new(format!("limits.{name}"), "must be at least 1; omit it for no limit")),
         None => Ok(ProviderLimits { rpm, tpm, itpm, otpm, concurrency, per_window }),
     }
 }

@@ -71,7 +71,8 @@ impl Invitations {
 
         // Persist the key only after binding succeeds, because a node with a key binds the port at startup.
         if self.keeps_key && !trust::is_kept(&self.data) {
-            trust::keep(&self.data, &keys).map_err(|error| failed(format!("failed to store the cluster key: {error}")))?;
+            trust::keep(&self.data, &keys)
+                .map_err(|error| failed(format!("failed to store the cluster key: {error}")))?;
         }
         Ok(keys)
     }

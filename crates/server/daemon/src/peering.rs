@@ -203,9 +203,7 @@ async fn first_trust(config: &Cluster, data: &Path, identity: &NodeIdentity) -> 
             return Err(PeeringError::Unprotected(address.to_string()));
         }
     }
-    tracing::warn!(
-        "peers are not authenticated, so any local user can join the cluster; set cluster.key_file"
-    );
+    tracing::warn!("peers are not authenticated, so any local user can join the cluster; set cluster.key_file");
     Ok(PeerTrust::Everybody)
 }
 

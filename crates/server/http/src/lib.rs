@@ -79,7 +79,7 @@ impl Api {
 }
 
 async fn starting() -> Response {
-    let detail = "the node is starting: waiting for the other cluster nodes";
+    let detail = "the node is starting: loading its data or waiting for a leader";
     let problem = respond::problem(StatusCode::SERVICE_UNAVAILABLE, detail);
     // Close the connection, because only new connections see the full API after startup.
     ([(CONNECTION, "close"), (RETRY_AFTER, "1")], ProblemResponse(problem)).into_response()

@@ -58,10 +58,8 @@ impl Pages {
         let host = uri.authority().map(|authority| authority.as_str().as_bytes());
         let host = host.or_else(|| headers.get(HOST).map(HeaderValue::as_bytes));
         if let Some(host) = host.filter(|host| is_open && !self.know_host(host)) {
-            let detail = format!(
-                "unknown host {}; add it to `hosts` to allow it",
-                String::from_utf8_lossy(host).escape_debug()
-            );
+            let detail =
+                format!("unknown host {}; add it to `hosts` to allow it", String::from_utf8_lossy(host).escape_debug());
             return Some(problem(StatusCode::MISDIRECTED_REQUEST, detail));
         }
 

@@ -52,7 +52,9 @@ pub enum AccessError {
     #[error("too many failed authentication attempts from this address")]
     TooManyFailures(Duration),
     /// The request has no token.
-    #[error("a token with the scope `{0}` is required: send `Authorization: Bearer tg_…`, or set TOLLGATE_TOKEN for the CLI")]
+    #[error(
+        "a token with the scope `{0}` is required: send `Authorization: Bearer tg_…`, or set TOLLGATE_TOKEN for the CLI"
+    )]
     TokenRequired(Scope),
     /// No admin token exists yet.
     #[error(

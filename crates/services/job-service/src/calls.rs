@@ -129,7 +129,7 @@ impl MessageCalls {
         call.status = answer.status;
         call.usage.cost_micros = answer.cost_micros;
         let AnswerBody::Whole(body) = answer.body else {
-            (call.class, call.error) = ("provider".to_owned(), "the provider answered with a stream".to_owned());
+            (call.class, call.error) = ("provider".to_owned(), "the provider returned an unexpected stream".to_owned());
             return CallResult::Failed { call, answer: Bytes::new(), retry_in_ms: None };
         };
         if let Some(usage) = usage_of_answer(&body) {
@@ -156,7 +156,7 @@ impl MessageCalls {
             "invalid"
         }
         .to_owned();
-        let error = error_of(&body).unwrap_or_else(|| format!("the provider answered with status {}", answer.status));
+        let error = error_of(&body).unwrap_or_else(|| format!("the provider returned status {}", answer.status));
         call.error = error.chars().take(MAX_ERROR_CHARACTERS).collect();
         let asked_ms = asked.unwrap_or_default().min(LONGEST_WAIT).as_millis() as i64;
         let retry_in_ms = may_pass.then(|| self.pause_ms(answer.status == 429, attempt).max(asked_ms));

@@ -43,6 +43,6 @@ fn secrets_of(store: &SecretStore, webhook: &Webhook) -> Result<Option<Vec<Webho
         return Ok(None);
     }
     let stored: StoredKey = decode(&webhook.secrets).map_err(|error| error.to_string())?;
-    let text = store.open(&stored).map_err(|error| format!("the secret of the webhook cannot be read: {error}"))?;
+    let text = store.open(&stored).map_err(|error| format!("failed to decrypt the webhook secret: {error}"))?;
     Ok(WebhookSecret::parse_all(&text))
 }

@@ -197,7 +197,7 @@ impl WorkerContext {
 
 /// The result of a call that panicked.
 fn broken() -> CallResult {
-    let (class, error) = ("internal".to_owned(), "the call was cut short by a fault of the node".to_owned());
+    let (class, error) = ("internal".to_owned(), "an internal error aborted the call".to_owned());
     let call = CallSummary { class, error, ..CallSummary::default() };
     CallResult::Failed { call, answer: Bytes::new(), retry_in_ms: Some(BROKEN_PAUSE_MS) }
 }

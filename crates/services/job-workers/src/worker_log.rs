@@ -34,7 +34,7 @@ impl WorkerLog {
         match result {
             CallResult::Succeeded(..) => self.0.lock().answered += 1,
             CallResult::Failed { call, retry_in_ms, .. } => {
-                let next = retry_in_ms.map_or_else(String::new, |ms| format!("; may be tried again in {ms} ms"));
+                let next = retry_in_ms.map_or_else(String::new, |ms| format!("; can be retried in {ms} ms"));
                 self.note(
                     unix_ms,
                     &format!("{message} failed at attempt {attempt}: {}: {}{next}", call.class, call.error),
@@ -56,7 +56,7 @@ impl WorkerLog {
     /// Drains the buffer.
     pub(crate) fn take(&self, unix_ms: i64) -> Vec<LogLine> {
         let Pending { lines, answered } = std::mem::take(&mut *self.0.lock());
-        let answered = (answered > 0).then(|| LogLine { unix_ms, text: format!("{answered} messages were answered") });
+        let answered = (answered > 0).then(|| LogLine { unix_ms, text: format!("{answered} messages succeeded") });
         lines.into_iter().chain(answered).collect()
     }
 }
@@ -77,10 +77,7 @@ mod tests {
         }
         log.note_result(2, message, 4, &failed);
         let texts: Vec<String> = log.take(3).into_iter().map(|line| line.text).collect();
-        assert_eq!(
-            texts,
-            [format!("{message} failed at attempt 4: timeout: late"), "3 messages were answered".to_owned()]
-        );
+        assert_eq!(texts, [format!("{message} failed at attempt 4: timeout: late"), "3 messages succeeded".to_owned()]);
         assert!(!log.has_news());
 
         (0..100).for_each(|number| log.note(number, "x"));

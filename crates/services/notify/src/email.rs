@@ -95,7 +95,8 @@ impl Email {
     /// Fails if an email address or the SMTP URL is invalid.
     pub(super) fn new(settings: &settings::Email) -> Result<Self, ReceiversError> {
         let address = |text: &String| {
-            text.parse::<Address>().map_err(|_| ReceiversError::new(NAME, "`from` or `to` contains an invalid email address"))
+            text.parse::<Address>()
+                .map_err(|_| ReceiversError::new(NAME, "`from` or `to` contains an invalid email address"))
         };
         let to = settings.to.iter().map(address).collect::<Result<_, _>>()?;
         let email = Self { smtp: settings.smtp.clone(), from: address(&settings.from)?, to };

@@ -146,10 +146,9 @@ impl Answer {
         match self.status.as_u16() {
             200..=299 => Attempt::Delivered(self.words()),
             408 | 425 | 429 | 500..=599 => self.later(),
-            300..=399 => Attempt::GivenUp(format!(
-                "{}; redirects are not followed, so configure the target URL",
-                self.words()
-            )),
+            300..=399 => {
+                Attempt::GivenUp(format!("{}; redirects are not followed, so configure the target URL", self.words()))
+            }
             _ => Attempt::GivenUp(self.words()),
         }
     }

@@ -116,7 +116,10 @@ impl Receivers {
 
             // This URL appears in logs and errors as it is; the secret is the routing key.
             if pagerduty.url.contains('@') {
-                return Err(FieldError::new("pagerduty.url", "must not contain credentials, because this URL is not redacted"));
+                return Err(FieldError::new(
+                    "pagerduty.url",
+                    "must not contain credentials, because this URL is not redacted",
+                ));
             }
         }
 

@@ -132,9 +132,7 @@ fn problem(error: &Error) -> String {
     use minijinja::ErrorKind;
     let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
     let problem = match error.kind() {
-        ErrorKind::SyntaxError => {
-            "invalid Jinja syntax: incomplete or unknown expression or tag".to_owned()
-        }
+        ErrorKind::SyntaxError => "invalid Jinja syntax: incomplete or unknown expression or tag".to_owned(),
         ErrorKind::UndefinedError => "uses an undefined value".to_owned(),
         ErrorKind::UnknownFilter => "uses a filter that does not exist".to_owned(),
         ErrorKind::UnknownTest => "uses a test that does not exist".to_owned(),

@@ -114,7 +114,12 @@ fn settling(seeds: std::ops::Range<u64>) -> String {
         };
         [name.to_owned(), column(0), column(1), column(2)]
     };
-    let columns = [Column::Name(""), Column::Number("from start"), Column::Number("after slowdown"), Column::Number("after speedup")];
+    let columns = [
+        Column::Name(""),
+        Column::Number("from start"),
+        Column::Number("after slowdown"),
+        Column::Number("after speedup"),
+    ];
     render(columns, CONTROLLERS.map(row), Style::Markdown)
 }
 

@@ -90,12 +90,8 @@ pub(crate) fn redis(args: &RedisArgs) -> Result<()> {
     });
     println!("Minimum, median and maximum of {} rounds:\n\n{}", args.rounds, render(columns, rows, Style::Markdown));
 
-    let columns = [
-        Column::Name("endpoints"),
-        Column::Number("decisions/s"),
-        Column::Number("mirrored/s"),
-        Column::Number("MiB"),
-    ];
+    let columns =
+        [Column::Name("endpoints"), Column::Number("decisions/s"), Column::Number("mirrored/s"), Column::Number("MiB")];
     let rows = [told(10, BATCH, &load)?, told(100_000, REQUESTS, &load)?];
     println!("Mirroring to Redis:\n\n{}", render(columns, rows, Style::Markdown));
     Ok(())
@@ -219,7 +215,10 @@ impl RedisServer {
         let port = free_ports(1)[0];
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", "/tmp"]);
-        let child = command.stdout(Stdio::null()).spawn().context("failed to start redis-server; `cargo xtask test` installs it")?;
+        let child = command
+            .stdout(Stdio::null())
+            .spawn()
+            .context("failed to start redis-server; `cargo xtask test` installs it")?;
         let redis = Self { child, port };
         while cli(port, &["PING"])? != "PONG" {
             thread::sleep(Duration::from_millis(20));

@@ -75,7 +75,8 @@ pub(crate) fn upstream(args: &UpstreamArgs) -> Result<()> {
     let lines: Vec<_> = done.iter().map(|(name, done)| ((*name).to_owned(), by_time(done, length))).collect();
 
     let columns = [Column::Name(""); 1].into_iter().chain(STATES.map(|(state, _)| Column::Number(state)));
-    let columns: [Column<'_>; STATES.len() + 1] = columns.collect::<Vec<_>>().try_into().ok().context("wrong column count")?;
+    let columns: [Column<'_>; STATES.len() + 1] =
+        columns.collect::<Vec<_>>().try_into().ok().context("wrong column count")?;
     println!("Goodput, items/s\n\n{}", render(columns, rows, Style::Markdown));
     if let Some(file) = &args.svg {
         std::fs::write(file, plot::lines("Goodput, items/s", &lines))?;

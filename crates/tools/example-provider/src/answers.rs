@@ -53,8 +53,7 @@ impl Form {
 
     /// Builds an error response with status 200.
     pub(crate) fn broken(self, question: &Question) -> Response {
-        let error =
-            json!({"type": "error", "error": {"type": "overloaded_error", "message": "simulated failure"}});
+        let error = json!({"type": "error", "error": {"type": "overloaded_error", "message": "simulated failure"}});
         let error = if self == Self::Messages { error } else { json!({"error": error["error"]}) };
         if question.is_streamed {
             return ([(CONTENT_TYPE, "text/event-stream")], format!("event: error\ndata: {error}\n\n")).into_response();

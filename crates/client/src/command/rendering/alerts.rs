@@ -140,7 +140,8 @@ fn silences(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
 
 fn explained(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let ExplainAnswer { metrics, .. } = reply.answer()?;
-    let header = ["METRIC", "FIRES ABOVE", "FOR", "CLEARS AT", "KEEPS FIRING", "SEVERITY", "ROUTE", "RECEIVERS", "NOTES"];
+    let header =
+        ["METRIC", "FIRES ABOVE", "FOR", "CLEARS AT", "KEEPS FIRING", "SEVERITY", "ROUTE", "RECEIVERS", "NOTES"];
     Ok((table::render(header, metrics.iter().map(explained_row), is_terminal), Verdict::Yes))
 }
 

@@ -25,9 +25,7 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The data directory belongs to another node.
-    #[error(
-        "data directory belongs to node {found}, but cluster.node is {asked}; correct it or use another directory"
-    )]
+    #[error("data directory belongs to node {found}, but cluster.node is {asked}; correct it or use another directory")]
     OtherNode {
         /// The stored node ID.
         found: NodeId,

@@ -133,7 +133,8 @@ pub enum StartError {
 }
 
 fn refusals(refusals: &BTreeMap<NodeId, String>) -> String {
-    let each: Vec<String> = refusals.iter().map(|(node, refusal)| format!("rejected by node {node}: {refusal}")).collect();
+    let each: Vec<String> =
+        refusals.iter().map(|(node, refusal)| format!("rejected by node {node}: {refusal}")).collect();
     each.join("; ")
 }
 

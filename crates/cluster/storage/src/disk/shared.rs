@@ -81,7 +81,9 @@ impl Shared {
         }
         match current {
             StorageHealth::Healthy => tracing::info!(?part, "storage recovered"),
-            StorageHealth::Full { reason } => tracing::warn!(?part, reason, "disk is full; writes are waiting for space"),
+            StorageHealth::Full { reason } => {
+                tracing::warn!(?part, reason, "disk is full; writes are waiting for space")
+            }
             StorageHealth::Failed { reason } => tracing::error!(?part, reason, "the storage has failed"),
         }
     }

@@ -30,9 +30,7 @@ pub(super) enum ConnectionError {
     ClosedByPeer,
     #[error("connection or handshake timed out")]
     HandshakeTimeout,
-    #[error(
-        "peer closed the connection during the TLS handshake: cluster.tls must be set on all nodes, or on none"
-    )]
+    #[error("peer closed the connection during the TLS handshake: cluster.tls must be set on all nodes, or on none")]
     NoTls,
     #[error("the cluster is temporarily unable to process the join request")]
     Undecided,

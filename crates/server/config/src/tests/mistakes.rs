@@ -179,10 +179,7 @@ fn a_redis_that_cannot_be_is_told_by_key() {
             "redis: {url: 'redis://a', tls: {ca_file: a.pem}}",
             "redis.tls: requires at least one URL that starts with `rediss`",
         ),
-        (
-            "redis: {url: 'rediss://a', tls: {cert_file: a.pem}}",
-            "redis.tls.key_file: is required with `cert_file`",
-        ),
+        ("redis: {url: 'rediss://a', tls: {cert_file: a.pem}}", "redis.tls.key_file: is required with `cert_file`"),
         ("redis: {url: 'redis://a', mirror: {expiry: 0}}", "redis.mirror.expiry: must be from 1s to 31622400s"),
     ] {
         check_key(yaml, expected);
@@ -217,7 +214,8 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
         ),
         (
             "limiter_failing: {clear: 0}",
-            "limiter_failing.clear: cannot be set on a rule with several metrics: define one rule per metric".to_owned(),
+            "limiter_failing.clear: cannot be set on a rule with several metrics: define one rule per metric"
+                .to_owned(),
         ),
     ] {
         check_key(&format!("alerts: {{rules: {{{rule}}}}}"), &format!("alerts.rules.{expected}"));
@@ -241,10 +239,7 @@ fn a_template_that_would_fail_at_night_is_told_at_the_start() {
         ("{{ rule | colour }}", "line 1: uses a filter that does not exist"),
         ("{{ colour() }}", "uses `colour`, which is undefined"),
         ("{% for i in range(99999) %}{{ i }}{% endfor %}", "line 1: exceeds the evaluation step limit"),
-        (
-            "{% include 'x' %}",
-            "line 1: invalid Jinja syntax: incomplete or unknown expression or tag",
-        ),
+        ("{% include 'x' %}", "line 1: invalid Jinja syntax: incomplete or unknown expression or tag"),
         (&too_long, "must be at most 4096 bytes long"),
     ] {
         let template = serde_json::to_string(template).expect("a text");
@@ -285,11 +280,11 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
         ),
         (
             "  - name: b\n    rate: 5",
-            "t.yaml:3:5: limits[1].per: is missing: say what time `rate` is for, such as `per: 1s`",
+            "t.yaml:3:5: limits[1].per: is missing: set the period of `rate`, such as `per: 1s`",
         ),
         (
             "  - requests_per_minute: 5",
-            "t.yaml:3:5: limits[1].name: must be 1 to 64 characters of A-Z a-z 0-9 _ . -, the first not a dot",
+            "t.yaml:3:5: limits[1].name: must be 1 to 64 characters of A-Z a-z 0-9 _ . - and not start with a dot",
         ),
         (
             "  - name: b\n    requests_per_minute: 5\n    match:\n      user: \"\\a\"",
@@ -297,7 +292,7 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
         ),
         (
             "  - name: b\n    requests_per_minute: 5\n    match:\n      user: 42",
-            "t.yaml:6:7: limits[1].match.user: must be a text such as `search` or \"42\", or a list of such texts",
+            "t.yaml:6:7: limits[1].match.user: must be a string such as `search` or \"42\", or a list of strings",
         ),
         (
             "  - name: b\n    algorithm: gcra",
@@ -312,14 +307,14 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
             "  - requests_per_minute: 5\n    name: pro",
             "t.yaml:4:5: limits[1].name: is already used by `rate_limits.pro`: tier and limit names must be unique",
         ),
-        ("  - [a, b]", "t.yaml:3:5: limits[1]: must be a limit: an object with `name`, a rate, and what it matches"),
+        ("  - [a, b]", "t.yaml:3:5: limits[1]: must be a limit: an object with `name` and a rate"),
         ("  -", "t.yaml:3:4: limits[1]: has no value: set one or remove the key"),
     ] {
         check(&format!("{limits}{yaml}\n"), expected);
     }
     check(
         "rate_limits:\n  'a b': {requests_per_minute: 1}",
-        "t.yaml:2:3: rate_limits.a b: the name must be 1 to 64 characters of A-Z a-z 0-9 _ . -, the first not a dot",
+        "t.yaml:2:3: rate_limits.a b: the name must be 1 to 64 characters of A-Z a-z 0-9 _ . - and not start with a dot",
     );
     check(
         "rate_limits:\n  a:\n    requests_per_minute: 99999999999999",
@@ -369,18 +364,14 @@ fn a_wrong_variable_is_told_by_its_name() {
     for (name, value, expected) in [
         ("TOLLGATE_HTPP", "a:1", "TOLLGATE_HTPP: htpp: unknown key: did you mean `http`?"),
         ("TOLLGATE_CLUSTER__NODEZ", "1", "TOLLGATE_CLUSTER__NODEZ: cluster.nodez: unknown key: did you mean `node`?"),
-        (
-            "TOLLGATE_CLUSTER__NODE",
-            "one",
-            "TOLLGATE_CLUSTER__NODE: cluster.node: must be a non-negative integer",
-        ),
+        ("TOLLGATE_CLUSTER__NODE", "one", "TOLLGATE_CLUSTER__NODE: cluster.node: must be a non-negative integer"),
         ("TOLLGATE_CLUSTER__NODE", "0", "TOLLGATE_CLUSTER__NODE: cluster.node: must be at least 1"),
         ("TOLLGATE_CLUSTER", "one", "TOLLGATE_CLUSTER: cluster: must be a map of cluster settings"),
         ("TOLLGATE_LIMITS", "[{name: a}", "TOLLGATE_LIMITS: limits: is not valid YAML: unclosed bracket '['"),
         (
             "TOLLGATE_LIMITS",
             "[{name: a, rate: 1}]",
-            "TOLLGATE_LIMITS: limits[0].per: is missing: say what time `rate` is for, such as `per: 1s`",
+            "TOLLGATE_LIMITS: limits[0].per: is missing: set the period of `rate`, such as `per: 1s`",
         ),
         (
             "TOLLGATE_RATE_LIMITS__PRO__BURST_LIMIT",

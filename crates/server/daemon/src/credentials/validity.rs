@@ -20,7 +20,8 @@ const LATE: f64 = 0.1;
 pub(crate) fn check_validity(cert_file: &Path, now: Duration) -> Result<(), CredentialError> {
     let found = certificates(cert_file)?;
     let problem = |problem: String| CredentialError::new(cert_file, problem);
-    let (start, end) = validity(&found[0]).map_err(|error| problem(format!("contains no valid X.509 certificate: {error}")))?;
+    let (start, end) =
+        validity(&found[0]).map_err(|error| problem(format!("contains no valid X.509 certificate: {error}")))?;
     let (starts, now, ends) = (start.as_second() as f64, now.as_secs_f64(), end.as_second() as f64);
     let [start, end] = [start, end].map(|time| time.strftime("%b %e %T %Y +00:00"));
     if now < starts {

@@ -32,8 +32,8 @@ pub(crate) async fn get(
     let [from_ms, until_ms] = parameters.only(["from_ms", "until_ms"])?;
     let (from_ms, until_ms) = (time("from_ms", from_ms, 0)?, time("until_ms", until_ms, i64::MAX)?);
     let read = gateway.analytics().read(from_ms, until_ms).await;
-    let (intervals, next_ms) = read
-        .map_err(|error| problem(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to read analytics: {error}")))?;
+    let (intervals, next_ms) =
+        read.map_err(|error| problem(StatusCode::INTERNAL_SERVER_ERROR, format!("failed to read analytics: {error}")))?;
     let node = gateway.node().number();
     Ok(axum::Json(AnalyticsAnswer { schema_version: ANALYTICS_SCHEMA, node, intervals, next_ms }))
 }

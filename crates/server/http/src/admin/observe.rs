@@ -35,7 +35,7 @@ pub(crate) async fn health(State(gateway): State<Arc<Gateway>>) -> Response {
 
 /// Returns the health of a node that has not joined a cluster yet.
 pub(crate) async fn health_at_start() -> Response {
-    let waiting = component(Some("the node is starting: waiting for the other cluster nodes".to_owned()));
+    let waiting = component(Some("the node is starting: loading its data or waiting for a leader".to_owned()));
     let components = BTreeMap::from([("raft".to_owned(), waiting)]);
     let health = Health { status: HealthStatus::Unavailable, components };
     (StatusCode::SERVICE_UNAVAILABLE, [(CONNECTION, "close")], axum::Json(health)).into_response()

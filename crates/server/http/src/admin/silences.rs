@@ -54,11 +54,17 @@ fn silence(request: SilenceRequest, now_ms: i64) -> Result<Silence, ProblemRespo
     // Report errors on the field that specified the end.
     let said = if duration_ms.is_some() { "duration_ms" } else { "until_ms" };
     if until_ms <= now_ms.max(from_ms) {
-        return Err(bad_field(said, format!("must end in the future and after its start: ends at {until_ms}, now is {now_ms}")));
+        return Err(bad_field(
+            said,
+            format!("must end in the future and after its start: ends at {until_ms}, now is {now_ms}"),
+        ));
     }
 
     if until_ms.saturating_sub(now_ms) > LONGEST_MS {
-        return Err(bad_field(said, "must end within 366 days; to mute alerts permanently, use a route without receivers"));
+        return Err(bad_field(
+            said,
+            "must end within 366 days; to mute alerts permanently, use a route without receivers",
+        ));
     }
 
     let matcher = |(label, patterns): (String, LabelPatterns)| Matcher { label, any_of: patterns.as_slice().to_vec() };

@@ -50,11 +50,7 @@ const DEFECTS: [(Defect, StatusCode, &str); 5] = [
         "a body needs either one Content-Length or, in HTTP/1.1, `Transfer-Encoding: chunked`",
     ),
     (Defect::LongTarget, StatusCode::URI_TOO_LONG, "the request target is longer than 65534 bytes"),
-    (
-        Defect::LargeHead,
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        "the request head exceeds 100 headers or 80 KiB",
-    ),
+    (Defect::LargeHead, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the request head exceeds 100 headers or 80 KiB"),
 ];
 
 /// Returns the error for a synthetic request that replaced a malformed one.

@@ -55,13 +55,11 @@ async fn check(request: Request, next: Next) -> Response {
 fn malformed(request: &Request) -> Option<Problem> {
     let hosts = request.headers().get_all(HOST).iter().count();
     if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
-        return Some(problem(
-            StatusCode::BAD_REQUEST,
-            format!("a request needs exactly one Host header, got {hosts}"),
-        ));
+        return Some(problem(StatusCode::BAD_REQUEST, format!("a request needs exactly one Host header, got {hosts}")));
     }
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
     let is_known = codings.next().is_none_or(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
-    (!is_known || codings.next().is_some())
-        .then(|| problem(StatusCode::NOT_IMPLEMENTED, "unsupported Transfer-Encoding: only a single `chunked` is supported"))
+    (!is_known || codings.next().is_some()).then(|| {
+        problem(StatusCode::NOT_IMPLEMENTED, "unsupported Transfer-Encoding: only a single `chunked` is supported")
+    })
 }

@@ -96,7 +96,10 @@ pub(crate) async fn put(
     }
 
     if document.name != name {
-        return Err(bad_field("name", format!("the name {:?} in the body differs from {name:?} in the path", document.name)));
+        return Err(bad_field(
+            "name",
+            format!("the name {:?} in the body differs from {name:?} in the path", document.name),
+        ));
     }
 
     // A document without a scope keeps the one that the limit has.

@@ -266,10 +266,7 @@ fn labels(header: &[u8]) -> Result<Labels<'static>, FieldError> {
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or_else(wrong)?;
         if labels.iter().any(|(known, _)| known == name.trim()) {
-            return Err(FieldError::new(
-                LABELS,
-                format!("must have one value for each label, got two for {name:?}"),
-            ));
+            return Err(FieldError::new(LABELS, format!("must have one value for each label, got two for {name:?}")));
         }
         labels.set(name.trim(), value.trim());
     }

@@ -208,7 +208,10 @@ pub(crate) async fn put_route(
         document.name.clone_from(&name);
     }
     if document.name != name {
-        return Err(bad_field("name", format!("the name {:?} in the body differs from {name:?} in the path", document.name)));
+        return Err(bad_field(
+            "name",
+            format!("the name {:?} in the body differs from {name:?} in the path", document.name),
+        ));
     }
     let catalog = gateway.node().catalog();
     let unknown = document.providers.iter().position(|provider| !catalog.providers().contains_key(&provider.id));

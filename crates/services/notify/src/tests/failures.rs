@@ -94,7 +94,12 @@ async fn whether_it_may_have_arrived_is_told_by_how_far_it_came() {
         ("no URL", "http://[".to_owned(), "never", "failed to build a request"),
         ("no answer", acting(Act::ReadAndHangUp).await, MAYBE, "request sent, but no response received"),
         ("hangs up", acting(Act::HangUp).await, MAYBE, "request sent, but no response received"),
-        ("garbage", acting(Act::Say("\u{1}\u{2}garbage\r\n\r\n")).await, MAYBE, "request sent, but no response received"),
+        (
+            "garbage",
+            acting(Act::Say("\u{1}\u{2}garbage\r\n\r\n")).await,
+            MAYBE,
+            "request sent, but no response received",
+        ),
         ("silence", acting(Act::SayNothing).await, MAYBE, "timed out waiting for a response"),
         ("endless error", acting(Act::Stream("500 E")).await, "later", "returned 500 Internal Server Error: zzz"),
     ];

@@ -51,7 +51,12 @@ async fn a_server_that_cannot_show_who_it_is_is_told_nothing() {
     let own = certificate();
     let url = taking(own.cert.der().to_vec(), own.signing_key.serialize_der()).await;
     for (name, receivers) in all_at(&url) {
-        check(name, &deliver(&receivers, firing(name, &[])).await, "later", "failed to connect: invalid peer certificate");
+        check(
+            name,
+            &deliver(&receivers, firing(name, &[])).await,
+            "later",
+            "failed to connect: invalid peer certificate",
+        );
     }
 }
 

@@ -101,7 +101,10 @@ fn what_cannot_be_used_is_named() {
         ),
         ("@log --config @tollgate.yaml --label endpoint=x", "label endpoint: is derived from the path; use --endpoint"),
         ("@log --config @tollgate.yaml --tier a --label tier=b", "label tier: is given twice"),
-        ("@log --config @tollgate.yaml --label a:b=c", "labels: must have label names of 1 to 64 of A-Z a-z 0-9 _ . -"),
+        (
+            "@log --config @tollgate.yaml --label a:b=c",
+            "labels: label names must be 1 to 64 characters of A-Z a-z 0-9 _ . -",
+        ),
     ];
     for (arguments, expected) in cases {
         assert_eq!(desk.replay(arguments), Err(expected.to_owned()), "{arguments}");

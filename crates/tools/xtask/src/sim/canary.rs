@@ -22,11 +22,7 @@ pub(super) fn check(program: &Program) -> Result<()> {
     ensure!(is_reported, "canary check failed: expected a violation at seed {EVERY}, got: {shows}");
     let hides = program.run(&Run::with_planted(EVERY + 1, NAME))?;
     let is_clean = !hides.has_failed();
-    ensure!(
-        is_clean,
-        "canary check failed: expected a clean run at seed {}, got: {hides}",
-        EVERY + 1
-    );
+    ensure!(is_clean, "canary check failed: expected a clean run at seed {}, got: {hides}", EVERY + 1);
     Ok(())
 }
 
@@ -41,10 +37,7 @@ mod tests {
             ("[ $planted$seed = canary100 ] && violated 'canary: it sings'; clean", Ok(())),
             ("clean", Err("canary check failed: expected a violation at seed 100, got: clean")),
             ("exit 2", Err("canary check failed: expected a violation at seed 100, got: a crash")),
-            (
-                "violated 'a: b'",
-                Err("canary check failed: expected a clean run at seed 101, got: a: b"),
-            ),
+            ("violated 'a: b'", Err("canary check failed: expected a clean run at seed 101, got: a: b")),
         ];
         for (script, expected) in cases {
             let checked = check(&Fake::new(script).program).map_err(|error| error.to_string());

@@ -91,8 +91,7 @@ impl Program {
 
     /// Output when it has nothing to run.
     fn answer(&self, words: &[String]) -> Result<String> {
-        let output =
-            self.command(words).stderr(Stdio::inherit()).output().context("failed to start the simulation")?;
+        let output = self.command(words).stderr(Stdio::inherit()).output().context("failed to start the simulation")?;
         ensure!(output.status.success(), "the simulation failed: {}", output.status);
         Ok(String::from_utf8(output.stdout)?)
     }

@@ -190,7 +190,9 @@ pub(super) fn page(mut entries: Vec<Value>, limit: usize) -> Value {
 fn window(text: &str) -> Result<u64, ProblemResponse> {
     let hours = text.strip_suffix('h').and_then(|hours| hours.parse::<u64>().ok());
     let hours = hours.filter(|hours| (1..=720).contains(hours));
-    hours.map(|hours| hours * DAY_S / 24).ok_or_else(|| bad_field("completion_window", "must be 1 to 720 hours, such as `24h`"))
+    hours
+        .map(|hours| hours * DAY_S / 24)
+        .ok_or_else(|| bad_field("completion_window", "must be 1 to 720 hours, such as `24h`"))
 }
 
 async fn find(desk: &JobDesk, id: &str) -> Result<Json<Value>, ProblemResponse> {
