@@ -18,7 +18,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
             assert_eq!(passed_on.max_output(), call.max_output());
         }
     }
-    usage_of_answer(bytes);
+    let _ = usage_of_answer(bytes);
 
     // Events are the same however a stream is cut.
     for operation in OPERATIONS {

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 /// Maximum retry delay that a provider can request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
@@ -65,30 +63,6 @@ pub fn exceeds_context(status: u16, body: &[u8]) -> bool {
     matches!(status, 400 | 413 | 422) && MARKS.iter().any(|mark| beginning(body).contains(mark))
 }
 
-/// A defect in the body of a 2xx response.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Fault {
-    /// The body is not a JSON object.
-    NotJson,
-    /// The body has an `error` field.
-    Error,
-}
-
-impl Fault {
-    /// The fault in an answer; `None` if it has none.
-    pub fn of_answer(body: &[u8]) -> Option<Self> {
-        #[derive(Deserialize)]
-        struct Answer {
-            error: Option<IgnoredAny>,
-        }
-        match serde_json::from_slice::<Answer>(body) {
-            Ok(Answer { error: None }) if body.trim_ascii_start().starts_with(b"{") => None,
-            Ok(Answer { error: Some(_) }) => Some(Self::Error),
-            Ok(_) | Err(_) => Some(Self::NotJson),
-        }
-    }
-}
-
 /// Parses a duration in multiples of `unit` seconds.
 fn span(text: &str, unit: f64) -> Option<Duration> {
     let figure = text.trim().parse::<f64>().ok().filter(|figure| figure.is_finite() && *figure >= 0.0)?;
@@ -139,20 +113,6 @@ mod tests {
             (302, "", Some(Failure::Request)),
         ] {
             assert_eq!(Failure::of_answer(status, body.as_bytes()), expected, "{status} {body}");
-        }
-    }
-
-    #[test]
-    fn an_answer_that_says_that_all_is_well_may_be_none() {
-        for (body, expected) in [
-            (r#"{"choices":[],"error":null}"#, None),
-            (r#"{"data":[]}"#, None),
-            (r#"{"error":{"message":"overloaded"}}"#, Some(Fault::Error)),
-            ("", Some(Fault::NotJson)),
-            (r#"{"a":"#, Some(Fault::NotJson)),
-            ("[null]", Some(Fault::NotJson)),
-        ] {
-            assert_eq!(Fault::of_answer(body.as_bytes()), expected, "{body}");
         }
     }
 

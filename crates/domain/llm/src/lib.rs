@@ -30,7 +30,7 @@ pub use catalog::{Catalog, CatalogFull, Configured, MAX_PROVIDERS, MAX_ROUTES, R
 pub use epochs::{CacheEpochs, CacheScope};
 pub use estimate::{Estimate, Estimator};
 pub use events::{EventMeter, EventSplitter};
-pub use failure::{Failure, Fault, exceeds_context, retry_after, retry_delay};
+pub use failure::{Failure, exceeds_context, retry_after, retry_delay};
 pub use function_history::FunctionHistory;
 pub use operation::{Operation, WireForm};
 pub use provider::{
@@ -40,4 +40,4 @@ pub use record::{AnswerSource, CallFailure, CallRecord, CallStats, LatencyTrend,
 pub use retry_budget::RetryBudget;
 pub use route::{Candidate, OnLimit, Route, RouteProvider, Strategy, order};
 pub use sharing::{CacheControl, CacheControlError, Sharers, call_identity};
-pub use usage::{Usage, usage_of_answer};
+pub use usage::{Fault, Usage, usage_of_answer};

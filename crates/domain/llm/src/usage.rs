@@ -1,6 +1,7 @@
-//! Parses the token usage that providers report.
+//! Parses the token usage or the error in a provider's response.
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// Maximum plausible token count. Larger reported values are ignored.
@@ -53,7 +54,8 @@ impl PartialUsage {
 
     /// Merges the usage from a later event.
     pub(crate) fn update(&mut self, event: &[u8]) {
-        let Some(later) = usage_in(event).map(|usage| Self::read(&usage)) else { return };
+        let Some(usage) = serde_json::from_slice(event).ok().and_then(usage_in) else { return };
+        let later = Self::read(&usage);
         if later.input.is_some() {
             (self.input, self.cached_input) = (later.input, later.cached_input);
         }
@@ -70,6 +72,7 @@ impl PartialUsage {
 /// Where usage can appear: at the top level, in Anthropic's first event, or in the last event of OpenAI's `responses`.
 #[derive(Deserialize)]
 struct WithUsage {
+    error: Option<IgnoredAny>,
     usage: Option<Value>,
     message: Option<Nested>,
     response: Option<Nested>,
@@ -79,11 +82,10 @@ struct WithUsage {
 #[serde(untagged)]
 enum Nested {
     WithUsage { usage: Option<Value> },
-    Other(serde::de::IgnoredAny),
+    Other(IgnoredAny),
 }
 
-fn usage_in(text: &[u8]) -> Option<Value> {
-    let WithUsage { usage, message, response } = serde_json::from_slice(text).ok()?;
+fn usage_in(WithUsage { usage, message, response, .. }: WithUsage) -> Option<Value> {
     let nested = |nested: Option<Nested>| match nested {
         Some(Nested::WithUsage { usage }) => usage,
         Some(Nested::Other(_)) | None => None,
@@ -92,10 +94,27 @@ fn usage_in(text: &[u8]) -> Option<Value> {
     found.filter(Value::is_object)
 }
 
+/// A defect in the body of a 2xx response.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Fault {
+    /// The body is not a JSON object.
+    NotJson,
+    /// The body has an `error` field.
+    Error,
+}
+
 /// Returns the usage in a non-streaming response, or `None` if it is missing or implausible.
-pub fn usage_of_answer(answer: &[u8]) -> Option<Usage> {
-    // A `count_tokens` response has no usage field.
-    PartialUsage::read(&usage_in(answer)?).complete()
+///
+/// # Errors
+/// The body is not a successful response.
+pub fn usage_of_answer(answer: &[u8]) -> Result<Option<Usage>, Fault> {
+    match serde_json::from_slice(answer) {
+        Ok(WithUsage { error: Some(_), .. }) => Err(Fault::Error),
+        Ok(parsed) if answer.trim_ascii_start().starts_with(b"{") => {
+            Ok(usage_in(parsed).and_then(|usage| PartialUsage::read(&usage).complete()))
+        }
+        Ok(_) | Err(_) => Err(Fault::NotJson),
+    }
 }
 
 #[cfg(test)]
@@ -128,7 +147,21 @@ mod tests {
             ("{}", None),
             ("<html>", None),
         ] {
-            assert_eq!(usage_of_answer(answer.as_bytes()), expected, "{answer}");
+            assert_eq!(usage_of_answer(answer.as_bytes()).ok().flatten(), expected, "{answer}");
+        }
+    }
+
+    #[test]
+    fn a_2xx_body_can_be_an_error_or_malformed() {
+        for (body, expected) in [
+            (r#"{"choices":[],"error":null}"#, None),
+            (r#"{"data":[]}"#, None),
+            (r#"{"error":{"message":"overloaded"}}"#, Some(Fault::Error)),
+            ("", Some(Fault::NotJson)),
+            (r#"{"a":"#, Some(Fault::NotJson)),
+            ("[null]", Some(Fault::NotJson)),
+        ] {
+            assert_eq!(usage_of_answer(body.as_bytes()).err(), expected, "{body}");
         }
     }
 }

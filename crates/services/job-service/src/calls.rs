@@ -132,7 +132,7 @@ impl MessageCalls {
             (call.class, call.error) = ("provider".to_owned(), "the provider returned an unexpected stream".to_owned());
             return CallResult::Failed { call, answer: Bytes::new(), retry_in_ms: None };
         };
-        if let Some(usage) = usage_of_answer(&body) {
+        if let Ok(Some(usage)) = usage_of_answer(&body) {
             (call.usage.input_tokens, call.usage.output_tokens) = (usage.input, usage.output);
         }
         if answer.status < 300 {

@@ -286,13 +286,11 @@ impl Caller {
             Err(_) => return Err(Failed::new(Failure::Passing, CallError::Timeout(id.clone()))),
         };
 
-        match Fault::of_answer(&body) {
-            Some(Fault::NotJson) => return Err(Failed::new(Failure::Request, CallError::Garbled(id.clone()))),
-            Some(Fault::Error) => return Err(Failed::new(Failure::Passing, CallError::Failing(id.clone()))),
-            None => {}
-        }
+        let told = usage_of_answer(&body).map_err(|fault| match fault {
+            Fault::NotJson => Failed::new(Failure::Request, CallError::Garbled(id.clone())),
+            Fault::Error => Failed::new(Failure::Passing, CallError::Failing(id.clone())),
+        })?;
         let Estimate { input, output } = sent.estimate;
-        let told = usage_of_answer(&body);
         if let Some(usage) = told {
             self.learn_from(plan, candidate)(usage);
         }
