@@ -37,6 +37,7 @@ pub struct Limits {
 #[derive(Debug, Default)]
 struct Compiled {
     listed: OnceLock<Vec<Listed>>,
+    by_id: OnceLock<BTreeMap<LimitId, Arc<Limit>>>,
     has_shared: OnceLock<bool>,
     requests: AtomicU32,
     index: OnceLock<Index>,
@@ -97,9 +98,10 @@ impl Limits {
         self.by_name.get(name).map(|(id, limit)| (*id, limit))
     }
 
-    /// Finds a limit by id, with a linear search.
+    /// Returns the limit with this ID.
     pub fn with_id(&self, id: LimitId) -> Option<&Arc<Limit>> {
-        self.by_name.values().find(|(other, _)| *other == id).map(|(_, limit)| limit)
+        let by_id = self.compiled.by_id.get_or_init(|| self.by_name.values().cloned().collect());
+        by_id.get(&id)
     }
 
     /// All limits in the order of their names.
