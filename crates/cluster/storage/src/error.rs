@@ -32,7 +32,7 @@ pub enum StorageError {
     },
 
     /// The storage queue is full. The operation had no effect.
-    #[error("the storage queue is full: {waiting_bytes} bytes are pending")]
+    #[error("a storage queue is full")]
     Overloaded {
         /// The number of queued bytes.
         waiting_bytes: usize,

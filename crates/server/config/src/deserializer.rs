@@ -83,7 +83,7 @@ fn in_plain_words(expected: &str) -> &str {
         "a string" | "path string" => "a string",
         "a boolean" => "true or false",
         "a sequence" => "a list",
-        "u32" | "u64" => "a non-negative integer",
+        "u32" | "u64" | "usize" => "a non-negative integer",
         "f64" => "a number",
         other => other,
     }

@@ -40,6 +40,9 @@ impl Parameters {
         let values = names.map(|name| self.0.remove(name));
         match self.0.first_key_value() {
             None => Ok(values),
+            Some((other, _)) if N == 0 => {
+                Err(bad_field(other, "is not allowed: this request takes no query parameters"))
+            }
             Some((other, _)) => {
                 let known = names.map(|name| format!("`{name}`")).join(" and ");
                 Err(bad_field(other, format!("is not a parameter of this route, which accepts {known}")))

@@ -103,6 +103,7 @@ fn values_out_of_range_are_told_with_the_range() {
         ("cors: ['*']", "cors[0]: must be an origin such as `https://console.example`, without a path"),
         ("connections: {max_per_address: 0}", "connections.max_per_address: must be from 1 to 1000000"),
         ("max_memory: 1KiB", "max_memory: must be at least 64KiB"),
+        ("connections: {max: x}", "connections.max: must be a non-negative integer"),
         ("max_buckets: 0", "max_buckets: must be from 1 to 1000000000000"),
         ("log: '[[['", "log.filter: must be a filter such as `info` or `warn,tollgate_daemon=debug`"),
         ("cluster: {node: 0}", "cluster.node: must be at least 1"),
@@ -124,7 +125,7 @@ fn values_out_of_range_are_told_with_the_range() {
             "cluster.join: conflicts with `nodes`: use `nodes` to create a cluster, or `join` to join one",
         ),
         ("circuit_breaker: {threshold: 0}", "circuit_breaker.threshold: must be from 1 to 1000000"),
-        ("circuit_breaker: {timeout: 0}", "circuit_breaker.timeout: must be from 1ms to 86400s"),
+        ("circuit_breaker: {timeout: 0}", "circuit_breaker.timeout: must be from 1ms to 1d"),
         ("modes: {min_calls: 0}", "modes.min_calls: must be from 1 to 1000000"),
         (
             "modes: {reduced: {error_rate: 0, errors: 5, for: 5m}}",
@@ -136,12 +137,12 @@ fn values_out_of_range_are_told_with_the_range() {
         ),
         ("queue: {max_size: 0}", "queue.max_size: must be from 1 to 10000000"),
         ("queue: {max_size: 5}", "queue.batch_size: must be from 1 to `max_size`, which is 5"),
-        ("metrics: {retention: 1h}", "metrics.retention: must be from 86400s to 315360000s"),
+        ("metrics: {retention: 1h}", "metrics.retention: must be from 1d to 3650d"),
         ("queue: {weights: {pro: 0}}", "queue.weights.pro: must be from 1 to 1000"),
         ("queue: {batch_size: 0}", "queue.batch_size: must be from 1 to `max_size`, which is 1000"),
-        ("alerts: {queue_full_threshold: 100.5}", "alerts.queue_full_threshold: must be from 0.0 to 100.0"),
+        ("alerts: {queue_full_threshold: 100.5}", "alerts.queue_full_threshold: must be from 0 to 100"),
         ("alerts: {circuit_trips_threshold: 0}", "alerts.circuit_trips_threshold: must be from 1 to 1000000000"),
-        ("alerts: {rules: {r: {for: 2d}}}", "alerts.rules.r.for: must be from 0ns to 86400s"),
+        ("alerts: {rules: {r: {for: 2d}}}", "alerts.rules.r.for: must be from 0s to 1d"),
         ("alerts: {rules: {r: {fire: 1, clear: 2}}}", "alerts.rules.r.clear: must be at most `fire`"),
         (
             "alerts: {rules: {r: {severity: bad}}}",
@@ -180,7 +181,7 @@ fn a_redis_that_cannot_be_is_told_by_key() {
             "redis.tls: requires at least one URL that starts with `rediss`",
         ),
         ("redis: {url: 'rediss://a', tls: {cert_file: a.pem}}", "redis.tls.key_file: is required with `cert_file`"),
-        ("redis: {url: 'redis://a', mirror: {expiry: 0}}", "redis.mirror.expiry: must be from 1s to 31622400s"),
+        ("redis: {url: 'redis://a', mirror: {expiry: 0}}", "redis.mirror.expiry: must be from 1s to 366d"),
     ] {
         check_key(yaml, expected);
     }
