@@ -234,7 +234,8 @@ def test_a_wrong_argument_is_named(arguments: dict[str, object], message: str) -
         Client(**arguments)  # type: ignore[arg-type]
 
 
-def test_a_password_in_an_address_is_refused_and_not_repeated() -> None:
+@pytest.mark.parametrize("url", ["http://me:hunter2@127.0.0.1", "http://me:hunter2@127.0.0.1:port", "me:hunter2@node"])
+def test_a_password_in_a_url_is_rejected_and_not_echoed(url: str) -> None:
     with pytest.raises(ValueError, match="TOLLGATE_TOKEN") as refused:
-        Client("http://me:hunter2@127.0.0.1")
+        Client(url)
     assert "hunter2" not in str(refused.value)

@@ -28,13 +28,14 @@ def parse_urls(urls: Union[str, Sequence[str], None]) -> tuple[str, ...]:
 def _parse_url(url: str) -> str:
     if not isinstance(url, str):
         raise TypeError(f"url: must be a string, not {type(url).__name__}")
+    # This check comes first, because the other errors quote the URL.
+    if "@" in url.split("//", 1)[-1].partition("/")[0]:
+        raise ValueError("url: must not contain a username or password; use `token` or TOLLGATE_TOKEN")
     try:
         parts = urlsplit(url.strip())
         has_address = parts.scheme in ("http", "https") and parts.hostname and (parts.port or 1)
     except ValueError as error:
         raise ValueError(f"url: {url!r} is not a valid node URL: {error}; {_EXPECTED}") from None
-    if parts.username is not None or parts.password is not None:
-        raise ValueError("url: must not contain a username or password; use `token` or TOLLGATE_TOKEN")
     if not has_address or parts.query or parts.fragment:
         raise ValueError(f"url: {url!r} is not a valid node URL; {_EXPECTED}")
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
