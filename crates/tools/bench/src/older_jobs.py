@@ -123,7 +123,8 @@ def start(folder, provider):
     rabbitmq = os.environ | {name: str(value) for name, value in rabbitmq.items()}
     epmd = subprocess.Popen(["epmd", "-port", str(ports["epmd"]), "-address", "127.0.0.1"], **quiet)
     servers += [epmd, subprocess.Popen([program], env=rabbitmq, **quiet)]
-    servers.append(subprocess.Popen(["redis-server", "--port", str(ports["redis"]), "--save", ""], cwd=home, **quiet))
+    redis_command = ["redis-server", "--bind", "127.0.0.1", "--port", str(ports["redis"]), "--save", ""]
+    servers.append(subprocess.Popen(redis_command, cwd=home, **quiet))
     wait(lambda: socket.create_connection(("127.0.0.1", ports["rabbitmq"])))
 
     os.environ["PEER_BROKER"] = app.conf.broker_url = f"amqp://guest@127.0.0.1:{ports['rabbitmq']}//"
