@@ -40,7 +40,13 @@ async fn whatever_goes_wrong_is_told_in_the_form_of_the_provider_and_gives_back_
         ("an error that looks like an answer", "example/m", "/error", 502, "returned an error"),
         ("no answer in time", "example/late", "/delay 60000", 504, "timed out"),
         ("nobody there", "away/m", "Hello", 502, "is unreachable"),
-        ("a limit of the provider that lasts longer than the call may", "example/m", "/status 429 60", 429, "asks for"),
+        (
+            "a limit of the provider that lasts longer than the call may",
+            "example/m",
+            "/status 429 60",
+            429,
+            "simulated failure",
+        ),
         ("a provider that has asked for a pause", "example/m", "Hello again", 429, "is rate limiting requests"),
     ] {
         let answer = ask(url, model, text, json!({})).await;

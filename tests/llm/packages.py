@@ -28,7 +28,11 @@ def by_openai(url: str) -> None:
 
     for call, error, told in [
         ({"model": "unknown"}, openai.NotFoundError, "no provider serves the model"),
-        ({"model": "gpt", "messages": [{"role": "user", "content": "/status 400"}]}, openai.BadRequestError, "asks for"),
+        (
+            {"model": "gpt", "messages": [{"role": "user", "content": "/status 400"}]},
+            openai.BadRequestError,
+            "simulated failure",
+        ),
         (
             {"model": "gpt", "messages": LONG_QUESTION, "extra_headers": {"x-tollgate-labels": "user=greedy"}},
             openai.UnprocessableEntityError,

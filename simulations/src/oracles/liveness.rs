@@ -17,10 +17,10 @@ const LATELY: Ms = 3_000;
 /// The longest time until an answer is there when the patience of a request has ended.
 const ANSWERED_WITHIN: Ms = 200;
 
-/// In the refusal of a request for more than a bucket holds.
-const NEVER_FITS: &str = "never";
+/// Part of the error for a cost that exceeds a bucket's capacity.
+const NEVER_FITS: &str = "exceeds the capacity";
 
-/// In the refusal of a request by a node that is full.
+/// Part of the error of a node that cannot store another bucket.
 const NO_ROOM: &str = "max_buckets";
 
 /// Every node that did not come back, and every request that was answered without the group in the end.

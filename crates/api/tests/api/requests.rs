@@ -215,7 +215,7 @@ fn a_silence_says_of_what_until_when_and_who_wants_it() {
         (r#"{"rule":"a\u0007"}"#, "matchers.rule", "control characters"),
         (r#"{"\u0007":"a"}"#, "matchers", "control characters"),
         (r#"{"rule":[]}"#, "matchers.rule", "at least one pattern"),
-        (r#"{"rule":1}"#, "matchers.rule", "expected a text"),
+        (r#"{"rule":1}"#, "matchers.rule", "expected a string"),
         (r#"{"rule":"a","rule":"b"}"#, "matchers.rule", "duplicate label `rule`"),
         (&format!(r#"{{"rule":"{long}"}}"#), "matchers.rule", "at most 256 bytes"),
     ] {

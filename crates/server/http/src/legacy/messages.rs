@@ -106,13 +106,13 @@ fn created(batch: BatchId, count: u32, message: &str) -> Response {
 /// Submits a batch.
 pub(super) async fn submit_batch(Desk(desk): Desk, Raw(body): Raw) -> Result<Response, ProblemResponse> {
     let (batch, count) = take(&desk, &body).await?;
-    Ok(created(batch, count, "the batch is queued"))
+    Ok(created(batch, count, "batch queued"))
 }
 
 /// Submits one message, or a list of them.
 pub(super) async fn submit(Desk(desk): Desk, Raw(body): Raw) -> Result<Response, ProblemResponse> {
     let (batch, count) = take(&desk, &body).await?;
-    Ok(created(batch, count, if count == 1 { "the message is queued" } else { "the messages are queued" }))
+    Ok(created(batch, count, if count == 1 { "message queued" } else { "messages queued" }))
 }
 
 /// A message with its result.

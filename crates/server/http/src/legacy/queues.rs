@@ -190,7 +190,7 @@ pub(super) async fn add_workers(
     let new: Vec<&String> = workers.iter().filter(|worker| !before.contains(worker)).collect();
     let new = if new.is_empty() { workers.iter().collect() } else { new };
     let fields = json!({"queue_id": queue, "worker_id": new.first(), "worker_ids": new});
-    Ok((StatusCode::CREATED, done("the workers have started", fields)).into_response())
+    Ok((StatusCode::CREATED, done("workers started", fields)).into_response())
 }
 
 /// Returns a queue's worker IDs and its desired worker count.
