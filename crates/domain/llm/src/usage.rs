@@ -108,7 +108,14 @@ pub enum Fault {
 /// # Errors
 /// The body is not a successful response.
 pub fn usage_of_answer(answer: &[u8]) -> Result<Option<Usage>, Fault> {
-    match serde_json::from_slice(answer) {
+    #[derive(Deserialize)]
+    struct OnlyError {
+        error: Option<IgnoredAny>,
+    }
+
+    // Unreadable usage, such as a repeated field, must not discard a response that the provider has billed.
+    let without_usage = |OnlyError { error }| WithUsage { error, usage: None, message: None, response: None };
+    match serde_json::from_slice(answer).or_else(|_| serde_json::from_slice(answer).map(without_usage)) {
         Ok(WithUsage { error: Some(_), .. }) => Err(Fault::Error),
         Ok(parsed) if answer.trim_ascii_start().starts_with(b"{") => {
             Ok(usage_in(parsed).and_then(|usage| PartialUsage::read(&usage).complete()))
@@ -156,6 +163,7 @@ mod tests {
         for (body, expected) in [
             (r#"{"choices":[],"error":null}"#, None),
             (r#"{"data":[]}"#, None),
+            (r#"{"usage":{},"usage":{}}"#, None),
             (r#"{"error":{"message":"overloaded"}}"#, Some(Fault::Error)),
             ("", Some(Fault::NotJson)),
             (r#"{"a":"#, Some(Fault::NotJson)),
