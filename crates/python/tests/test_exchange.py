@@ -234,7 +234,7 @@ def test_a_wrong_argument_is_named(arguments: dict[str, object], message: str) -
         Client(**arguments)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("url", ["http://me:hunter2@127.0.0.1", "http://me:hunter2@127.0.0.1:port", "me:hunter2@node"])
+@pytest.mark.parametrize("url", ["http://me:hunter2@127.0.0.1", "http://me:hunter2/x@node", "me:hunter2@node"])
 def test_a_password_in_a_url_is_rejected_and_not_echoed(url: str) -> None:
     with pytest.raises(ValueError, match="TOLLGATE_TOKEN") as refused:
         Client(url)

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 _EXPECTED = f"expected a URL such as {DEFAULT_URL}"
+_NO_CREDENTIALS = "url: must not contain a username or password; use `token` or TOLLGATE_TOKEN"
 
 
 def parse_urls(urls: Union[str, Sequence[str], None]) -> tuple[str, ...]:
@@ -28,16 +29,16 @@ def parse_urls(urls: Union[str, Sequence[str], None]) -> tuple[str, ...]:
 def _parse_url(url: str) -> str:
     if not isinstance(url, str):
         raise TypeError(f"url: must be a string, not {type(url).__name__}")
-    # This check comes first, because the other errors quote the URL.
-    if "@" in url.split("//", 1)[-1].partition("/")[0]:
-        raise ValueError("url: must not contain a username or password; use `token` or TOLLGATE_TOKEN")
+    # Text before an `@` may be a password, and the parser's errors quote it too.
+    has_credentials = "@" in url
     try:
         parts = urlsplit(url.strip())
         has_address = parts.scheme in ("http", "https") and parts.hostname and (parts.port or 1)
     except ValueError as error:
-        raise ValueError(f"url: {url!r} is not a valid node URL: {error}; {_EXPECTED}") from None
-    if not has_address or parts.query or parts.fragment:
-        raise ValueError(f"url: {url!r} is not a valid node URL; {_EXPECTED}")
+        message = f"url: {url!r} is not a valid node URL: {error}; {_EXPECTED}"
+        raise ValueError(_NO_CREDENTIALS if has_credentials else message) from None
+    if not has_address or parts.query or parts.fragment or "@" in parts.netloc:
+        raise ValueError(_NO_CREDENTIALS if has_credentials else f"url: {url!r} is not a valid node URL; {_EXPECTED}")
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
 
 
