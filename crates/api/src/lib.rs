@@ -24,6 +24,7 @@ mod backup;
 mod body;
 mod bucket;
 mod cluster;
+mod explanation;
 mod field_error;
 pub mod frames;
 pub mod headers;
@@ -76,6 +77,7 @@ pub use backup::{BACKUP_FORMAT, Backup, BackupProvider, RestoreAnswer};
 pub use body::{BodyError, parse_json, parse_value};
 pub use bucket::BucketAnswer;
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer};
+pub use explanation::{ExplainedLimit, Explanation};
 pub use field_error::FieldError;
 pub use health::{ComponentHealth, Health, HealthStatus};
 pub use job_answers::{

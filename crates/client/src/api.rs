@@ -10,10 +10,11 @@ use reqwest::header::{HeaderMap, HeaderName};
 use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, JoinTokenAnswer, LimitDocument,
-    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer, RenewRequest,
-    ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
-    SilenceRequest, SizingRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, JoinTokenAnswer,
+    LimitDocument, LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer,
+    RenewRequest, ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer,
+    SilenceList, SilenceRequest, SizingRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
+    TokenRequest,
 };
 
 use crate::call::Call;
@@ -107,6 +108,14 @@ impl<T: Target> Api<T> {
     /// See [`Api`].
     pub async fn acquire_many(&self, request: &AcquireManyRequest<'_>) -> Result<AcquireManyAnswer, Error> {
         self.send(&Call::acquire_many(request)).await?.answer()
+    }
+
+    /// Explains why each limit does or does not match a request. Nothing is charged.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn explain(&self, request: &AcquireRequest<'_>) -> Result<Explanation, Error> {
+        self.send(&Call::explain(request)).await?.answer()
     }
 
     /// Reserves an estimated cost. Report the actual usage with [`Api::settle`].

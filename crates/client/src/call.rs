@@ -80,6 +80,10 @@ impl Call {
         }
     }
 
+    pub(crate) fn explain(request: &AcquireRequest<'_>) -> Self {
+        Self { is_idempotent: true, ..Self::post("explain", request) }
+    }
+
     pub(crate) fn acquire_many(request: &AcquireManyRequest<'_>) -> Self {
         let wait_ms = request.requests.iter().map(|request| request.wait_ms).max().unwrap_or(0);
         Self { wait_ms, ..Self::post("acquire_many", request) }
@@ -287,7 +291,8 @@ impl Call {
 
     /// `change` is `pause`, `resume`, `drain` or `clear`.
     pub(crate) fn change_queue(name: &str, change: &str) -> Self {
-        Self::new(Method::POST, ["v1", "queues", name, change])
+        // A retried `clear` could cancel batches that were submitted in between.
+        Self { is_idempotent: change != "clear", ..Self::new(Method::POST, ["v1", "queues", name, change]) }
     }
 
     /// Not idempotent: a retry after a successful attempt returns 404.

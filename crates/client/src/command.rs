@@ -7,6 +7,7 @@
 mod analytics;
 mod arguments;
 mod examples;
+mod explain;
 mod failure;
 mod job_arguments;
 mod limit_file;
@@ -41,8 +42,10 @@ pub use provider_arguments::{
 };
 pub use subcommands::Command;
 
+use crate::call::Call;
 use crate::reply::Reply;
 use futures::future::BoxFuture;
+use tollgate_api::Explanation;
 
 /// Runs `command`, prints its output and returns the exit code.
 ///
@@ -55,6 +58,39 @@ pub async fn run(command: Command, connection: &Connection) -> ExitCode {
 /// Runs `tollgate analytics`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_analytics(arguments: &AnalyticsArguments, connection: &Connection) -> ExitCode {
     print(analytics::execute(arguments, connection, io::stdout().is_terminal()).await)
+}
+
+/// Like [`run`], but a command that makes a decision also prints why each limit did or did not match.
+pub async fn run_explained(command: Command, connection: &Connection) -> ExitCode {
+    let outcome = execute_explained(&command, connection, io::stdout().is_terminal()).await;
+    print(outcome.unwrap_or_else(Outcome::failed))
+}
+
+async fn execute_explained(command: &Command, connection: &Connection, is_terminal: bool) -> Result<Outcome, Failure> {
+    let request = match command {
+        Command::Acquire(arguments) | Command::Reserve(arguments) => arguments.to_request()?,
+        Command::Peek(arguments) => arguments.to_request()?,
+        _ => return Ok(execute(command, connection, is_terminal).await),
+    };
+
+    // The explanation comes first, so that its failure cannot hide a charge or a reservation.
+    let reply = connection.client(DEADLINE)?.send(&Call::explain(&request)).await?;
+    let mut explanation: Explanation = match reply.answer() {
+        Ok(explanation) => explanation,
+        Err(error) if connection.json => return Ok(Outcome::failed(error).with_raw(&reply.body)),
+        Err(error) => return Err(error.into()),
+    };
+    if staleness::is_stale(&reply) {
+        explanation.warnings.push("this node has no quorum, so its limits may be stale".to_owned());
+    }
+
+    let Outcome { text, verdict } = execute(command, connection, is_terminal).await;
+    let text = if connection.json {
+        explain::add_to_json(text, &explanation)
+    } else {
+        explain::add_to_text(text, &explanation, is_terminal)
+    };
+    Ok(Outcome { text, verdict })
 }
 
 fn print(outcome: Outcome) -> ExitCode {

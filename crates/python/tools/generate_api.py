@@ -50,6 +50,7 @@ class Operation:
 
 OPERATIONS = [
     Operation("POST", "/v1/acquire", "acquire", decides=True),
+    Operation("POST", "/v1/explain", "explain", idempotent=True),
     Operation("POST", "/v1/acquire_many", "acquire_many"),
     Operation("POST", "/v1/acquire_batch", "acquire_batch"),
     Operation("POST", "/v1/report", "report"),

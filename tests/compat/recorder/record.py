@@ -60,7 +60,7 @@ def help_texts(binary: Binary, command: list[str]) -> dict[str, str]:
     """The output of `-h` for a command and all of its subcommands."""
     text = binary.run([*command, "-h"]).stdout
     texts = {" ".join(["tollgate", *command]): text}
-    section = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    section = "".join(re.findall(r"[Cc]ommands:\n((?:  .*\n)+)", text))
     for name in re.findall(r"^  (\S+)", section, re.MULTILINE):
         if name != "help":
             texts.update(help_texts(binary, [*command, name]))

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Health, JoinTokenAnswer, LimitDocument,
-    LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer, RenewRequest,
-    ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
-    SilenceRequest, SizingRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
+    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, Health, JoinTokenAnswer,
+    LimitDocument, LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer,
+    RenewRequest, ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer,
+    SilenceList, SilenceRequest, SizingRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
     TokenRequest,
 };
 
@@ -45,6 +45,7 @@ impl<T: Target> Api<T> {
     calls! {
         acquire_with_headers(request: &AcquireRequest<'_>) -> (AcquireAnswer, HeaderMap);
         give_back() -> ();
+        explain(request: &AcquireRequest<'_>) -> Explanation;
         acquire_many(request: &AcquireManyRequest<'_>) -> AcquireManyAnswer;
         reserve(request: &AcquireRequest<'_>) -> AcquireAnswer;
         renew(request: &RenewRequest) -> RenewAnswer;

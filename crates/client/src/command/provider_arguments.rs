@@ -193,7 +193,7 @@ impl FromStr for RoutedProvider {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut parts = text.split(':');
+        let mut parts = text.splitn(3, ':');
         let id = parts.next().unwrap_or_default().to_owned();
         let mut number = |default| match parts.next().map(str::parse) {
             None => Ok(default),

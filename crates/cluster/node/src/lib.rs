@@ -39,4 +39,5 @@ pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::reservation::Reservation;
 pub use tollgate_router::settler::{SettleReservationError, Settled};
 pub use tollgate_router::time_slice::{TimeSlice, join_in_turns};
+pub use tollgate_router::token::MAX_MATCHED;
 pub use tollgate_router::verdict::{AcquireError, LimitVerdict, Verdict, VerdictView};

@@ -13,7 +13,7 @@ const SIGNATURE_BYTES: usize = 16;
 const MAX_TOKEN_CHARS: usize = 256 << 10;
 
 /// Maximum number of limits that a request may match, so that its reservation fits in a token.
-pub(crate) const MAX_MATCHED: usize = 1_000;
+pub const MAX_MATCHED: usize = 1_000;
 
 /// Encodes and signs a value as a URL-safe token.
 pub fn sign(value: &impl Serialize, secret: &[u8; 32]) -> String {

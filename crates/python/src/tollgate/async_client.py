@@ -292,6 +292,7 @@ class AsyncClient(BaseClient):
     reserve = _reserving(calls.reserve)
     acquire = _acquiring(calls.acquire)
     acquire_many = _method(calls.acquire_many)
+    explain = _method(calls.explain)
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)
     settle = _method(calls.settle)

@@ -20,7 +20,7 @@ const FILE: &str = "TOLLGATE_CONFIG";
 const OF_COMMANDS: [&str; 3] = ["TOLLGATE_URL", "TOLLGATE_TOKEN", "TOLLGATE_CA_FILE"];
 
 /// Conventional and legacy aliases of configuration keys. The key's own variable takes precedence.
-const ALIASES: [(&str, &[&str]); 3] =
+pub(super) const ALIASES: [(&str, &[&str]); 3] =
     [("REDIS_URL", &["redis", "url"]), ("RUST_LOG", &["log", "filter"]), (LOG, &["log", "filter"])];
 
 /// Shorthand for `TOLLGATE_LOG__FILTER`.

@@ -10,7 +10,7 @@ pub(super) const PREFIX: &str = "MAISD_";
 
 /// The format of a variable's value.
 #[derive(Clone, Copy)]
-enum Value {
+pub(super) enum Value {
     /// The same format as the configuration key.
     Same,
     /// A fraction from 0 to 1, or a percentage.
@@ -20,7 +20,7 @@ enum Value {
 }
 
 /// Variable names without the prefix, with their key paths and formats.
-const KEYS: [(&str, &[&str], Value); 11] = [
+pub(super) const KEYS: [(&str, &[&str], Value); 11] = [
     ("ENABLE_INTELLIGENT_CACHING", &["llm", "cache"], Value::Same),
     ("ENABLE_REQUEST_DEDUPLICATION", &["llm", "deduplication"], Value::Same),
     ("ENABLE_SMART_RETRIES", &["llm", "retries"], Value::Same),

@@ -57,8 +57,8 @@ const LAST_TURNS: Duration = Duration::from_secs(2);
 /// Runs a node.
 #[derive(Args, Debug, Default)]
 #[command(after_help = "Examples:
-  tollgate serve                                    one node on 127.0.0.1:8080, data in ./tollgate-data
-  tollgate serve --config tollgate.yaml             read settings from a file
+  tollgate serve  # one node on 127.0.0.1:8080, with its data in ./tollgate-data
+  tollgate serve --config tollgate.yaml
   tollgate serve --http 0.0.0.0:80 --data /var/lib/tollgate
 
 SIGHUP reloads the configuration. SIGTERM stops the node, and loses no units while the cluster has a quorum.")]

@@ -66,7 +66,7 @@ pub(crate) fn credential_among<'a>(headers: impl Iterator<Item = (&'a str, &'a [
 }
 
 /// Returns the scope that a request requires, or `None` for a public route.
-fn scope_of(method: &Method, path: &str) -> Option<Scope> {
+pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     if let Some(scope) = paths::scope_of(method, path).filter(|_| method != Method::OPTIONS) {
         return Some(scope);
     }
@@ -75,7 +75,7 @@ fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (
             &Method::POST,
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
-            | "/v1/renew" | "/v1/settle",
+            | "/v1/renew" | "/v1/settle" | "/v1/explain",
         ) => Some(Scope::Acquire),
         _ if calls::is_call(path) => Some(Scope::Llm),
         // These routes expose identities or secrets.

@@ -5,6 +5,7 @@ pub(crate) mod batches;
 pub(crate) mod buckets;
 pub(crate) mod deciding;
 pub(crate) mod definitions;
+pub(crate) mod explain;
 pub(crate) mod mode;
 pub(crate) mod pipeline;
 mod plain;

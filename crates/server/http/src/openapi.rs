@@ -1,22 +1,26 @@
-//! Generates `openapi.json` from the tables of routes.
+//! Generates `openapi.json` and the HTTP reference from the route tables.
 //!
 //! A node serves the committed file, so that a build of the binary compiles neither utoipa nor the schemas.
 
+mod page;
+
+use serde_json::{Value, json};
 use tollgate_api::Problem;
+use tollgate_test_support::generated;
 use utoipa::OpenApi as _;
-use utoipa::openapi::{Content, OpenApi, Ref, RefOr, Response};
 
 use crate::jobs::Jobs;
-use crate::routes::{DOCUMENT, Decisions, Management};
-use crate::stale_reads;
+use crate::routes::{Decisions, Management};
+use crate::{access, stale_reads};
 
 #[derive(utoipa::OpenApi)]
 #[openapi(
     info(
         title = "Tollgate",
-        description = "A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers. \
-                   Durations are whole milliseconds, rounded up. Errors are application/problem+json (RFC 9457). \
-                   Calls to AI providers below /openai/v1 and /anthropic/v1 have the providers' own forms, errors among them.",
+        description = "A clustered rate limiter that decides from memory and keeps its limits through crashes and \
+            failovers. Fields that end in `_ms` are whole milliseconds, rounded up. Errors are \
+            `application/problem+json` (RFC 9457). The routes under `/openai/v1` and `/anthropic/v1` use those \
+            providers' formats, also for errors, and are not listed here.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     components(schemas(Problem))
@@ -24,69 +28,108 @@ use crate::stale_reads;
 struct Document;
 
 #[test]
-fn the_committed_document_is_current() {
-    let generated = generate();
-    if std::env::var_os("UPDATE_OPENAPI").is_some() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
-        return std::fs::write(file, generated).expect("the file is writable");
-    }
-    assert!(generated == DOCUMENT, "openapi.json is out of date: run `cargo xtask openapi`");
+fn the_reference_is_current() {
+    let document = generate();
+    generated::assert_file("crates/server/http/openapi.json", &format!("{document:#}\n"));
+    generated::assert_page("http-api", &page::render(&document));
 }
 
-fn generate() -> String {
-    let mut document = Document::openapi();
+fn generate() -> Value {
+    let mut merged = Document::openapi();
+    let mut routes = Vec::new();
     let tables = [Jobs::descriptions(), Decisions::descriptions(), Management::descriptions()];
     for (method, path, description) in tables.into_iter().flatten() {
-        let paths = serde_json::to_value(&description.paths).expect("paths are JSON");
-        assert!(paths[path][method].is_object(), "the handler of {method} {path} describes another route");
-        document.merge(description);
+        assert!(json!(description.paths)[path][method].is_object(), "{method} {path} describes another route");
+        merged.merge(description);
+        routes.push((method, path));
     }
 
-    name_operations(&mut document);
-    add_stale_reads(&mut document);
-    add_problems(&mut document);
-    document.to_pretty_json().expect("the document is JSON")
+    let mut document = json!(merged);
+    for (method, path) in routes {
+        let operation = &mut document["paths"][path][method];
+        name(operation, method, path);
+        add_errors(operation, method, path);
+        add_security(operation, method, path);
+    }
+    add_security_components(&mut document["components"]);
+    remove_null_defaults(&mut document);
+    document
 }
 
-/// Names each operation after its method and path, such as `get_limits_by_name`. The default is the handler's name, which is not unique, and
-/// client generators reject such a document.
-fn name_operations(document: &mut OpenApi) {
-    for (path, item) in &mut document.paths.paths {
-        let name = path.trim_start_matches("/v1").replace('/', "_").replace('{', "by_").replace('}', "");
-        let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
-        for (method, operation) in ["get", "put", "post", "patch", "delete"].into_iter().zip(operations) {
-            if let Some(operation) = operation {
-                operation.operation_id = Some(format!("{method}{name}"));
-                // utoipa gives an operation without tags an empty list.
-                operation.tags.take_if(|tags| tags.is_empty());
-            }
+/// Names an operation after its method and path, such as `get_limits_by_name`. utoipa uses the handler's name, which is
+/// not unique, and client generators reject such a document.
+fn name(operation: &mut Value, method: &str, path: &str) {
+    let name = path.trim_start_matches("/v1").replace('/', "_").replace('{', "by_").replace('}', "");
+    operation["operationId"] = json!(format!("{method}{name}"));
+    // Generators name their classes after tags, so a tag would rename `DefaultApi` in existing programs.
+    operation.as_object_mut().expect("an operation is an object").remove("tags");
+}
+
+/// Adds the 503 of reads that need a quorum, and gives a problem document to each error without a body of its own.
+fn add_errors(operation: &mut Value, method: &str, path: &str) {
+    let responses = operation["responses"].as_object_mut().expect("an operation has responses");
+    if method == "get" && stale_reads::is_rejected(path) {
+        let description = "This node has no quorum. `Cache-Control: max-stale` reads its stale copy";
+        responses.insert("503".to_owned(), json!({"description": description}));
+    }
+    for (status, response) in responses {
+        if status.starts_with(['4', '5']) && response.get("content").is_none() {
+            response["content"] = problem_content();
         }
     }
 }
 
-/// Adds the 503 of the reads that need a quorum.
-fn add_stale_reads(document: &mut OpenApi) {
-    let paths = document.paths.paths.iter_mut().filter(|(path, _)| stale_reads::is_rejected(path));
-    for operation in paths.filter_map(|(_, item)| item.get.as_mut()) {
-        let response = Response::new("This node has no quorum. `Cache-Control: max-stale` reads its stale copy");
-        operation.responses.responses.insert("503".to_owned(), response.into());
+/// Adds the scope that the access check requires for the route, and that check's responses.
+fn add_security(operation: &mut Value, method: &str, path: &str) {
+    let method = method.to_uppercase().parse().expect("the table has HTTP methods");
+    let Some(scope) = access::scope_of(&method, path) else {
+        operation["security"] = json!([]);
+        return;
+    };
+    operation["x-scope"] = json!(scope.name());
+    // The empty alternative marks the token as optional, because a node can open a scope to anonymous clients.
+    operation["security"] = json!([{"bearerToken": []}, {"apiKey": []}, {}]);
+
+    let responses = operation["responses"].as_object_mut().expect("an operation has responses");
+    for (status, name) in [("401", "Unauthorized"), ("403", "Forbidden")] {
+        responses.entry(status).or_insert_with(|| json!({"$ref": format!("#/components/responses/{name}")}));
     }
 }
 
-/// Gives every error the body that it has: a problem document, where the call names no other.
-fn add_problems(document: &mut OpenApi) {
-    for path in document.paths.paths.values_mut() {
-        let operations = [&mut path.get, &mut path.put, &mut path.post, &mut path.patch, &mut path.delete];
-        let responses = operations.into_iter().flatten().flat_map(|operation| &mut operation.responses.responses);
-        for (status, response) in responses {
-            // Errors that declare no body of their own answer with a problem document (RFC 9457).
-            if let RefOr::T(response) = response
-                && status.starts_with(['4', '5'])
-                && response.content.is_empty()
-            {
-                let problem = Content::new(Some(Ref::from_schema_name("Problem")));
-                response.content.insert(Problem::MEDIA_TYPE.to_owned(), RefOr::T(problem));
-            }
+fn add_security_components(components: &mut Value) {
+    components["securitySchemes"] = json!({
+        "bearerToken": {
+            "type": "http",
+            "scheme": "bearer",
+            "description": "An API token with the operation's `x-scope`, or with the scope `admin`.",
+        },
+        "apiKey": {"type": "apiKey", "in": "header", "name": "x-api-key", "description": "The same API token."},
+    });
+    components["responses"] = json!({
+        "Unauthorized": {
+            "description": "The API token is missing, unknown, expired or revoked",
+            "headers": {"WWW-Authenticate": {"description": "Always `Bearer`", "schema": {"type": "string"}}},
+            "content": problem_content(),
+        },
+        "Forbidden": {
+            "description": "The caller lacks the scope, or its API token does not cover this prefix or these labels",
+            "content": problem_content(),
+        },
+    });
+}
+
+fn problem_content() -> Value {
+    json!({Problem::MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}})
+}
+
+/// utoipa derives `default: null` for optional fields, but the API accepts only their omission.
+fn remove_null_defaults(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|key, value| key != "default" || !value.is_null());
+            fields.values_mut().for_each(remove_null_defaults);
         }
+        Value::Array(elements) => elements.iter_mut().for_each(remove_null_defaults),
+        _ => {}
     }
 }

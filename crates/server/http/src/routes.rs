@@ -16,13 +16,13 @@ use tollgate_gateway::Gateway;
 
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
 use crate::erased::documented;
-use crate::limits::{acquire, batches, buckets, definitions, mode, pipeline, settle, stats};
+use crate::limits::{acquire, batches, buckets, definitions, explain, mode, pipeline, settle, stats};
 use crate::llm::{calls, providers, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{jobs, legacy};
 
 /// The OpenAPI document. The module `openapi` generates it from the tables, and tests that it is current.
-pub(crate) const DOCUMENT: &str = include_str!("../openapi.json");
+const DOCUMENT: &str = include_str!("../openapi.json");
 
 documented! {
     /// The routes that decide requests.
@@ -43,6 +43,7 @@ documented! {
     /// The routes that configure and observe a cluster.
     #[inline]
     Management {
+        post "/v1/explain" => explain::post,
         get "/v1/limits" => definitions::list,
         get "/v1/limits/{name}" => definitions::get,
         put "/v1/limits/{name}" => definitions::put,

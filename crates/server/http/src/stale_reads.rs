@@ -34,7 +34,7 @@ pub(crate) fn is_rejected(path: &str) -> bool {
 }
 
 async fn check(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
-    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() == "/v1/explain";
     if !is_read || gateway.node().has_lease() || ALWAYS_CURRENT.contains(&request.uri().path()) {
         return next.run(request).await;
     }

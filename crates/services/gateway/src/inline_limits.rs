@@ -60,7 +60,8 @@ impl Gateway {
     }
 }
 
-fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<InlineLimit>, FieldError> {
+/// Converts the inline limits of a request, without counting their shapes.
+pub(crate) fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<InlineLimit>, FieldError> {
     let mut limits: Vec<InlineLimit> = Vec::new();
     for (index, document) in request.inline_limits().enumerate() {
         let mut limit =

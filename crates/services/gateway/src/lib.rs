@@ -5,6 +5,7 @@
 mod access;
 mod batches;
 mod byte_budget;
+mod explain;
 mod import;
 mod inline_cache;
 mod inline_limits;

@@ -266,15 +266,20 @@ async fn record_services(telemetry: &Telemetry) {
     slow.next().await;
 }
 
-/// `tests/architecture/metrics.rs` checks that the server calls these recorders.
-#[tokio::test(start_paused = true)]
-async fn every_metric_moves() {
+/// Renders the metrics after a call of every recorder.
+async fn all_metrics() -> String {
     let telemetry = Telemetry::new(true);
     record_requests(&telemetry);
     record_cluster(&telemetry);
     record_services(&telemetry).await;
 
-    let text = telemetry.render(&Figures { is_full: true, ..FIGURES });
+    telemetry.render(&Figures { is_full: true, ..FIGURES })
+}
+
+/// `tests/architecture/metrics.rs` checks that the server calls these recorders.
+#[tokio::test(start_paused = true)]
+async fn every_metric_moves() {
+    let text = all_metrics().await;
     let moved = text.lines().filter(|line| !line.ends_with(" 0")).filter_map(|line| line.split([' ', '{']).next());
     let moved: Vec<_> = moved.map(|name| name.trim_end_matches("_count")).collect();
     let declared = include_str!("names.rs").split(": Metric =").skip(1).filter_map(|rest| rest.split('"').nth(1));
@@ -283,4 +288,25 @@ async fn every_metric_moves() {
     let still: Vec<_> =
         declared.filter(|name| !moved.contains(name) && !name.starts_with("tollgate_process_")).collect();
     assert!(still.is_empty(), "these metrics stay at 0: {still:?}");
+}
+
+/// Only Linux has all process metrics.
+#[cfg(target_os = "linux")]
+#[tokio::test(start_paused = true)]
+async fn the_reference_is_current() {
+    use std::collections::BTreeSet;
+    use tollgate_test_support::generated::{assert_page, code_list, table};
+
+    let row = |family: &str| {
+        let mut lines = family.lines();
+        let (name, help) = lines.next().and_then(|line| line.split_once(' ')).expect("a metric has help");
+        let (_, kind) = lines.next().and_then(|line| line.rsplit_once(' ')).expect("a metric has a type");
+        let pairs = lines.filter_map(|sample| sample.split_once('{')).flat_map(|(_, pairs)| pairs.split("\","));
+        let labels = pairs.filter_map(|pair| Some(pair.split_once('=')?.0)).filter(|label| *label != "le");
+        [format!("`{name}`"), kind.to_owned(), code_list(labels.collect::<BTreeSet<_>>()), help.to_owned()]
+    };
+    let rows: BTreeSet<_> = all_metrics().await.split("# HELP ").skip(1).map(row).collect();
+    let (current, legacy): (Vec<_>, Vec<_>) = rows.into_iter().partition(|[name, ..]| name.starts_with("`tollgate_"));
+    let header = ["Metric", "Type", "Labels", "Description"];
+    assert_page("metrics", &[table(header, current), "## Legacy names".to_owned(), table(header, legacy)]);
 }

@@ -6,6 +6,8 @@
 #![warn(missing_docs)]
 
 mod authority;
+pub mod generated;
+pub mod manual;
 mod message;
 mod ports;
 pub mod programs;

@@ -42,7 +42,17 @@ const MODELS: [&str; 2] = ["example-large", "example-small"];
   tollgate providers add example --base-url http://127.0.0.1:9555/v1 --tpm 1000
   curl http://127.0.0.1:8080/openai/v1/chat/completions -d '{\"model\": \"example\", \"messages\": [{\"role\": \"user\", \"content\": \"Hello\"}]}'
 
-A message with a line such as `/status 429 2` has it answer so: `/delay 500`, `/tokens 200`, `/break 3`, `/html`, `/usage -1`, `/left 100`, `/holds 5000`, `/needs MODEL` and `/fail 2 500` are others.")]
+To inject a fault, put one of these lines into a message:
+  /status 429 2   Return status 429 with Retry-After: 2
+  /fail 2 500     Return status 500 for the first 2 calls
+  /delay 500      Delay the response by 500 ms
+  /tokens 200     Generate 200 tokens
+  /break 3        Abort the stream after 3 events
+  /html           Return HTML instead of JSON
+  /usage -1       Report -1 tokens of usage
+  /left 100       Set x-ratelimit-remaining-tokens to 100
+  /holds 5000     Set x-ratelimit-limit-tokens to 5000
+  /needs MODEL    Return a context length error for any other model")]
 pub struct ExampleProviderArgs {
     /// Address to listen on; port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9555")]

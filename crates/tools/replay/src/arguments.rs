@@ -19,9 +19,8 @@ const MAX_FIXED_LABELS: usize = MAX_LABELS - LABELS_OF_A_LINE;
 
 /// Replay an access log against a configuration's limits
 #[derive(Args, Clone, Debug)]
-#[command(
-    after_help = "Every line counts as one request of cost 1, at the time that it was logged, with the prefix `app` and the labels
-user, ip, method, status, path, host, referer and agent, as far as the line has them.
+#[command(after_help = "Each line is one request of cost 1 at its logged time, with the prefix `app`.
+Its labels are user, ip, method, status, path, host, referer and agent, if the line has them.
 
 Examples:
   tollgate replay access.log --config tollgate.yaml
@@ -29,8 +28,7 @@ Examples:
   zcat -f access.log* | tollgate replay - --config tollgate.yaml --json
   tollgate replay access.log --config today.yaml --against tomorrow.yaml
 
-Exit code: 0 reported, 2 error"
-)]
+Exit code: 0 success, 2 error")]
 pub struct ReplayArgs {
     /// Apache, nginx, Caddy, Traefik or Envoy access log (plain or gzip), or - for standard input
     #[arg(value_name = "ACCESS_LOG")]

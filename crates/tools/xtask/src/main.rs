@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use xtask::command::{cargo, run};
 use xtask::steps::Steps;
-use xtask::{components, fuzz, lint, measuring_test, openapi, sim, test, upgrade};
+use xtask::{components, fuzz, lint, measuring_test, reference, sim, test, upgrade};
 
 /// The test that measures faults.
 const CHAOS: &str = "chaos::faults_cost_what_this_table_says";
@@ -28,8 +28,9 @@ enum Task {
     Verify,
     /// Format the sources and apply clippy's suggestions.
     Fix,
-    /// Regenerate crates/server/http/openapi.json after a change of routes or API types.
-    Openapi,
+    /// Regenerate the OpenAPI document and the configuration, CLI, HTTP and metrics references.
+    #[command(alias = "openapi")]
+    Reference,
     /// Check licences, sources and banned crates, offline.
     Deny,
     /// Measure the cost of each fault: excess admissions, lost tokens and client wait. Takes three minutes.
@@ -58,7 +59,7 @@ fn main() -> Result<()> {
             Steps::report(|steps| lint::lint(steps).and_then(|()| test::test(&test::TestArgs::default(), steps)))
         }
         Task::Fix => lint::fix(),
-        Task::Openapi => openapi::regenerate(),
+        Task::Reference => reference::regenerate(),
         Task::Deny => lint::deny(),
         Task::Chaos => measuring_test::print_table_of("cluster", CHAOS),
         Task::Upgrade(args) => upgrade::upgrade(&args),

@@ -9,9 +9,10 @@ use anyhow::{Context, Result, bail};
 use crate::command::{cargo, run};
 
 /// System packages for the tests, each with the program or name that detects it.
-const PACKAGES: [(&str, &str); 12] = [
+const PACKAGES: [(&str, &str); 13] = [
     ("curl", "curl"),
     ("iproute2", "ip"),
+    ("jq", "jq"),
     ("libfaketime", "libfaketime"),
     ("openssl", "openssl"),
     ("procps", "pgrep"),
@@ -25,7 +26,7 @@ const PACKAGES: [(&str, &str); 12] = [
 ];
 
 /// Optional packages. Tests that need a missing one are reported as skipped.
-const SPARED: [&str; 4] = ["iproute2", "libfaketime", "prometheus", "prometheus-alertmanager"];
+const SPARED: [&str; 5] = ["iproute2", "jq", "libfaketime", "prometheus", "prometheus-alertmanager"];
 
 /// Servers that the tests start themselves. Their system services are disabled.
 const SERVICES: [&str; 4] = ["nginx", "prometheus", "prometheus-alertmanager", "redis-server"];
@@ -45,11 +46,12 @@ const CELERY: [&str; 4] = ["celery==5.*", "psycopg2-binary", "redis", "requests"
 /// Rate limiters that count in Redis, which the clients are compared with.
 const LIMITERS: [&str; 5] = ["hiredis==3.5.0", "limits==5.8.0", "redis==7.4.1", "slowapi==0.1.10", "starlette==1.11.2"];
 
-/// Python modules and their packages: an SMTP server, the LLM provider SDKs, and the legacy limiters' Redis client.
-const TEST_MODULES: [(&str, &str); 4] = [
+/// The Python modules that the Rust tests use, each with its package.
+const TEST_MODULES: [(&str, &str); 5] = [
     ("aiosmtpd", "aiosmtpd==1.4.6"),
     ("anthropic", "anthropic==2.25.0"),
     ("openai", "openai==3.74.1"),
+    ("openapi_spec_validator", "openapi-spec-validator==0.9.0"),
     ("redis", "redis==8.2.1"),
 ];
 

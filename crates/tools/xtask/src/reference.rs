@@ -1,13 +1,13 @@
-//! `cargo xtask openapi`: regenerates the OpenAPI document that a node serves.
+//! `cargo xtask reference`: regenerates the OpenAPI document and the reference pages.
 
 use anyhow::Result;
 
 use crate::command::{WORKSPACE, cargo, run};
 
-/// The test that compares the document with the code. With `UPDATE_OPENAPI` set, it writes the document instead.
-const TEST: &str = "openapi::the_committed_document_is_current";
+/// The name of the tests that compare those files with the code. With `UPDATE_REFERENCE` set, they write the files.
+const TESTS: &str = "the_reference_is_current";
 
-/// Writes `crates/server/http/openapi.json`.
+/// Writes `crates/server/http/openapi.json` and the generated parts of `docs/reference`.
 pub fn regenerate() -> Result<()> {
-    run(cargo(["test", "--quiet", "--lib", TEST]).args(WORKSPACE).env("UPDATE_OPENAPI", "1"))
+    run(cargo(["test", "--quiet", "--lib", "--bin", "tollgate", TESTS]).args(WORKSPACE).env("UPDATE_REFERENCE", "1"))
 }

@@ -3,6 +3,7 @@
 mod accepted;
 mod layers;
 mod mistakes;
+mod reference;
 mod reload;
 mod secrets;
 

@@ -1,0 +1,51 @@
+//! Explains why each limit does or does not match a request, without charging it.
+//!
+//! The matcher that decides requests also supplies the matches here. This module only words the reasons.
+
+mod reasons;
+mod warnings;
+
+use std::collections::BTreeSet;
+
+use tollgate_api::{AcquireRequest, ExplainedLimit, Explanation, FieldError, Labels};
+use tollgate_limiter::Limit;
+
+use crate::{Gateway, Grant, inline_limits, to_decide};
+
+impl Gateway {
+    /// Explains a request that has passed [`Gateway::bind`]. `sent` holds its labels from before that call.
+    ///
+    /// # Errors
+    /// The request is invalid.
+    pub fn explain(
+        &self,
+        grant: &Grant,
+        request: &AcquireRequest<'_>,
+        sent: &Labels<'_>,
+    ) -> Result<Explanation, FieldError> {
+        request.validate()?;
+        let (configured, inline) = (self.node.limits(), inline_limits::convert(grant, request)?);
+        let request = to_decide(grant.tenant(), request, &inline, None);
+        let matches = request.matching(&configured);
+
+        // A mismatch quotes the limit's patterns, which may name other tenants, so it uses the caller's view.
+        let matched_ids: BTreeSet<_> = matches.iter().map(|matched| matched.bucket.limit).collect();
+        let unmatched = configured.iter().filter(|(id, _)| !matched_ids.contains(id));
+        let mut others: Vec<Limit> = unmatched.filter_map(|(_, limit)| grant.view_of(limit)).collect();
+        let without_cost = inline.iter().filter(|limit| request.costs.of(&limit.unit).is_none());
+        others.extend(without_cost.map(|limit| Limit::clone(limit)));
+
+        let mut limits = Vec::new();
+        for matched in &matches {
+            let reasons = reasons::for_match(matched, &request);
+            limits.push(ExplainedLimit { name: matched.limit.name.to_string(), matched: true, reasons });
+        }
+        for limit in &others {
+            let reasons = reasons::for_mismatch(limit, &request);
+            limits.push(ExplainedLimit { name: limit.name.to_string(), matched: false, reasons });
+        }
+        limits.sort_by(|left, right| (!left.matched, &left.name).cmp(&(!right.matched, &right.name)));
+
+        Ok(Explanation { limits, warnings: warnings::find(grant, &request, sent, &matches, &others) })
+    }
+}

@@ -1,0 +1,78 @@
+//! Words the reasons why one limit does or does not match a request.
+
+use tollgate_limiter::{Limit, Matched, Pattern, Selector, Unit};
+use tollgate_node::Request;
+
+/// The maximum number of patterns in a reason. An allowlist can have thousands.
+const MAX_QUOTED_PATTERNS: usize = 5;
+
+/// Lists the conditions that the request meets, and the labels that select its bucket.
+pub(super) fn for_match(matched: &Matched, request: &Request<'_>) -> Vec<String> {
+    let (limit, is_inline) = (&matched.limit, matched.inline().is_some());
+    let mut reasons = Vec::new();
+    if is_inline {
+        reasons.push("defined in the request".to_owned());
+    }
+    reasons.extend(limit.prefix.iter().map(|prefix| format!("prefix is {prefix:?}")));
+    for Selector { label, .. } in &limit.selectors {
+        reasons.extend(request.label(label).map(|value| format!("{label} is {value:?}")));
+    }
+    if limit.unit.as_str() != Unit::REQUESTS {
+        reasons.push(format!("the request costs {} {}", matched.cost, limit.unit));
+    }
+    if reasons.is_empty() {
+        reasons.push("applies to every request".to_owned());
+    }
+
+    let key = limit.by.iter().zip(limit.groupings()).map(|(entry, by)| match by.value(|name| request.label(name)) {
+        Some(value) => format!("{entry}={value:?}"),
+        None => format!("{entry} (missing)"),
+    });
+    reasons.push(match (key.collect::<Vec<_>>().join(", ").as_str(), is_inline) {
+        ("", false) => "one shared bucket".to_owned(),
+        ("", true) => "keyed by the endpoint and all labels".to_owned(),
+        (key, false) => format!("keyed by {key}"),
+        (key, true) => format!("keyed by the endpoint and {key}"),
+    });
+    if limit.shadow {
+        reasons.push("a shadow limit never denies".to_owned());
+    }
+    reasons
+}
+
+/// Lists every condition that the request fails.
+pub(super) fn for_mismatch(limit: &Limit, request: &Request<'_>) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if let Some(prefix) = limit.prefix.as_deref().filter(|prefix| *prefix != request.prefix) {
+        reasons.push(format!("prefix is {:?}, expected {prefix:?}", request.prefix));
+    }
+    for selector @ Selector { label, .. } in &limit.selectors {
+        match request.label(label) {
+            Some(value) if selector.takes(value) => {}
+            Some(value) => {
+                let hint = if differs_in_case(selector, value) { " (values are case-sensitive)" } else { "" };
+                reasons.push(format!("{label} is {value:?}, expected {}{hint}", quoted_patterns(selector)));
+            }
+            None => reasons.push(format!("{label} is missing, expected {}", quoted_patterns(selector))),
+        }
+    }
+    if request.costs.of(&limit.unit).is_none() {
+        reasons.push(format!("the request has no cost in {}", limit.unit));
+    }
+    reasons
+}
+
+fn differs_in_case(selector: &Selector, value: &str) -> bool {
+    let value = value.to_lowercase();
+    selector.any_of.iter().any(|pattern| Pattern::new(pattern.as_str().to_lowercase()).matches(&value))
+}
+
+fn quoted_patterns(selector: &Selector) -> String {
+    let mut patterns = selector.any_of.iter();
+    let quoted = patterns.by_ref().take(MAX_QUOTED_PATTERNS).map(|pattern| format!("{:?}", pattern.as_str()));
+    let quoted = quoted.collect::<Vec<_>>().join(" or ");
+    match patterns.count() {
+        0 => quoted,
+        more => format!("{quoted} or {more} more"),
+    }
+}

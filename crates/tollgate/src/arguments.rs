@@ -1,0 +1,99 @@
+//! The top-level commands, and the parser of the whole command line.
+
+use std::path::PathBuf;
+
+use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::Shell;
+use tollgate_client::command::{self, AnalyticsArguments, Connection};
+use tollgate_daemon::{CheckArgs, ServeArgs};
+use tollgate_example_provider::ExampleProviderArgs;
+use tollgate_replay::ReplayArgs;
+
+use crate::help;
+
+const EXPLAIN: &str = "explain";
+
+/// A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers
+#[derive(Parser)]
+#[command(
+    version,
+    after_help = "Examples:
+  tollgate serve
+  tollgate acquire search --label user=42 --label tier=pro
+
+Run `tollgate help <COMMAND>` for a command's options and examples."
+)]
+pub(crate) struct Cli {
+    #[command(flatten, next_help_heading = "Global options")]
+    pub(crate) connection: Connection,
+    #[command(subcommand)]
+    pub(crate) task: Option<Task>,
+    /// Whether the command has the flag `--explain`, which [`parser`] adds.
+    #[arg(skip)]
+    pub(crate) explain: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Task {
+    /// Run a node (default command)
+    Serve(ServeArgs),
+    /// Try limits on a web server's access log
+    Replay(ReplayArgs),
+    /// Run a mock LLM provider for trials and tests
+    ExampleProvider(ExampleProviderArgs),
+    /// Print a shell completion script
+    #[command(
+        after_help = "Examples:\n  tollgate completions bash > ~/.local/share/bash-completion/completions/tollgate"
+    )]
+    Completions {
+        /// Shell to generate the script for
+        shell: Shell,
+    },
+    /// Print the manual page
+    #[command(after_help = "Examples:\n  tollgate man | man -l -\n  tollgate man --out ~/.local/share/man/man1")]
+    Man {
+        /// Write a page for each command into this directory instead
+        #[arg(long, value_name = "DIR")]
+        out: Option<PathBuf>,
+    },
+    /// Print the version, the commit, and the data and wire formats
+    #[command(after_help = "Examples:\n  tollgate version\n  tollgate version --json")]
+    Version,
+    /// Check a configuration file
+    #[command(subcommand, after_help = "Examples:\n  tollgate config check tollgate.yaml")]
+    Config(ConfigTask),
+    /// Show or export the cluster's usage history
+    Analytics(AnalyticsArguments),
+    #[command(flatten)]
+    Client(command::Command),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum ConfigTask {
+    /// Check a configuration file without starting a node
+    Check(CheckArgs),
+}
+
+impl Cli {
+    /// Parses the arguments of this process.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        let matches = parser().try_get_matches()?;
+        let explain = matches.subcommand().is_some_and(|(name, matches)| decides(name) && matches.get_flag(EXPLAIN));
+        Ok(Self { explain, ..Self::from_arg_matches(&matches)? })
+    }
+}
+
+/// Returns the parser, which also supplies the help, the completions and the manual pages.
+pub(crate) fn parser() -> Command {
+    // The flag is not a field of the client's public argument structs, because that would break their literals.
+    let explain = Arg::new(EXPLAIN)
+        .long(EXPLAIN)
+        .action(ArgAction::SetTrue)
+        .help("Also show why each limit did or did not match");
+    let add_flag = |command: Command| if decides(command.get_name()) { command.arg(&explain) } else { command };
+    help::arrange(Cli::command().mut_subcommands(add_flag))
+}
+
+fn decides(command: &str) -> bool {
+    matches!(command, "acquire" | "peek" | "reserve")
+}

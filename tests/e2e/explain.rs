@@ -1,0 +1,113 @@
+//! `POST /v1/explain` and `--explain`.
+
+use serde_json::{Value, json};
+use tollgate_test_support::binary::run;
+use tollgate_test_support::node::{Home, Node};
+
+const LIMITS: &str = "
+rate_limits: {}
+inline_limits: 2
+limits:
+  - {name: pro, match: {tier: pro}, by: [user], rate: 1, per: 1d}
+  - {name: shop, prefix: shop, match: {endpoint: [a, b, c, d, e, f, 'cart/*']}, rate: 9, per: 1d, shadow: true}
+  - {name: tokens, unit: tokens, by: [ip/64], rate: 900, per: 1d}
+";
+
+/// Returns a line for each limit and warning, and checks that an acquire then matches the same limits.
+async fn explain(node: &Node, request: Value) -> Vec<String> {
+    let response = node.post("/v1/explain", request.clone()).await;
+    let explanation: tollgate_api::Explanation = serde_json::from_value(response.body).expect("an explanation");
+
+    let decision = node.post("/v1/acquire", request).await.body;
+    let decided: Vec<_> = decision["limits"].as_array().expect("a list").iter().map(|limit| &limit["name"]).collect();
+    let matched: Vec<_> = explanation.limits.iter().filter(|limit| limit.matched).map(|limit| &limit.name).collect();
+    assert_eq!(decided, matched);
+
+    let limits = explanation.limits.iter().map(|limit| format!("{}: {}", limit.name, limit.reasons.join("; ")));
+    limits.chain(explanation.warnings).collect()
+}
+
+#[tokio::test]
+async fn every_failed_condition_is_named() {
+    let node = Home::with_config(LIMITS).start();
+    let request = json!({"endpoint": "x", "labels": {"tier": "Pro", "team": "red"}, "costs": {"token": 5}});
+    let expected = [
+        r#"pro: tier is "Pro", expected "pro" (values are case-sensitive)"#,
+        r#"shop: prefix is "app", expected "shop"; endpoint is "x", expected "a" or "b" or "c" or "d" or "e" or 2 more"#,
+        "tokens: the request has no cost in tokens",
+        "no limit matches, so this request is never denied",
+        r#"no limit names the label "team""#,
+        r#"no limit counts the unit "token"; did you mean "tokens"?"#,
+    ];
+    assert_eq!(explain(&node, request).await, expected);
+
+    let shadowed = explain(&node, json!({"prefix": "shop", "endpoint": "a"})).await;
+    assert_eq!(shadowed[3..], ["only shadow limits match, so this request is never denied"]);
+}
+
+#[tokio::test]
+async fn a_match_shows_its_conditions_and_its_bucket() {
+    let node = Home::with_config(LIMITS).start();
+    let request = json!({
+        "prefix": "shop", "endpoint": "cart/add", "costs": {"tokens": 5},
+        "labels": {"tier": "pro", "usr": 42, "ip": "2001:DB8::7", "team": "red"},
+        "limits": [{"rate": 5, "per": "1s"}, {"name": "size", "unit": "bytes", "rate": 5, "per": "1s"}],
+    });
+    let expected = [
+        r#"pro: tier is "pro"; keyed by user (missing)"#,
+        "request/limit: defined in the request; keyed by the endpoint and all labels",
+        r#"shop: prefix is "shop"; endpoint is "cart/add"; one shared bucket; a shadow limit never denies"#,
+        r#"tokens: the request costs 5 tokens; keyed by ip/64="2001:db8::""#,
+        "request/size: the request has no cost in bytes",
+        r#"the label "user" is missing, and requests without it share a bucket"#,
+        r#"no limit names the label "usr"; did you mean "user"?"#,
+    ];
+    assert_eq!(explain(&node, request).await, expected);
+}
+
+#[tokio::test]
+async fn explaining_uses_no_units_and_no_inline_shapes() {
+    let node = Home::with_config(LIMITS).start();
+    let request = |rate: u64| json!({"endpoint": "x", "labels": {"tier": "pro"}, "limit": {"rate": rate, "per": "1d"}});
+    for rate in 1..4 {
+        assert_eq!(node.post("/v1/explain", request(rate)).await.status, 200);
+    }
+    assert_eq!(node.post("/v1/acquire", request(4)).await.status, 200);
+
+    let invalid = node.post("/v1/explain", json!({"endpoint": "a b"})).await;
+    assert_eq!((invalid.status, &invalid.body["field"]), (400, &json!("endpoint")));
+}
+
+#[test]
+fn the_flag_keeps_the_decision_and_its_exit_code() {
+    let node = Home::with_config(LIMITS).start();
+    for (command, code, decision) in [("peek", 0, "allowed"), ("acquire", 0, "allowed"), ("reserve", 1, "denied")] {
+        let text = run(&node.url, &format!("{command} x --label tier=pro --label usr=1 --explain"), code);
+        assert!(text.starts_with(decision) && text.contains("keyed by user (missing)"), "{text}");
+        assert!(text.ends_with("did you mean \"user\"?\n"), "{text}");
+    }
+
+    let text = run(&node.url, "acquire x --label tier=pro --explain --json", 1);
+    let output: Value = serde_json::from_str(&text).expect("one JSON document");
+    assert_eq!((&output["allowed"], &output["explanation"]["limits"][0]["name"]), (&json!(false), &json!("pro")));
+}
+
+#[tokio::test]
+async fn a_tenant_learns_nothing_about_other_tenants() {
+    let node = Home::with_config(LIMITS).start();
+    for (name, teams, endpoint) in
+        [("both", &["red", "blue"][..], "x"), ("off", &["red", "blue"], "y"), ("blue", &["blue"], "x")]
+    {
+        node.put_limit(name, json!({"match": {"team": teams, "endpoint": endpoint}, "rate": 9, "per": "1d"})).await;
+    }
+    let token = node.post("/v1/tokens", json!({"name": "red", "scopes": ["acquire"], "labels": {"team": "red"}})).await;
+    let token = token.body["token"].as_str().expect("a token");
+
+    let text = run(&node.url, &format!("acquire x --label team=green --explain --token {token}"), 0);
+    for shown in [r#"team is "red""#, r#"expected "y""#, r#"sets team to "red", which replaces "green""#] {
+        assert!(text.contains(shown), "{text}");
+    }
+    assert!(!text.contains("blue") && !text.contains("shop"), "{text}");
+    let text = run(&node.url, &format!("peek x --prefix shop --explain --json --token {token}"), 2);
+    assert!(text.contains(r#""status":403"#), "{text}");
+}
