@@ -43,13 +43,13 @@ pub struct RetryLater {
     pub reason: String,
 }
 
-/// Outcome as the ledger records it: when the message is tried again, or why it is given up.
+/// An outcome as stored in the ledger, with the retry schedule or the reason for a permanent failure.
 pub type RecordedOutcome = DeliveryOutcome<(), Retry, String>;
 
-/// The next attempt.
+/// The schedule of a retry.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Retry {
-    /// When, in Unix milliseconds.
+    /// Time of the next attempt, in Unix milliseconds.
     pub due_ms: i64,
     /// True if the last attempt got no response and may have succeeded.
     pub may_have_arrived: bool,
@@ -58,7 +58,7 @@ pub struct Retry {
 }
 
 impl<Delivered, Retry, GivenUp> DeliveryOutcome<Delivered, Retry, GivenUp> {
-    /// The outcome alone.
+    /// Returns the outcome without its details.
     #[must_use]
     pub fn kind(&self) -> DeliveryOutcome {
         match self {

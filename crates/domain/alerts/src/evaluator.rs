@@ -14,7 +14,7 @@ const MAX_WATCHED: usize = 10_000;
 pub struct Subject {
     /// The rule's name.
     pub rule: String,
-    /// Subject of the alert.
+    /// The labels that identify the alert within its rule.
     pub labels: Labels,
 }
 
@@ -25,11 +25,11 @@ pub struct Transition {
     pub subject: Subject,
     /// The change.
     pub change: Change,
-    /// The signal that the rule looks at.
+    /// The signal that the rule evaluates.
     pub signal: Signal,
-    /// The value that changed it.
+    /// The signal value that caused the change.
     pub value: f64,
-    /// State of its watch, so that the next evaluator goes on from there.
+    /// The alert's state, from which a new evaluator can resume.
     pub watch: Watch,
 }
 
@@ -37,11 +37,11 @@ pub struct Transition {
 #[derive(Debug)]
 pub struct Evaluator {
     rules: Vec<Watched>,
-    /// Number of subjects that were not watched because there were too many.
+    /// Number of subjects skipped because their rule already tracked the maximum.
     pub overlooked: u64,
 }
 
-/// A rule, and what is watched by it.
+/// A rule and the states of its alerts.
 #[derive(Debug)]
 struct Watched {
     rule: Rule,
@@ -124,7 +124,7 @@ impl Watched {
             return None;
         }
 
-        // Only what has fired, or is about to, is kept.
+        // Track only alerts that are pending, are firing or fired recently.
         let watch = self.watches.entry(labels.clone()).or_default();
         let change = watch.look(now_ms, value, &self.rule);
         let (is_idle, watch) = (watch.is_idle(), change.map(|_| watch.clone()));
@@ -138,7 +138,7 @@ impl Watched {
         Some(Transition { subject, change, signal: self.rule.signal, value: value.unwrap_or(0.0), watch })
     }
 
-    /// Subject of an alert of the rule.
+    /// Returns an alert's labels. Adds the signal's name if several rules share this rule's name.
     fn labels_of(&self, labels: &Labels) -> Labels {
         let signal = self.rule.signal.name();
         let own = self.is_one_of_several.then(|| (Signal::LABEL.to_owned(), signal.to_owned()));

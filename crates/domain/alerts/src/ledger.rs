@@ -25,7 +25,7 @@ use plan::REPEAT_INTERVAL_MS;
 /// Maximum backoff that a receiver can request, in milliseconds.
 const LONGEST_PAUSE_MS: i64 = 24 * 60 * 60_000;
 
-/// Number of alerts that are over, and of messages that could not be delivered, that are remembered.
+/// Maximum length of the histories of resolved alerts and undelivered messages.
 const REMEMBERED: usize = 1_000;
 
 /// Maximum number of active and scheduled silences.
@@ -39,37 +39,37 @@ pub const MAX_SILENCES_BYTES: usize = 1 << 20;
 pub struct Ledger {
     standing: BTreeMap<Subject, Standing>,
     over: VecDeque<Over>,
-    /// Last message to each receiver about a rule, as long as something of it fires.
+    /// The last notification per rule and receiver, retained until its alerts resolve.
     told: BTreeMap<(String, String), Told>,
     outbox: BTreeMap<u64, Waiting>,
-    /// The last number that was given to a message, a silence or an episode.
+    /// The last ID assigned to a message, silence or episode.
     next: u64,
     silences: BTreeMap<u64, Silence>,
     /// End of the backoff that each receiver requested.
     paused_until_ms: BTreeMap<String, i64>,
     undelivered: VecDeque<Undelivered>,
-    /// The last day of which a digest was written.
+    /// Date of the last digest.
     digested: Option<String>,
-    /// Number of alerts of each rule that fired since then.
+    /// Alerts fired since the last digest, by rule.
     fired: BTreeMap<String, u64>,
-    /// Number of messages that were given up since then.
+    /// Permanent delivery failures since the last digest.
     given_up: u64,
     /// The latest time of an advance or a receipt.
     latest_ms: i64,
-    /// Number of advances that were made.
+    /// Number of applied `Advance` entries.
     advances: u64,
 }
 
 /// A firing or flapping alert.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Standing {
-    /// State of its watch.
+    /// The alert's evaluation state.
     pub watch: Watch,
-    /// Signal that was looked at.
+    /// The signal that the rule evaluates.
     pub signal: Signal,
-    /// The value that changed it last.
+    /// The signal value at the last transition.
     pub value: f64,
-    /// Since when it fires.
+    /// When the alert fired, in Unix milliseconds.
     pub since_ms: i64,
 }
 
@@ -91,18 +91,18 @@ struct Told {
     alerts: Alerts,
 }
 
-/// A message that waits to be sent.
+/// A pending message in the outbox.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Waiting {
     /// The message.
     pub message: Message,
-    /// Number of claims.
+    /// Number of delivery attempts claimed so far.
     pub attempts: u32,
-    /// True if an attempt was claimed of which there is no receipt yet.
+    /// True if an attempt is in flight: it has a claim but no receipt.
     pub is_under_way: bool,
     /// True if an earlier attempt may have succeeded: its response was lost, or its leader failed.
     pub may_have_arrived: bool,
-    /// Not to be sent before.
+    /// Earliest time of the next attempt, in Unix milliseconds.
     pub due_ms: i64,
 }
 
@@ -111,9 +111,9 @@ pub struct Waiting {
 pub struct Undelivered {
     /// The message.
     pub message: Message,
-    /// When it was given up.
+    /// When delivery was abandoned, in Unix milliseconds.
     pub at_ms: i64,
-    /// Why, in words.
+    /// Human-readable reason for the failure.
     pub reason: String,
 }
 
@@ -126,7 +126,7 @@ impl Ledger {
         applied
     }
 
-    /// Checks what holds between two entries.
+    /// Asserts the invariants that hold between entries.
     fn assert_consistent(&self) {
         debug_assert!(self.over.len() <= REMEMBERED, "{} ended alerts are remembered", self.over.len());
         debug_assert!(self.undelivered.len() <= REMEMBERED, "{} lost messages are remembered", self.undelivered.len());
@@ -172,7 +172,7 @@ impl Ledger {
         self.latest_ms
     }
 
-    /// Number of advances that were made: the next is one after these.
+    /// Returns the number of applied `Advance` entries. The next one must use it as `after`.
     #[must_use]
     pub fn advances(&self) -> u64 {
         self.advances
@@ -181,9 +181,9 @@ impl Ledger {
     /// Estimates the serialized size in bytes.
     #[must_use]
     pub fn encoded_bytes(&self) -> usize {
-        /// Names, labels and figures.
+        /// Covers an alert's names, labels and values.
         const BYTES_PER_ALERT: usize = 256;
-        /// Ten alerts that are named.
+        /// Covers a message that lists ten alerts.
         const BYTES_PER_MESSAGE: usize = 2_048;
         let silences: usize = self.silences.values().map(Silence::bytes).sum();
         let alerts = self.standing.len() + self.over.len();
@@ -191,33 +191,33 @@ impl Ledger {
         alerts * BYTES_PER_ALERT + messages * BYTES_PER_MESSAGE + silences
     }
 
-    /// Firing alerts, each with the state of its watch.
+    /// Returns the firing alerts and their states.
     pub fn standing(&self) -> impl Iterator<Item = (&Subject, &Standing)> {
         self.standing.iter()
     }
 
-    /// Ended alerts, the latest last.
+    /// Returns recently resolved alerts, oldest first.
     pub fn over(&self) -> impl DoubleEndedIterator<Item = &Over> {
         self.over.iter()
     }
 
-    /// Messages that could not be delivered, the latest last.
+    /// Returns recent undeliverable messages, oldest first.
     pub fn undelivered(&self) -> impl DoubleEndedIterator<Item = &Undelivered> {
         self.undelivered.iter()
     }
 
-    /// Messages that wait to be sent, by number.
+    /// Returns the pending messages and their IDs.
     pub fn outbox(&self) -> impl Iterator<Item = (u64, &Waiting)> {
         self.outbox.iter().map(|(number, waiting)| (*number, waiting))
     }
 
-    /// The message of this number, if it still waits.
+    /// Returns the message with this ID, if it is still pending.
     #[must_use]
     pub fn waiting(&self, message: u64) -> Option<&Waiting> {
         self.outbox.get(&message)
     }
 
-    /// The silences that last at a time, or begin later, by their numbers.
+    /// Returns the silences that are active or scheduled at `at_ms`, with their IDs.
     pub fn silences(&self, at_ms: i64) -> impl Iterator<Item = (u64, &Silence)> {
         self.silences
             .iter()
@@ -225,7 +225,7 @@ impl Ledger {
             .map(|(number, silence)| (*number, silence))
     }
 
-    /// The last day of which a digest was written, as `2026-11-23`.
+    /// Returns the date of the last digest, such as `2026-11-23`.
     #[must_use]
     pub fn digested(&self) -> Option<&str> {
         self.digested.as_deref()
@@ -250,7 +250,7 @@ impl Ledger {
         due.into_iter().map(|(_, number)| number).collect()
     }
 
-    /// Events since the last digest, for that of a day.
+    /// Builds the digest for `day` from the events since the last digest.
     #[must_use]
     pub fn digest(&self, day: &str) -> Digest {
         let mut rules: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
@@ -270,7 +270,7 @@ impl Ledger {
         let before = self.standing.remove(subject);
         let since_ms = before.as_ref().map_or(at_ms, |standing| standing.since_ms);
 
-        // An alert that flaps has fired once.
+        // A flapping alert counts as having fired once.
         match change {
             Change::Fired | Change::Flaps => {
                 if before.is_none() {
@@ -387,7 +387,7 @@ impl Ledger {
     }
 }
 
-/// Adds one, and forgets the oldest of too many.
+/// Appends an item, evicting the oldest if the history is full.
 fn remember<T>(all: &mut VecDeque<T>, one: T) {
     if all.len() >= REMEMBERED {
         all.pop_front();

@@ -12,7 +12,7 @@ pub const MOST_NAMED: usize = 10;
 pub struct Message {
     /// The receiver's name.
     pub receiver: String,
-    /// When it was written, in Unix milliseconds.
+    /// Creation time, in Unix milliseconds.
     pub at_ms: i64,
     /// Content of the message.
     pub content: Content,
@@ -21,24 +21,24 @@ pub struct Message {
 /// Content of a message.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Content {
-    /// Status of alerts of a rule.
+    /// A status update on one rule's alerts.
     Alerts(Alerts),
     /// A notice that a delivery to another receiver failed permanently.
     Undelivered {
-        /// The receiver.
+        /// Name of the receiver that failed.
         receiver: String,
-        /// Of which rule; `None` if it was a digest.
+        /// The rule of the undelivered message; `None` for a digest.
         rule: Option<String>,
-        /// Why, in words.
+        /// Human-readable reason for the failure.
         reason: String,
     },
-    /// Summary of the day that is over.
+    /// The daily digest.
     Digest(Digest),
     /// A test notification, which checks that the receiver is reachable.
     Test,
 }
 
-/// Status of alerts of a rule.
+/// A status update on one rule's alerts.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Alerts {
     /// The rule's name.
@@ -49,11 +49,11 @@ pub struct Alerts {
     pub status: Status,
     /// Identifies the incident. All its notifications share this number.
     pub episode: u64,
-    /// When the first of them fired, in Unix milliseconds.
+    /// When the first alert fired, in Unix milliseconds.
     pub since_ms: i64,
     /// The first firing alerts. In a resolution, the alerts of the previous notification.
     pub named: Vec<Named>,
-    /// Number of further alerts.
+    /// Number of alerts not listed in `named`.
     pub more: u64,
 }
 
@@ -68,18 +68,18 @@ pub enum Status {
     Flapping,
 }
 
-/// An alert as a message names it.
+/// An alert listed in a notification.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Named {
-    /// Subject of the alert.
+    /// The labels that identify the alert within its rule.
     pub labels: Labels,
-    /// Signal that was looked at.
+    /// The signal that the rule evaluates.
     pub signal: Signal,
-    /// Which value it had when it changed last.
+    /// The signal value at the last transition.
     pub value: f64,
-    /// Since when it fires, in Unix milliseconds.
+    /// When the alert fired, in Unix milliseconds.
     pub since_ms: i64,
-    /// True if it goes on and off.
+    /// True if the alert is flapping.
     pub flaps: bool,
 }
 
@@ -88,25 +88,25 @@ pub struct Named {
 pub struct Digest {
     /// The day, as `2026-11-23`.
     pub day: String,
-    /// The rules of which something fired in it or still does, in the order of their names.
+    /// The rules that fired during the day or are still firing, sorted by name.
     pub rules: Vec<DigestedRule>,
-    /// Messages that could not be delivered in it.
+    /// Number of permanent delivery failures during the day.
     pub undelivered: u64,
 }
 
-/// Entry of a rule in a digest.
+/// A rule's entry in a digest.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct DigestedRule {
     /// The rule's name.
     pub rule: String,
-    /// Number of its alerts that fired in the day.
+    /// Number of the rule's alerts that fired during the day.
     pub fired: u64,
     /// Number of its alerts that are firing when the digest is created.
     pub firing: u64,
 }
 
 impl Content {
-    /// Urgency of the message; that of a digest is least.
+    /// Returns the message's severity. Digests and tests have the lowest.
     #[must_use]
     pub fn severity(&self) -> Severity {
         match self {
@@ -116,7 +116,7 @@ impl Content {
         }
     }
 
-    /// The rule that it is of.
+    /// Returns the name of the rule that the message concerns, if any.
     #[must_use]
     pub fn rule(&self) -> Option<&str> {
         match self {

@@ -9,12 +9,12 @@ pub struct AlertOptions {
     pub rules: Vec<Rule>,
     /// Routing of alerts to receivers.
     pub policy: Policy,
-    /// When a digest of the day is sent; `None` for none.
+    /// Schedule of the daily digest. `None` disables it.
     pub digest: Option<DigestSchedule>,
 }
 
 impl AlertOptions {
-    /// The rule of this name that looks at this signal.
+    /// Returns the rule with this name and signal.
     #[must_use]
     pub fn rule(&self, name: &str, signal: Signal) -> Option<&Rule> {
         self.rules.iter().find(|rule| rule.name == name && rule.signal == signal)

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Labels, Rule, Severity};
 
-/// The label that every alert has beside its own: its rule's name, and how bad it is.
+/// Implicit labels of every alert: its rule's name and its severity.
 const RULE_LABEL: &str = "rule";
 const SEVERITY_LABEL: &str = "severity";
 
@@ -19,19 +19,19 @@ const TOLD_OF_ALL: [&str; 2] = ["webhook", "alertmanager"];
 pub struct Matcher {
     /// The label's name; `rule` and `severity` are labels of every alert.
     pub label: String,
-    /// The values, of which one must fit; `*` stands for any text.
+    /// Patterns, of which at least one must match. `*` matches any text.
     pub any_of: Vec<String>,
 }
 
 impl Matcher {
-    /// True if a value fits.
+    /// True if the value is present and matches a pattern.
     #[must_use]
     pub fn fits(&self, value: Option<&str>) -> bool {
         value.is_some_and(|value| self.any_of.iter().any(|pattern| fits(pattern, value)))
     }
 }
 
-/// Receivers of the alerts that match.
+/// Routes matching alerts to receivers.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Route {
     /// Conditions that must all match. An empty list matches every alert.
@@ -45,25 +45,25 @@ pub struct Route {
 pub struct Silence {
     /// Conditions that must all match; at least one.
     pub matchers: Vec<Matcher>,
-    /// From when on, in Unix milliseconds.
+    /// Start time, in Unix milliseconds.
     pub from_ms: i64,
-    /// Until when, in Unix milliseconds.
+    /// End time (exclusive), in Unix milliseconds.
     pub until_ms: i64,
     /// Author of the silence.
     pub author: String,
-    /// Why.
+    /// The reason for the silence.
     pub comment: String,
 }
 
 impl Silence {
-    /// Number of bytes that its texts have.
+    /// Returns the total size of the silence's strings, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let of = |matcher: &Matcher| matcher.label.len() + matcher.any_of.iter().map(String::len).sum::<usize>();
         self.author.len() + self.comment.len() + self.matchers.iter().map(of).sum::<usize>()
     }
 
-    /// True if it silences an alert now.
+    /// True if the silence is active at `now_ms` and matches the alert.
     #[must_use]
     pub fn silences(&self, rule: &str, severity: Severity, labels: &Labels, now_ms: i64) -> bool {
         (self.from_ms..self.until_ms).contains(&now_ms) && all_fit(&self.matchers, rule, severity, labels)
@@ -73,14 +73,14 @@ impl Silence {
 /// The configured receivers and the routes to them.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Policy {
-    /// The names of the receivers that there are.
+    /// Names of the configured receivers.
     pub receivers: Vec<String>,
-    /// Routes; the first that fits counts.
+    /// The routes. The first match applies.
     pub routes: Vec<Route>,
 }
 
 impl Policy {
-    /// Receivers of an alert of a rule, and the number of the route that names them; `None` if the rule does.
+    /// Returns the index of the matching route and the alert's receivers. Without a match, the rule's defaults apply.
     #[must_use]
     pub fn receivers_of(&self, rule: &Rule, labels: &Labels) -> (Option<usize>, Vec<String>) {
         let fits = |route: &Route| all_fit(&route.matchers, &rule.name, rule.severity, labels);
@@ -101,7 +101,7 @@ impl Policy {
         names.iter().filter(|name| self.has(name)).cloned().collect()
     }
 
-    /// True if there is a receiver of this name.
+    /// True if a receiver with this name is configured.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.receivers.iter().any(|receiver| receiver == name)
@@ -119,7 +119,7 @@ fn all_fit(matchers: &[Matcher], rule: &str, severity: Severity, labels: &Labels
     })
 }
 
-/// True if a value fits a pattern, in which `*` stands for any text.
+/// True if `value` matches `pattern`, in which `*` matches any text.
 fn fits(pattern: &str, value: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else { return pattern == value };
     let Some(mut left) = value.strip_prefix(head) else { return false };

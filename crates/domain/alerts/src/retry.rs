@@ -12,10 +12,10 @@ pub const NETWORK_LIFETIME: Duration = Duration::from_secs(5);
 const FIRST_PAUSE_MS: u64 = 1_000;
 const LONGEST_PAUSE_MS: u64 = 5 * 60_000;
 
-/// For how long it is tried to deliver a message.
+/// Message age after which retries stop.
 const GIVEN_UP_AFTER_MS: i64 = 24 * 60 * 60_000;
 
-/// The outcome of an attempt as it is recorded at `now_ms`, with random bits for the pause.
+/// Converts an attempt's outcome to its ledger record. `drawn` supplies random bits for backoff jitter.
 #[must_use]
 pub fn recorded(waiting: &Waiting, attempt: Attempt, now_ms: i64, drawn: u128) -> RecordedOutcome {
     match attempt {
@@ -30,7 +30,7 @@ pub fn recorded(waiting: &Waiting, attempt: Attempt, now_ms: i64, drawn: u128) -
         Attempt::Retry(RetryLater { after, may_have_arrived, .. }) => {
             let after_ms = after.map(|after| i64::try_from(after.as_millis()).unwrap_or(i64::MAX));
 
-            // The next attempt, and what comes after it, must not overtake this one.
+            // Retries and later messages must not overtake this attempt.
             let on_its_way_ms = if may_have_arrived { NETWORK_LIFETIME.as_millis() as i64 } else { 0 };
             let pause_ms = pause_ms(waiting.attempts, drawn).max(on_its_way_ms);
             debug_assert!(pause_ms >= 0, "a pause of {pause_ms} ms");

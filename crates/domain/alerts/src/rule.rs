@@ -7,7 +7,7 @@ use super::{Severity, Signal};
 pub struct Rule {
     /// The rule's name. Rules that share a name are grouped into one notification.
     pub name: String,
-    /// Signal that it looks at.
+    /// The signal to evaluate.
     pub signal: Signal,
     /// The alert fires above this value.
     pub fire: f64,
@@ -19,18 +19,18 @@ pub struct Rule {
     pub keep_firing_for_ms: i64,
     /// Severity of its alerts.
     pub severity: Severity,
-    /// Receivers by name, where no route says otherwise.
+    /// Names of the receivers to notify if no route matches.
     pub receivers: Vec<String>,
 }
 
-/// The thresholds of the built-in rules that have one.
+/// Configurable thresholds of the built-in rules.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
     /// Failed requests, in percent.
     pub error_rate: f64,
-    /// Use of the queue, in percent.
+    /// Queue utilization, in percent.
     pub queue_full: f64,
-    /// Circuits that open, per minute.
+    /// Circuit breaker trips per minute.
     pub circuit_trips: f64,
     /// The 99th percentile of the response time, in milliseconds.
     pub response_time: f64,
@@ -45,10 +45,10 @@ pub struct Thresholds {
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
 
-/// The rule of several signals that says that requests are not decided as they should be.
+/// Shared name of the rules that detect impaired rate limiting.
 const LIMITER_FAILING: &str = "limiter_failing";
 
-/// The rule whose alerts silence those of the same node.
+/// The rule whose alerts inhibit other alerts for the same node.
 pub(crate) const NODE_DOWN: &str = "node_down";
 
 /// Default receivers.

@@ -4,47 +4,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// Upper bounds of the classes that decisions are counted in by the time they took, in microseconds; the last class has none. Every
-/// threshold of an alert is one of them.
+/// Upper bounds of the decision latency histogram, in microseconds. The last histogram bucket is unbounded. Each alert
+/// threshold is one of these bounds.
 pub const LATENCY_BOUNDS_US: [u64; 14] =
     [25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 500_000, 1_000_000];
 
-/// Number of classes.
+/// Number of buckets in the latency histogram.
 pub const LATENCY_CLASSES: usize = LATENCY_BOUNDS_US.len() + 1;
 
-/// Number of decisions that took how long, by the classes of [`LATENCY_BOUNDS_US`].
+/// A histogram of decision latencies, with the bounds [`LATENCY_BOUNDS_US`].
 pub type Latencies = [u64; LATENCY_CLASSES];
 
-/// Measurements of a node within one second, and its state. Counts are of that second.
+/// A node's current state, and its counts for one second.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Sample {
     /// All requests.
     pub requests: Requests,
-    /// Requests by their endpoint, of those that have a series of their own.
+    /// Requests by endpoint, for endpoints that have their own series.
     pub endpoints: BTreeMap<String, Requests>,
-    /// Denials by their limit, of those that denied most.
+    /// Denial counts of the limits with the most denials.
     pub denials: BTreeMap<String, u64>,
     /// The keys that were denied most, each with its limit.
     pub denied_keys: Vec<DeniedKey>,
     /// Batch counts by outcome.
     pub batches: Batches,
-    /// The fullest queue, 0 to 1.
+    /// Utilization of the fullest queue, 0 to 1.
     pub queue: f64,
-    /// Circuits that opened.
+    /// Number of circuit breaker trips.
     pub circuit_trips: u64,
-    /// State of Redis, where there is one.
+    /// Redis status, if Redis is configured.
     pub redis: Option<Redis>,
     /// State of the disk.
     pub disk: Disk,
-    /// Shards that have no leader as far as this node knows, each with for how long, in milliseconds.
+    /// Time without a known leader for each leaderless shard, in milliseconds.
     pub leaderless: BTreeMap<u32, u64>,
     /// The mode: 0 normal, 1 reduced, 2 emergency.
     pub mode: u8,
-    /// Models of AI providers that take much longer than usual, each with its provider.
+    /// The `(provider, model)` pairs that are much slower than usual.
     pub slow_models: BTreeSet<(String, String)>,
     /// Queues of the batch service whose groups this node leads.
     pub job_queues: BTreeMap<String, JobQueue>,
-    /// Share of the machine's processor time that was used, 0 to 1.
+    /// The machine's CPU utilization, 0 to 1.
     pub processor: f64,
 }
 
@@ -55,7 +55,7 @@ pub struct Requests {
     pub allowed: u64,
     /// Denied requests.
     pub denied: u64,
-    /// Those that got no decision.
+    /// Requests that got no decision.
     pub failed: u64,
     /// Allowed or denied requests that were decided according to `on_unavailable`.
     pub degraded: u64,
@@ -68,7 +68,7 @@ pub struct Requests {
 pub struct DeniedKey {
     /// The limit that denied it.
     pub limit: String,
-    /// The values of the labels that the limit counts by, as text.
+    /// The values of the limit's `by` labels, as text.
     pub key: String,
     /// Number of denials.
     pub denials: u64,
@@ -92,7 +92,7 @@ pub struct JobQueue {
     pub stuck_ms: u64,
     /// Messages that failed permanently.
     pub failed: u64,
-    /// Messages wait, and no worker is alive.
+    /// True if messages are waiting and no worker is alive.
     pub is_without_workers: bool,
 }
 
@@ -101,27 +101,27 @@ pub struct JobQueue {
 pub struct Redis {
     /// The last operation's latency in milliseconds.
     pub latency_ms: f64,
-    /// For how long it has not been reached, in milliseconds; 0 while it is.
+    /// Duration of the current outage in milliseconds, or 0 if Redis is reachable.
     pub unavailable_ms: u64,
 }
 
 /// State of the disk.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Disk {
-    /// True if it takes no writes any more.
+    /// True if disk writes fail.
     pub has_failed: bool,
-    /// Fill level, 0 to 1; `None` where that is not known.
+    /// Fraction of disk space used, 0 to 1; `None` if unknown.
     pub fill: Option<f64>,
 }
 
 impl Requests {
-    /// All of them.
+    /// Returns the total number of requests.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.allowed.saturating_add(self.denied).saturating_add(self.failed)
     }
 
-    /// Adds others to these.
+    /// Adds the counts of `other`.
     pub fn add(&mut self, other: &Self) {
         let add = |count: &mut u64, more: u64| *count = count.saturating_add(more);
         add(&mut self.allowed, other.allowed);
@@ -133,7 +133,7 @@ impl Requests {
 }
 
 impl Batches {
-    /// Adds others to these.
+    /// Adds the counts of `other`.
     pub fn add(&mut self, other: &Self) {
         let add = |count: &mut u64, more: u64| *count = count.saturating_add(more);
         add(&mut self.successful, other.successful);
@@ -142,14 +142,15 @@ impl Batches {
     }
 }
 
-/// The quantile `q`, 0 to 1, of what was counted in classes, in milliseconds: interpolated within its class, and exact at each bound.
-/// Latencies beyond the last bound count as that. `None` if nothing was counted.
+/// Returns the latency quantile `q` (0 to 1) in milliseconds, or `None` if the histogram is empty.
+///
+/// The result is exact at each bound, interpolated between bounds, and capped at the last bound.
 #[must_use]
 pub fn quantile_ms(latencies: &Latencies, q: f64) -> Option<f64> {
     let total = latencies.iter().fold(0_u64, |sum, count| sum.saturating_add(*count));
     let rank = total as f64 * q;
 
-    // Between the bounds of a bucket, latencies count as spread evenly.
+    // Assume a uniform distribution within each histogram bucket.
     let mut below = 0.0;
     let mut lower_us = 0;
     for (count, upper_us) in latencies.iter().zip(LATENCY_BOUNDS_US) {

@@ -9,9 +9,10 @@ use jiff::tz::TimeZone;
 pub struct DigestSchedule {
     /// The receiver's name.
     pub to: String,
-    /// The time of day. Where clocks go forward over it, it is as much later; where it comes twice, the first counts.
+    /// Local time of day. A time skipped by a clock change moves forward by the gap. A repeated time uses its first
+    /// occurrence.
     pub at: Time,
-    /// Time zone of that time.
+    /// Time zone of `at`.
     pub time_zone: TimeZone,
 }
 

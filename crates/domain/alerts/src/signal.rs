@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// Subject of an alert beside its rule: a node, a shard, a limit. Empty for the whole cluster.
+/// Identifies an alert's subject, such as a node, shard or limit. Empty for cluster-wide alerts.
 pub type Labels = BTreeMap<String, String>;
 
 /// The label that holds a node's ID.
 pub(crate) const NODE_LABEL: &str = "node";
 
-/// Present values of all signals.
+/// Current values of all signals.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Readings {
     /// Values by signal and labels. `None` is unknown, and absent labels mean 0. An absent signal was not measured.
@@ -20,7 +20,7 @@ pub struct Readings {
 }
 
 impl Readings {
-    /// Sets a signal that is true or false of each node.
+    /// Sets a boolean signal for each node.
     pub fn set_flags(&mut self, signal: Signal, nodes: &BTreeMap<u64, bool>) {
         let labels = |node: &u64| Labels::from([(NODE_LABEL.to_owned(), node.to_string())]);
         self.values.insert(signal, nodes.iter().map(|(node, flag)| (labels(node), Some(f64::from(*flag)))).collect());
@@ -34,47 +34,47 @@ pub type Values = BTreeMap<Labels, Option<f64>>;
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signal {
-    /// Requests that got no decision, in percent of all.
+    /// Percentage of requests that got no decision.
     ErrorRate,
-    /// The fullest queue, in percent of its limit.
+    /// Utilization of the fullest queue, in percent.
     QueueFull,
-    /// Circuits that opened, per minute.
+    /// Circuit breaker trips per minute.
     CircuitTrips,
-    /// The 99th percentile of the time that decisions took, in milliseconds.
+    /// The 99th percentile of decision latency, in milliseconds.
     ResponseTime,
     /// Percentage of batches that were not fully granted.
     BatchFailures,
-    /// The greatest latency of Redis that a node sees, in milliseconds.
+    /// The highest Redis latency on any node, in milliseconds.
     RedisLatency,
-    /// For how long a node has not reached its Redis, in seconds; of each node.
+    /// Seconds for which Redis has been unreachable, per node.
     RedisUnavailable,
-    /// Denials per minute; of each limit.
+    /// Denials per minute, per limit.
     Breaches,
-    /// Denials of one key per minute; of each limit and key of those that are denied most.
+    /// Denials per minute, per limit and key. Covers only the keys with the most denials.
     KeyDenials,
-    /// Deviation of an endpoint's request rate from its own history, see [`Spike`](super::Spike); of each endpoint.
+    /// Deviation of the request rate from its history, per endpoint. See [`Spike`](super::Spike).
     UsageSpike,
     /// Seconds of the last minute with degraded decisions, on the worst node.
     Degraded,
-    /// For how long a shard has had no leader, in seconds; of each shard.
+    /// Seconds without a leader, per shard.
     Leaderless,
     /// 1 if disk writes fail, per node.
     DiskFailed,
-    /// Fill level of the disk, in percent; of each node.
+    /// Percentage of disk space used, per node.
     DiskFull,
     /// 1 if no sample has arrived for five seconds, per node.
     NodeDown,
     /// The mode of the cluster: 0 normal, 1 reduced, 2 emergency.
     Mode,
-    /// 1 where a model of an AI provider takes much longer than usual; of each model.
+    /// 1 if an LLM is much slower than usual, per provider and model.
     ProviderSlow,
-    /// Time that messages of a queue have waited while none was run, in seconds; of each queue.
+    /// Seconds for which messages have waited while none ran, per queue.
     QueueStuck,
     /// Permanently failed messages per minute, per queue.
     DeadLetters,
-    /// 1 where messages wait and no worker is alive; of each queue.
+    /// 1 if messages are waiting and no worker is alive, per queue.
     WorkersAway,
-    /// 1 where `max_buckets` or `max_memory` is reached; of each node. An extension of the encoding.
+    /// 1 if `max_buckets` or `max_memory` is reached, per node. This variant is an encoding extension.
     NoRoom,
 }
 
@@ -107,7 +107,7 @@ impl Signal {
         Self::NoRoom,
     ];
 
-    /// Its name, as rules of the configuration name it.
+    /// Returns the signal's name in the configuration.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -135,18 +135,18 @@ impl Signal {
         }
     }
 
-    /// The signal of this name.
+    /// Looks up a signal by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|signal| signal.name() == name)
     }
 
-    /// The greatest value that it can show; `None` if there is none. A rule that fires at or above it would never fire.
+    /// Returns the maximum value, or `None` if the signal is unbounded. A threshold at or above it never fires.
     #[must_use]
     pub fn greatest(self) -> Option<f64> {
         match self {
             Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull => Some(100.0),
-            // The last class of latencies has no upper bound, and counts as its lower one.
+            // The last histogram bucket is unbounded, so it reports its lower bound.
             Self::ResponseTime => Some(1_000.0),
             Self::UsageSpike => Some(super::spike::CEILING),
             Self::Degraded => Some(60.0),
@@ -163,7 +163,7 @@ impl Signal {
         }
     }
 
-    /// Unit of its values, as it stands behind a number.
+    /// Returns the unit suffix for displaying a value.
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {

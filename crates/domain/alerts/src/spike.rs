@@ -1,26 +1,26 @@
 //! Detects spikes in a rate. The score is a cumulative sum (Page, "Continuous inspection schemes", Biometrika 1954) of
 //! the rate's distance from an exponentially weighted mean, in standard deviations.
 
-/// Values that are learned from before anything is unusual: 30 minutes of one value every ten seconds.
+/// Number of values observed before detection starts: 30 minutes at one value every ten seconds.
 pub(crate) const WARM_UP: u32 = 180;
 
-/// Rate at which history is forgotten: half of it in about an hour of one value every ten seconds, so that the hours of a day are usual.
+/// Decay rate of the history. The half-life is about an hour, so the mean follows daily traffic patterns.
 const FORGETTING: f64 = 0.002;
 
-/// By how many standard deviations a value may be above the mean, again and again, without being unusual. Half of the usual slack of
-/// one lets a day that is busier at noon alarm.
+/// Sustained deviation above the mean that is tolerated, in standard deviations. A smaller slack would alert on an
+/// ordinary midday peak.
 const SLACK: f64 = 2.0;
 
-/// The most that one value adds, so that a single one is no spike.
+/// Maximum contribution of one value, so that a single outlier is not a spike.
 const MOST: f64 = 8.0;
 
-/// The sum above which it is a spike: four values far above all history, or twenty that are three deviations above the mean.
+/// Score threshold of a spike: about four extreme values, or twenty at three standard deviations above the mean.
 pub(crate) const FIRE: f64 = 20.0;
 
-/// The sum is not greater than this, so that it is over soon after the spike is.
+/// Maximum score, so that the alert resolves soon after the spike ends.
 pub(crate) const CEILING: f64 = 2.0 * FIRE;
 
-/// The smallest deviation, as a share of the mean, and in units: a rate that was constant is not unusual when it is one more.
+/// Minimum standard deviation, relative to the mean and absolute. A small rise in a constant rate is not a spike.
 const LEAST_SHARE: f64 = 0.1;
 const LEAST: f64 = 1.0;
 
@@ -34,13 +34,13 @@ pub struct Spike {
 }
 
 impl Spike {
-    /// Deviation of the rate: 0 as usual, above 20 a spike. 0 during the warm-up.
+    /// Returns the score: 0 for a normal rate or during warm-up, and above 20 for a spike.
     #[must_use]
     pub fn score(&self) -> f64 {
         self.sum
     }
 
-    /// Takes the next value; returns the [score](Self::score).
+    /// Records the next value and returns the [score](Self::score).
     pub fn next(&mut self, value: f64) -> f64 {
         if !value.is_finite() {
             return self.sum;
@@ -52,7 +52,7 @@ impl Spike {
             self.sum = (self.sum + excess).clamp(0.0, CEILING);
         }
 
-        // In the beginning every value counts alike.
+        // Weight the first values equally.
         let weight = FORGETTING.max(1.0 / f64::from(self.seen.saturating_add(1)));
         let distance = value - self.mean;
         self.mean += weight * distance;

@@ -15,21 +15,21 @@ pub(crate) const FLAPS_WITHIN_MS: i64 = 15 * 60_000;
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Watch {
     state: State,
-    /// When it fired, the latest times within [`FLAPS_WITHIN_MS`].
+    /// Times at which the alert fired within the last [`FLAPS_WITHIN_MS`].
     fired_ms: VecDeque<i64>,
-    /// When it fired or cleared last.
+    /// When the alert last fired or resolved.
     changed_ms: i64,
     flaps: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 enum State {
-    /// The value is not above.
+    /// The value does not exceed the threshold.
     #[default]
     Quiet,
-    /// The value is above, but not for long enough yet.
+    /// The value exceeds the threshold, but not yet for long enough.
     Pending { since_ms: i64 },
-    /// It fires; `cleared_ms` is since when the value has been clear again.
+    /// The alert is firing. `cleared_ms` is when the value fell to the `clear` threshold.
     Firing { cleared_ms: Option<i64> },
 }
 
@@ -45,19 +45,19 @@ pub enum Change {
 }
 
 impl Watch {
-    /// True if it fires, or flaps, which counts as firing.
+    /// True if the alert is firing or flapping.
     #[must_use]
     pub fn fires(&self) -> bool {
         self.flaps || matches!(self.state, State::Firing { .. })
     }
 
-    /// True if it flaps.
+    /// True if the alert is flapping.
     #[must_use]
     pub fn flaps(&self) -> bool {
         self.flaps
     }
 
-    /// True if there is nothing to remember.
+    /// True if the alert is quiet and has not fired recently, so its state can be discarded.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.state == State::Quiet && !self.flaps && self.fired_ms.is_empty()
@@ -70,10 +70,10 @@ impl Watch {
         Self { changed_ms, ..self }
     }
 
-    /// Looks at a value. `None`, a value that is missing, changes nothing.
+    /// Evaluates a value and returns any change to report. A missing value changes nothing.
     ///
-    /// It fires when the value was above `fire` at each look for as long as `fires_after_ms`, and is over when the value was at or
-    /// below `clear` at each look for as long as `keep_firing_for_ms`. In between it stays what it was.
+    /// The alert fires once the value has stayed above `fire` for `fires_after_ms`. It resolves once the value has
+    /// stayed at or below `clear` for `keep_firing_for_ms`.
     pub fn look(&mut self, now_ms: i64, value: Option<f64>, rule: &Rule) -> Option<Change> {
         let value = value.filter(|value| !value.is_nan())?;
         let fired = self.fires_steadily();
@@ -106,7 +106,7 @@ impl Watch {
         matches!(self.state, State::Firing { .. })
     }
 
-    /// The change to tell, if the watch `fired` before it looked.
+    /// Returns the change to report. `fired` is whether the alert was firing before this evaluation.
     fn told(&mut self, fired: bool, now_ms: i64) -> Option<Change> {
         let fires = self.fires_steadily();
         while self.fired_ms.front().is_some_and(|first| now_ms.saturating_sub(*first) >= FLAPS_WITHIN_MS) {
@@ -121,7 +121,7 @@ impl Watch {
             self.fired_ms.push_back(now_ms);
         }
 
-        // It flaps until it has been steady for as long as it is watched.
+        // Flapping ends once the alert has been stable for a whole detection window.
         if self.flaps {
             let is_steady = now_ms.saturating_sub(self.changed_ms) >= FLAPS_WITHIN_MS;
             self.flaps = !is_steady;

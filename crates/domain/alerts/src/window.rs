@@ -6,41 +6,41 @@ use super::spike::WARM_UP;
 use super::{Labels, Readings, Signal, Spike, Values};
 use crate::sample::{Batches, JobQueue, Requests, Sample, quantile_ms};
 
-/// Over which time rates are taken.
+/// The window over which rates are computed.
 const MINUTE_MS: i64 = 60_000;
 
 /// Time without a sample after which a node counts as down and its state as unknown.
 const FRESH_MS: i64 = 5_000;
 
-/// Signals that are no counts.
+/// Signals that are ratios or quantiles rather than counts.
 const RATIOS: [Signal; 3] = [Signal::ErrorRate, Signal::ResponseTime, Signal::BatchFailures];
 
-/// Length of one value of a rate's history.
+/// Sampling interval of the spike detectors.
 const SPIKE_STEP_MS: i64 = 10_000;
 
-/// The most samples of a node that are kept: one a second, and a few that came late.
+/// Maximum samples retained per node: one per second, plus a margin for late arrivals.
 const MOST_SAMPLES: usize = 90;
 
-/// The most endpoints of which the history is kept.
+/// Maximum number of endpoints with a spike detector.
 const MAX_ENDPOINTS: usize = 200;
 
-/// Measurements of all nodes of a cluster within the last minute. Times are in milliseconds of a clock that never goes back.
+/// The last minute of samples from all nodes. Times are milliseconds on a monotonic clock.
 #[derive(Debug, Default)]
 pub struct Window {
     nodes: BTreeMap<u64, Heard>,
     spikes: BTreeMap<String, Spike>,
-    /// When the histories take their next values.
+    /// When the spike detectors are next updated.
     spikes_due_ms: Option<i64>,
-    /// When it was first said which nodes there are.
+    /// When the cluster's members were first set.
     begun_ms: Option<i64>,
 }
 
 /// Measurements of a node.
 #[derive(Debug)]
 struct Heard {
-    /// When it was heard of last, or first expected.
+    /// When the node last reported or, if it never has, when it was added.
     last_ms: i64,
-    /// True if it was heard of at all.
+    /// True if the node has reported at least once.
     is_known: bool,
     samples: VecDeque<(i64, Sample)>,
 }
@@ -50,7 +50,7 @@ impl Heard {
         now_ms.saturating_sub(self.last_ms) < FRESH_MS
     }
 
-    /// 1 if it is down, 0 if not; `None` if it was not heard of yet, and may be.
+    /// Returns 1 if the node is down, 0 if it is up, or `None` if its first sample is not yet overdue.
     fn is_down(&self, now_ms: i64) -> Option<f64> {
         match (self.is_fresh(now_ms), self.is_known) {
             (true, true) => Some(0.0),
@@ -59,12 +59,12 @@ impl Heard {
         }
     }
 
-    /// In how many seconds of the last minute it decided without a group.
+    /// Returns how many seconds of the last minute had degraded decisions.
     fn degraded_seconds(&self) -> f64 {
         self.samples.iter().filter(|(_, sample)| sample.requests.degraded > 0).count() as f64
     }
 
-    /// Present state of the node; `None` if that is not known.
+    /// Returns the node's latest sample, or `None` if it is missing or stale.
     fn present(&self, now_ms: i64) -> Option<&Sample> {
         self.samples.back().filter(|_| self.is_fresh(now_ms)).map(|(_, sample)| sample)
     }
@@ -95,7 +95,7 @@ impl Window {
         }
     }
 
-    /// Present values of all signals.
+    /// Returns the current values of all signals.
     pub fn read(&mut self, now_ms: i64) -> Readings {
         for heard in self.nodes.values_mut() {
             while heard.samples.front().is_some_and(|(at_ms, _)| now_ms.saturating_sub(*at_ms) >= MINUTE_MS) {
@@ -123,7 +123,7 @@ impl Window {
         Readings { values, partial }
     }
 
-    /// Signals that are counted.
+    /// Computes the signals that aggregate the last minute.
     fn rates(&self) -> BTreeMap<Signal, Values> {
         let (mut requests, mut batches) = (Requests::default(), Batches::default());
         let (mut trips, mut limits, mut keys) = (0_u64, BTreeMap::new(), BTreeMap::new());
@@ -146,7 +146,7 @@ impl Window {
             }
         }
 
-        // A cluster without requests has a rate of errors of 0, not none: an alert must be able to end.
+        // An idle cluster has an error rate of 0 rather than unknown, so that its alert can resolve.
         let failed_batches = batches.partial.saturating_add(batches.failed);
         let counted = |counts: BTreeMap<Labels, u64>| counts.into_iter().map(|(of, count)| (of, Some(count as f64)));
         map_of([
@@ -161,7 +161,7 @@ impl Window {
         ])
     }
 
-    /// Signals that are true or false.
+    /// Computes the signals that reflect the nodes' current state.
     fn states(&self, now_ms: i64) -> BTreeMap<Signal, Values> {
         let present: Vec<&Sample> = self.nodes.values().filter_map(|heard| heard.present(now_ms)).collect();
         let greatest = |of: fn(&Sample) -> f64| match present.is_empty() {
@@ -205,14 +205,14 @@ impl Window {
         states
     }
 
-    /// Deviations of the rates of the endpoints.
+    /// Updates the spike detectors if due, and returns each endpoint's score.
     fn spikes(&mut self, now_ms: i64) -> Values {
         let due_ms = *self.spikes_due_ms.get_or_insert(now_ms + SPIKE_STEP_MS);
         if now_ms >= due_ms {
             let from_ms = now_ms - SPIKE_STEP_MS;
             self.spikes_due_ms = Some(now_ms + SPIKE_STEP_MS);
 
-            // Endpoints that fell silent count 0, so their mean sinks; new ones are taken up to the bound.
+            // Idle endpoints count as 0, so their mean decays. New endpoints are added up to the maximum.
             let mut counts: BTreeMap<String, u64> = map_of(self.spikes.keys().map(|endpoint| (endpoint.clone(), 0)));
             let samples = self.nodes.values().flat_map(|heard| &heard.samples);
             for (_, sample) in samples.filter(|(at_ms, _)| *at_ms > from_ms) {
@@ -262,7 +262,7 @@ fn labels<const N: usize>(labels: [(&str, &str); N]) -> Labels {
     map_of(labels.into_iter().map(|(label, value)| (label.to_owned(), value.to_owned())))
 }
 
-/// Of the whole cluster.
+/// Wraps a cluster-wide value, which has no labels.
 fn whole(value: f64) -> Values {
     map_of([(Labels::new(), Some(value))])
 }

@@ -11,48 +11,48 @@ pub enum Entry {
     Advance {
         /// Expected number of earlier advances. The entry is ignored on a mismatch, so it never applies twice.
         after: u64,
-        /// When.
+        /// Evaluation time, in Unix milliseconds.
         at_ms: i64,
-        /// The change.
+        /// The alert state changes.
         transitions: Vec<Transition>,
-        /// Messages about it.
+        /// The notifications to enqueue.
         messages: Vec<Message>,
     },
-    /// Claim: this leader is about to send a message.
+    /// Records that the leader is about to send a message.
     Claim {
-        /// Its number.
+        /// The message ID.
         message: u64,
         /// Attempt number, from 1. The entry is ignored unless this is the next attempt.
         attempt: u32,
     },
-    /// Outcome of an attempt.
+    /// Records the outcome of a delivery attempt.
     Receipt {
-        /// The message's number.
+        /// The message ID.
         message: u64,
         /// Attempt number. For a superseded attempt, only a success is recorded.
         attempt: u32,
-        /// When.
+        /// When the attempt ended, in Unix milliseconds.
         at_ms: i64,
-        /// Outcome of it.
+        /// The attempt's outcome.
         outcome: RecordedOutcome,
-        /// Messages to others about it.
+        /// Notices to other receivers, enqueued if the failure is permanent.
         messages: Vec<Message>,
     },
-    /// Silences some alerts for a while.
+    /// Creates a silence.
     Silence {
-        /// Which, and until when.
+        /// The silence's matchers and period.
         silence: Silence,
-        /// When this was written.
+        /// Creation time, in Unix milliseconds.
         at_ms: i64,
     },
-    /// A silence is over, by its number.
+    /// Ends a silence early.
     EndSilence {
-        /// Its number.
+        /// The silence ID.
         silence: u64,
-        /// When.
+        /// The new end time, in Unix milliseconds.
         at_ms: i64,
     },
-    /// The digest of a day, and to whom.
+    /// Records a daily digest and enqueues its notifications.
     Digest {
         /// The day, as `2026-11-23`.
         day: String,
@@ -61,7 +61,7 @@ pub enum Entry {
     },
 }
 
-/// Result of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Applied {
     /// The entry was applied.

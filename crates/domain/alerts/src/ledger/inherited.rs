@@ -9,7 +9,7 @@ use super::{Ledger, Waiting};
 /// A leader creates this at takeover. All claims precede the takeover, so it needs to trust only its own clock.
 #[derive(Clone, Debug, Default)]
 pub struct InheritedAttempts {
-    /// By the number of the message.
+    /// Attempt numbers by message ID.
     claimed: BTreeMap<u64, u32>,
     until_ms: i64,
 }
@@ -24,7 +24,7 @@ impl InheritedAttempts {
         Self { claimed, until_ms: now_ms.saturating_add(longest_ms) }
     }
 
-    /// True if the last attempt to send a message, known by its number, may not have ended at `now_ms`.
+    /// True if the message's inherited attempt may still be in flight at `now_ms`.
     pub(super) fn may_arrive(&self, message: u64, waiting: &Waiting, now_ms: i64) -> bool {
         now_ms < self.until_ms && self.claimed.get(&message) == Some(&waiting.attempts)
     }

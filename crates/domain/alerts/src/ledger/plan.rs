@@ -20,7 +20,7 @@ pub(super) const MAX_WAITING: usize = 1_000;
 const TOLD_AGAIN_AFTER_MS: i64 = 60 * 60_000;
 
 impl Ledger {
-    /// Messages due about standing alerts, the most urgent first.
+    /// Returns the notifications that are due, most urgent first.
     #[must_use]
     pub fn plan(&self, rules: &[Rule], policy: &Policy, now_ms: i64) -> Vec<Message> {
         let groups = self.groups(rules, policy, now_ms);
@@ -44,13 +44,13 @@ impl Ledger {
             content: Content::Alerts(alerts),
         };
 
-        // The most severe first, in case there is no room for all.
+        // Sort by severity, in case the outbox cannot hold all messages.
         let mut messages: Vec<Message> = over.chain(news).map(message).collect();
         messages.sort_by_key(|message| Reverse(message.content.severity()));
         self.with_room(messages)
     }
 
-    /// Those of the messages for which there is room: the first ones.
+    /// Returns the messages that fit in their receiver's outbox. Earlier messages take precedence.
     #[must_use]
     pub fn with_room(&self, messages: Vec<Message>) -> Vec<Message> {
         let mut waiting: BTreeMap<String, usize> = BTreeMap::new();
@@ -91,7 +91,7 @@ impl Ledger {
         let rules: BTreeMap<(&str, Signal), &Rule> =
             rules.iter().map(|rule| ((rule.name.as_str(), rule.signal), rule)).collect();
 
-        // Silences hide an alert, and the group of its receiver stays.
+        // Keep the group of a suppressed alert, so that it is not reported as resolved.
         let hidden = self.suppressions_at(now_ms);
         let mut groups: BTreeMap<(String, String), Group<'_>> = BTreeMap::new();
         for (subject, standing) in &self.standing {
@@ -161,7 +161,7 @@ impl Group<'_> {
             flaps: standing.watch.flaps(),
         });
 
-        // An episode that was told of began when its first alert did.
+        // An episode keeps the start time of its first alert.
         let first_ms = self.visible.iter().map(|(_, standing, _)| standing.since_ms).min().unwrap_or(0);
         Alerts {
             rule: rule.to_owned(),
@@ -176,7 +176,7 @@ impl Group<'_> {
 }
 
 impl Told {
-    /// The same, and that it is over.
+    /// Returns the same alerts, marked as resolved.
     fn over(&self) -> Alerts {
         Alerts { status: Status::Resolved, ..self.alerts.clone() }
     }

@@ -8,7 +8,7 @@ use crate::signal::NODE_LABEL;
 use crate::{Severity, Silence, Subject};
 
 impl Ledger {
-    /// Suppressed alerts at a time.
+    /// Returns the suppressions in effect at `at_ms`.
     #[must_use]
     pub fn suppressions_at(&self, at_ms: i64) -> Suppressions<'_> {
         let nodes_down =
@@ -27,7 +27,7 @@ impl Ledger {
     }
 }
 
-/// Suppressed alerts at a time: silenced, or consequences of a node that is known to be down.
+/// The silences and down nodes that suppress alerts at a given time.
 #[derive(Debug)]
 pub struct Suppressions<'a> {
     at_ms: i64,
@@ -36,13 +36,13 @@ pub struct Suppressions<'a> {
 }
 
 impl Suppressions<'_> {
-    /// The silences that hide an alert, by their numbers.
+    /// Returns the IDs of the silences that match an alert.
     pub fn silenced_by(&self, subject: &Subject, severity: Severity) -> impl Iterator<Item = u64> {
         let silences = move |silence: &Silence| silence.silences(&subject.rule, severity, &subject.labels, self.at_ms);
         self.silences.iter().filter(move |(_, silence)| silences(silence)).map(|(number, _)| *number)
     }
 
-    /// The node that is down, of which an alert is a consequence.
+    /// Returns the down node that inhibits an alert, if any.
     #[must_use]
     pub fn inhibited_by(&self, subject: &Subject) -> Option<&str> {
         let node = subject.labels.get(NODE_LABEL).filter(|_| subject.rule != NODE_DOWN)?;
