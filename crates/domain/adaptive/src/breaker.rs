@@ -85,9 +85,9 @@ pub enum Permission {
 pub struct Breaker {
     options: BreakerOptions,
     phase: Phase,
-    /// Calls that failed since the last that succeeded.
+    /// Number of consecutive failures.
     failed_in_a_row: u64,
-    /// Times that it has opened since it was closed.
+    /// Number of times the breaker has opened since it was last closed.
     openings: u32,
     calls: CallWindow,
 }

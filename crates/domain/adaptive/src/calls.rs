@@ -38,9 +38,9 @@ impl AddAssign for Calls {
 /// Call counts of the last 15 minutes, at a resolution of ten seconds.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct CallWindow {
-    /// The number of the latest slot since the beginning of time.
+    /// Index of the latest slot, counted from the clock's epoch.
     latest: u64,
-    /// Slots with calls, the latest last, each with its number.
+    /// Non-empty slots and their indices, oldest first.
     slots: Vec<(u64, Calls)>,
 }
 

@@ -15,11 +15,11 @@ const MAX_CALLS: u32 = 1_000;
 #[derive(Debug)]
 pub struct Concurrency {
     controller: UnimodalBandit,
-    /// Latency up to which a call counts as in time.
+    /// The latency target. Slower calls are late.
     latency: Duration,
     advised: u32,
     round: Round,
-    /// Calls of this round began before the advice changed.
+    /// True if this round's calls started before the recommendation changed.
     is_settling: bool,
 }
 

@@ -14,7 +14,7 @@ pub struct LaneLimits {
 }
 
 impl LaneLimits {
-    /// The nearest size that is allowed.
+    /// Returns the nearest allowed batch size.
     pub(crate) fn clamp(&self, size: f64) -> u32 {
         debug_assert!(!size.is_nan(), "batch size is NaN");
         size.clamp(1.0, f64::from(self.max_size.max(1))) as u32
@@ -39,12 +39,12 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Items that the upstream took.
+    /// Returns the number of items that the upstream accepted.
     pub(crate) fn taken(&self) -> u32 {
         self.items.saturating_sub(self.returned)
     }
 
-    /// True if items came back, or were late.
+    /// True if the call was late or any items must be retried.
     pub(crate) fn is_miss(&self, limits: &LaneLimits) -> bool {
         self.returned > 0 || self.latency_s > limits.latency_s
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Virtual time that a unit of a user of weight 1 takes.
+/// Virtual time that one unit costs at weight 1.
 const UNIT: u64 = 1_000_000;
 
 /// Wait that raises a request by one priority level, which prevents starvation.
@@ -44,19 +44,19 @@ struct UserQueue<T> {
     waiting: VecDeque<Waiting<T>>,
     /// Virtual time up to which the user has been served.
     served_until: u64,
-    /// End of the wait that the user's last denial named.
+    /// End of the backoff after the user's last denial.
     blocked_until: Duration,
-    /// Order of the users' turns.
+    /// Sequence number of the user's last turn or arrival, used to break ties.
     turn: u64,
 }
 
-/// The turn of a user.
+/// The turn in progress.
 #[derive(Debug)]
 struct Turn {
     user: String,
     cost: u64,
     weight: u64,
-    /// Virtual time at which it began.
+    /// Virtual start time.
     since: u64,
 }
 
@@ -69,7 +69,7 @@ pub struct FairQueue<T> {
     users: BTreeMap<String, UserQueue<T>>,
     /// The user whose turn it is.
     served: Option<Turn>,
-    /// Virtual time: how far users have been served.
+    /// Current virtual time, which advances as units are granted.
     now: u64,
     waiting: usize,
     places: usize,
@@ -152,7 +152,7 @@ impl<T> FairQueue<T> {
         self.add(user, request, Some(denied_until));
     }
 
-    /// Ends a user's turn, of which so much was denied.
+    /// Ends a user's turn. The `denied` units do not count toward the user's share.
     fn finish_turn(&mut self, user: &str, denied: u64) {
         let Some(Turn { cost, weight, since, .. }) = self.served.take_if(|turn| turn.user == user) else { return };
         let served_until = since.saturating_add(cost.saturating_sub(denied).saturating_mul(UNIT) / weight);
@@ -231,7 +231,7 @@ impl<T> FairQueue<T> {
 }
 
 impl<T> UserQueue<T> {
-    /// The priority of the first request, raised by its time of waiting.
+    /// Returns the first request's priority after aging.
     fn priority(&self, now: Duration) -> u8 {
         let Some(first) = self.waiting.front() else { return LOWEST_PRIORITY };
         let raised = now.saturating_sub(first.since).as_secs() / AGEING.as_secs();

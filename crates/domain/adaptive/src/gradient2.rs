@@ -5,7 +5,7 @@
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
-/// Weight of a new size.
+/// Smoothing weight of each new target size.
 const SMOOTHING: f64 = 0.2;
 
 /// Items that are added while latency does not grow.
@@ -14,7 +14,7 @@ const QUEUE: f64 = 4.0;
 /// Latency ratio that is tolerated without shrinking the size.
 const TOLERANCE: f64 = 1.5;
 
-/// Calls of the long average, and those of which a plain mean is taken first.
+/// Window of the long-term average in calls, and the number of initial calls that use a simple mean.
 const LONG_WINDOW: f64 = 600.0;
 const WARM_UP: u32 = 10;
 
@@ -48,7 +48,7 @@ impl Gradient2 {
             self.average_s += (latency_s - self.average_s) * 2.0 / (LONG_WINDOW + 1.0);
         }
 
-        // After a slow time, the average comes down faster.
+        // Decay the average faster after a slow period.
         if self.average_s > 2.0 * latency_s {
             self.average_s *= 0.95;
         }

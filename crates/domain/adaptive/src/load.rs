@@ -16,7 +16,7 @@ pub struct LoadRule {
 /// Step of the scale factor, in thousandths. It is coarse because each change affects every shard.
 const STEP: u64 = 100;
 
-/// Time between two steps up.
+/// Minimum interval between increases of the scale factor.
 const RISES_EVERY: Duration = Duration::from_secs(10);
 
 impl LoadRule {

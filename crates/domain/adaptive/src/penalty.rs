@@ -28,7 +28,7 @@ pub struct PenaltyBox {
 #[derive(Clone, Copy, Debug)]
 struct Record {
     denials: u32,
-    /// The end of the window in which they are counted, or of the penalty.
+    /// End of the counting window or, if the user is blocked, of the penalty.
     until: Duration,
 }
 

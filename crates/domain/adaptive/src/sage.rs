@@ -38,16 +38,16 @@ const SEARCH_GROWTH: f64 = 2.0;
 const CATCH_UP_GROWTH: f64 = 1.5;
 const USUAL_GROWTH: f64 = 1.12;
 
-/// Calls between two looks at a smaller size while the share of overhead is uncertain; four times as many otherwise.
+/// Calls between probes of a smaller size while the overhead share is uncertain. Otherwise, it is four times longer.
 const LOOK_INTERVAL: u32 = 10;
 
-/// Standard deviation of the share of overhead above which that is uncertain.
+/// Standard deviation above which the overhead share counts as uncertain.
 const UNCERTAIN_OVERHEAD: f64 = 0.15;
 
-/// Sizes to look at, as parts of the one in use; the last only where latency grows with the size.
+/// Probe sizes, as fractions of the current size. The last applies only if latency grows with size.
 const LOOKS: [f64; 3] = [0.5, 0.25, 0.07];
 
-/// Calls for which a new level settles.
+/// Number of calls that the estimate takes to settle after a latency shift.
 const SETTLING_CALLS: u32 = 3;
 
 /// The default batch size controller: safe adaptive goodput estimation.
@@ -69,21 +69,21 @@ pub struct Sage {
     experiment: Experiment,
     asked: Advice,
     calls: u32,
-    /// The call at which a smaller size was looked at last, and how often that was.
+    /// Call number of the last probe of a smaller size, and the number of such probes.
     looked_at: u32,
     looks: u32,
-    /// Calls for which the level still settles.
+    /// Remaining calls until the estimate has settled.
     settling: u32,
-    /// Larger sizes in a row that were slower than expected.
+    /// Number of consecutive larger calls that were slower than predicted.
     suspicions: u32,
     growth: f64,
 }
 
-/// Calls of sizes that are not thought to be the best.
+/// A series of calls that measures sizes other than the estimated optimum.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Experiment {
     None,
-    /// A smaller size that is better than it should be, looked at again: its size, how often, and the sum of its advantage.
+    /// Repeats a smaller size that outperformed the model. `advantage` sums its log throughput gain over `calls`.
     Look {
         size: u32,
         calls: u32,
@@ -125,7 +125,7 @@ impl Sage {
             Experiment::None => {}
         }
 
-        // Towards the best size, by bounded steps.
+        // Move toward the optimum in bounded steps.
         let size = estimate.law.size;
         let optimum =
             Optimum { estimate: &estimate, noise: &self.noise, failures: &self.failures, limits: &self.limits };
@@ -183,13 +183,13 @@ impl Sage {
         Some(taken)
     }
 
-    /// Latency of a call whose size was the controller's choice.
+    /// Records the latency of a call that used the recommended size.
     fn observe_latency(&mut self, estimate: Estimate, taken: u32, latency_s: f64, was_refused: bool) {
         let (size, reason) = (f64::from(taken), self.asked.reason);
         let ln_mean = self.noise.ln_mean(latency_s);
         let error = ln_mean - estimate.law.ln_latency_at(size);
 
-        // A call that was taken in part is no trial of the size that was asked for.
+        // A partly accepted call does not test the recommended size.
         if taken == self.asked.size && self.meets_wall(&estimate, size, ln_mean, error) {
             return;
         }
@@ -205,7 +205,7 @@ impl Sage {
             );
         let mut learned = self.learn(estimate, taken, latency_s, teaches_shares);
 
-        // The law is kept around the size in use.
+        // Keep the model centered on the current size.
         let is_of_use = matches!(reason, Reason::Best | Reason::Ceiling | Reason::Headroom);
         if is_of_use || (size >= estimate.law.size && reason != Reason::Look) {
             if size != learned.law.size {
@@ -225,7 +225,7 @@ impl Sage {
         }
     }
 
-    /// Learns the latency of a call, and how much latency varies.
+    /// Updates the latency model and the noise estimate with one call.
     fn learn(&mut self, mut estimate: Estimate, size: u32, latency_s: f64, teaches_shares: bool) -> Estimate {
         let ln_mean = self.noise.ln_mean(latency_s);
         estimate.learn(size, ln_mean, &self.noise, self.settling > 0, teaches_shares);
@@ -234,7 +234,7 @@ impl Sage {
         estimate
     }
 
-    /// Looks whether a larger size was so much slower that a wall stands before it. Returns true if nothing else is to be learned from it.
+    /// Checks whether a larger call was slow enough to indicate a wall. If it returns true, do not fit the model to it.
     fn meets_wall(&mut self, estimate: &Estimate, size: f64, ln_mean: f64, error: f64) -> bool {
         let (reason, in_use) = (self.asked.reason, estimate.law.size);
         let is_search = matches!(reason, Reason::CeilingProbe | Reason::Bisection);
@@ -273,7 +273,7 @@ impl Sage {
         true
     }
 
-    /// A larger size was no slower than expected.
+    /// Records that a larger size was no slower than predicted.
     fn passed(&mut self, size: f64) {
         self.suspicions = 0;
         match (self.asked.reason, &mut self.wall) {
@@ -286,8 +286,8 @@ impl Sage {
         }
     }
 
-    /// Looks again at a smaller size that is better than any smooth law allows; if it stays so, a wall lies between. Returns true if nothing
-    /// else is to be learned from the call.
+    /// Repeats a smaller size that outperforms any smooth model. A lasting advantage indicates a wall below the current
+    /// size. Returns true if the model must not be fitted to this call.
     fn looks_again(&mut self, estimate: &Estimate, taken: u32, ln_mean: f64) -> bool {
         let in_use = estimate.law.size;
         let gain = (f64::from(taken) / in_use).ln() - ln_mean + estimate.law.ln_latency;
@@ -325,7 +325,7 @@ impl Sage {
         self.settling = SETTLING_CALLS;
     }
 
-    /// Calls have become slower or faster than they were.
+    /// Handles a detected latency shift.
     fn shifted(&mut self, shift: Shift, size: f64) {
         let Some(mut estimate) = self.estimate else { return };
         let in_use = estimate.law.size;
@@ -333,7 +333,7 @@ impl Sage {
         estimate.recentre(in_use);
         estimate.forget_errors();
 
-        // A small slow-down is not worth the calls that would explain it.
+        // A small slowdown is not worth the calls needed to diagnose it.
         let is_large = shift.is_slower && shift.ln_factor > (2.0 * self.noise.deviation()).max(0.22);
         let test = is_large.then(|| SlowdownTest::begin(estimate.law.around(size), shift.ln_factor)).flatten();
         if let Some(test) = test {
@@ -352,7 +352,7 @@ impl Sage {
         }
     }
 
-    /// A smaller call after a slow-down.
+    /// Records a diagnostic call made after a slowdown.
     fn observe_test(&mut self, mut test: SlowdownTest, mut estimate: Estimate, latency_s: f64) {
         let variance = self.noise.variance;
         let Some(explanation) = test.observe(self.noise.ln_mean(latency_s), variance) else {
@@ -397,7 +397,7 @@ impl Controller for Sage {
             return;
         }
 
-        // A size that the queue dictated teaches the shares, and nothing about the size that was asked for.
+        // A call limited by the queue improves the model's shares, but does not test the recommended size.
         if outcome.is_cut_short {
             if let (Some(estimate), Experiment::None) = (self.estimate, self.experiment) {
                 self.failures.observe(outcome.items, outcome.taken() == 0);

@@ -5,13 +5,13 @@
 
 use crate::{Advice, Controller, LaneLimits, Outcome, Reason};
 
-/// Weight of an outcome after each call that follows.
+/// Decay factor applied to past outcomes after each call.
 const DISCOUNT: f64 = 0.99;
 
 /// Weight of the exploration bonus.
 const CURIOSITY: f64 = 0.05;
 
-/// Ratio between neighbouring sizes, and the most sizes there are: with it they reach beyond 10,000.
+/// Ratio between adjacent sizes, and the maximum number of sizes. Together they cover more than 10,000 items.
 const RATIO: f64 = 1.25;
 const MOST_SIZES: usize = 48;
 
@@ -19,14 +19,14 @@ const MOST_SIZES: usize = 48;
 #[derive(Clone, Copy, Debug, Default)]
 struct Arm {
     size: u32,
-    /// Discounted number of calls, of items done in time, and of seconds.
+    /// Discounted totals of calls, on-time items and busy seconds.
     calls: f64,
     in_time: f64,
     busy_s: f64,
 }
 
 impl Arm {
-    /// Items a second; `None` where too little is known.
+    /// Returns on-time items per second, or `None` if there is too little data.
     fn goodput(&self) -> Option<f64> {
         (self.calls > 0.05).then(|| self.in_time / self.busy_s)
     }
@@ -37,7 +37,7 @@ impl Arm {
 pub struct UnimodalBandit {
     arms: [Arm; MOST_SIZES],
     length: usize,
-    /// The arm that was asked for last.
+    /// Index of the last recommended arm.
     asked: usize,
     /// Number of times that each arm was the best.
     led: [u32; MOST_SIZES],
@@ -53,21 +53,21 @@ impl UnimodalBandit {
             size = (size * RATIO).max(size.round() + 1.0);
         }
 
-        // The last is the largest size itself.
+        // The last arm is the maximum size.
         length = (length + 1).min(MOST_SIZES);
         arms[length - 1].size = limits.max_size.max(1);
         let asked = (0..length).min_by_key(|arm| arms[*arm].size.abs_diff(limits.initial_size)).unwrap_or(0);
         Self { arms, length, asked, led: [0; MOST_SIZES] }
     }
 
-    /// The arm with the highest goodput, and how much that is.
+    /// Returns the best arm and its goodput.
     fn leader(&self) -> Option<(usize, f64)> {
         let known =
             self.arms[..self.length].iter().enumerate().filter_map(|(arm, known)| Some((arm, known.goodput()?)));
         known.max_by(|(_, left), (_, right)| left.total_cmp(right)).filter(|(_, goodput)| *goodput > 0.0)
     }
 
-    /// Of the leader and its neighbours, the one that may be the best.
+    /// Returns the arm with the highest upper confidence bound among the leader and its neighbors.
     fn most_promising(&self, leader: usize, goodput: f64) -> usize {
         let calls: f64 = self.arms.iter().map(|arm| arm.calls).sum();
         let promise = |arm: &usize| {
@@ -84,7 +84,7 @@ impl Controller for UnimodalBandit {
     fn next(&mut self) -> Advice {
         self.asked = match self.leader() {
             Some((leader, goodput)) => {
-                // Each third call is of the leader itself, so that what is known of it stays fresh.
+                // Use the leader for every third call, so that its statistics stay fresh.
                 let led = self.led[leader];
                 self.led[leader] = led.wrapping_add(1);
                 if led.is_multiple_of(3) { leader } else { self.most_promising(leader, goodput) }

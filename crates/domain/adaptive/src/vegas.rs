@@ -24,7 +24,7 @@ impl Vegas {
         Self { limits, size: f64::from(limits.initial_size), base_s: 0.0, calls: 0 }
     }
 
-    /// The next size, where about `queued` items of this one wait.
+    /// Returns the next size, given the estimated number of `queued` items.
     fn resized(&self, queued: f64, is_miss: bool) -> f64 {
         let step = self.size.log10().floor().max(1.0);
         match queued {

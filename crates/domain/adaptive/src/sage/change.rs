@@ -2,10 +2,10 @@
 
 use super::law::Law;
 
-/// The sum of deviations, in standard deviations, that is taken for a change.
+/// Cumulative deviation that signals a shift, in standard deviations.
 const ALARM: f64 = 5.0;
 
-/// The part of each deviation that is taken for chance.
+/// Allowance for noise, subtracted from each deviation.
 const DRIFT: f64 = 0.5;
 
 /// Two-sided cumulative sum of standardised errors.
@@ -21,26 +21,26 @@ pub(super) struct ChangeDetector {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Side {
     sum: f64,
-    /// The law when the sum began to grow, and by how much calls were above it since, summed up.
+    /// The model when the sum started to grow, and the total excess log latency since then.
     before: Option<Law>,
     excess: f64,
     calls: f64,
 }
 
-/// A change that was noticed.
+/// A detected latency shift.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Shift {
     pub(super) is_slower: bool,
-    /// The law before it.
+    /// The model before the shift.
     pub(super) before: Law,
     /// Logarithm of the factor by which latency has grown; negative where calls are faster.
     pub(super) ln_factor: f64,
-    /// Calls from which that is known.
+    /// Number of calls that the estimate is based on.
     pub(super) calls: f64,
 }
 
 impl ChangeDetector {
-    /// Looks at a call that was `deviation` standard deviations slower than the law said.
+    /// Records a call that was `deviation` standard deviations slower than predicted. Returns any detected shift.
     pub(super) fn observe(&mut self, law: Law, size: f64, ln_mean: f64, deviation: f64) -> Option<Shift> {
         let deviation = deviation.clamp(-3.0, 3.0);
         self.slower.observe(law, size, ln_mean, deviation);

@@ -3,31 +3,32 @@
 use super::law::{Covariance, Law};
 use super::noise::Noise;
 
-/// Distrust of the shares for each e-fold by which the size moves: the law is only true near its size.
+/// Uncertainty added to the shares per e-fold change in size, because the model is only locally valid.
 const DISTRUST: f64 = 0.1;
 
-/// Drift of the shares, from call to call.
+/// Process noise of the shares, per call.
 const OVERHEAD_DRIFT: f64 = 0.008;
 const CONGESTION_DRIFT: f64 = 0.003;
 
-/// Least and greatest part of an error by which the level follows.
+/// Minimum and maximum fraction of a prediction error that is applied to the latency level.
 const LEAST_GAIN: f64 = 0.04;
 const GREATEST_GAIN: f64 = 0.6;
 
-/// The law, and how sure it is.
+/// The latency model and its uncertainty.
 ///
-/// The level follows each call. The shares learn only from sizes that were chosen for it: others depend on the level's own error, and would
-/// teach the error (closed-loop identification; L. Ljung, "System Identification", 1999, chapter 13).
+/// Every call updates the latency level, but only exploratory sizes update the shares. Other sizes depend on the
+/// level's own error, which would bias the fit (closed-loop identification; L. Ljung, "System Identification", 1999,
+/// chapter 13).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Estimate {
     pub(super) law: Law,
-    /// Variance of the law's `ln_latency`.
+    /// Variance of the model's `ln_latency`.
     pub(super) level_variance: f64,
     pub(super) shares: Covariance,
     signal: TrackingSignal,
 }
 
-/// Errors that go on in one direction mean that the level lags.
+/// Detects a lagging latency level from prediction errors that keep the same sign.
 ///
 /// Source: D. W. Trigg and A. G. Leach, "Exponential Smoothing with an Adaptive Response Rate", 1967.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,7 +40,7 @@ struct TrackingSignal {
 impl TrackingSignal {
     const NONE: Self = Self { error: 0.0, absolute: 0.3 };
 
-    /// The part of an error by which the level is to follow.
+    /// Records a prediction error, and returns the fraction of it to apply to the level.
     fn gain(&mut self, error: f64) -> f64 {
         self.error += 0.15 * (error - self.error);
         self.absolute += 0.15 * (error.abs() - self.absolute);
@@ -49,7 +50,7 @@ impl TrackingSignal {
 }
 
 impl Estimate {
-    /// After the first call.
+    /// Creates an estimate from the first call.
     pub(super) fn first(size: u32, latency_s: f64, noise: &Noise) -> Self {
         let ln_latency = noise.ln_mean(latency_s);
         Self {
@@ -60,12 +61,12 @@ impl Estimate {
         }
     }
 
-    /// Variance of what it expects of a call of this size, without the noise of the call.
+    /// Returns the variance of the prediction for `size`, excluding per-call noise.
     pub(super) fn variance_at(&self, size: f64) -> f64 {
         self.level_variance + self.shares.along(self.law.gradient(size / self.law.size))
     }
 
-    /// The law is wanted around another size from here on.
+    /// Centers the model on `size`.
     pub(super) fn recentre(&mut self, size: f64) {
         let ratio = size / self.law.size;
         let moved = (DISTRUST * ratio.ln()).powi(2);
@@ -77,7 +78,8 @@ impl Estimate {
         debug_assert!(self.law.ln_latency.is_finite(), "{self:?}");
     }
 
-    /// Learns from the latency of a call. `is_settling` while the level is new; `teaches_shares` where the size was chosen to learn from it.
+    /// Fits the model to one call. Set `is_settling` just after a level change, and `teaches_shares` if the size was
+    /// exploratory.
     pub(super) fn learn(&mut self, size: u32, ln_mean: f64, noise: &Noise, is_settling: bool, teaches_shares: bool) {
         let (size, variance) = (f64::from(size), noise.variance);
         let most = if is_settling { (3.0 * noise.deviation()).max(1.5) } else { 3.0 * noise.deviation() };
@@ -89,7 +91,7 @@ impl Estimate {
             self.level_variance = self.level_variance.max(gain / (1.0 - gain) * variance);
         }
 
-        // A Kalman filter, whose level and shares are independent of each other.
+        // A Kalman filter that treats the level and the shares as independent.
         let level_gain = if teaches_shares {
             let gradient = self.law.gradient(size / self.law.size);
             let [overhead, congestion] = self.shares.times(gradient);

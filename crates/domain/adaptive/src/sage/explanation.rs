@@ -2,20 +2,20 @@
 
 use super::law::Law;
 
-/// The sizes that are tried, as parts of the size that became slow.
+/// Divisors that derive the test sizes from the size that became slow.
 const PARTS: [f64; 3] = [2.0, 6.0, 24.0];
 
-/// Log likelihood that the less likely explanations have to make up for.
+/// Log-likelihood penalties of the explanations with a lower prior probability.
 const PER_ITEM_HANDICAP: f64 = 0.5;
 const WALL_HANDICAP: f64 = 2.0;
 
 /// Tries smaller calls after a slow-down.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct SlowdownTest {
-    /// The law before the slow-down, around the size that became slow.
+    /// The model before the slowdown, centered on the size that became slow.
     before: Law,
     ln_factor: f64,
-    /// Logarithms of the mean latencies that were found so far.
+    /// Log mean latencies measured so far.
     found: [f64; PARTS.len()],
     calls: usize,
 }
@@ -23,14 +23,14 @@ pub(super) struct SlowdownTest {
 /// The explanation of a slow-down.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Explanation {
-    /// Every call takes longer by the same factor, or each item does: the law of now.
+    /// All calls are slower by the same factor, or each item is. Holds the updated model.
     Law(Law),
-    /// Only calls above a size are slower: the largest that is not, the smallest that is, and the law below.
+    /// Only large calls are slower. Holds the largest fast size, the smallest slow size and the model below the wall.
     Wall { fine: f64, slow: f64, law: Law },
 }
 
 impl SlowdownTest {
-    /// `None` where the size is too small to try smaller ones.
+    /// Starts a test. Returns `None` if the size is too small to reduce further.
     pub(super) fn begin(before: Law, ln_factor: f64) -> Option<Self> {
         (before.size >= 4.0).then_some(Self { before, ln_factor, found: [0.0; PARTS.len()], calls: 0 })
     }
@@ -44,7 +44,7 @@ impl SlowdownTest {
         (self.before.size / PARTS[call]).floor().max(1.0)
     }
 
-    /// The excess of the logarithm of latency beyond a wall.
+    /// Returns the logarithm of the slowdown factor.
     pub(super) fn ln_factor(&self) -> f64 {
         self.ln_factor
     }
@@ -55,13 +55,13 @@ impl SlowdownTest {
         (0..test.calls).map(move |call| (test.size_of(call), test.found[call]))
     }
 
-    /// The latency of the size that was tried; tells the explanation once it is clear.
+    /// Records the latency of the tested size. Returns the explanation once the test is complete.
     pub(super) fn observe(&mut self, ln_mean: f64, variance: f64) -> Option<Explanation> {
         let size = self.size();
         self.found[self.calls] = ln_mean;
         self.calls += 1;
 
-        // Go on while calls are slow even at this size, and smaller ones are left to try.
+        // Continue while this size is also slow and smaller sizes remain.
         let distance = |law: &Law| (ln_mean - law.ln_latency_at(size)).abs();
         let slower = [self.before.slower(self.ln_factor), self.before.slower_per_item(self.ln_factor)];
         let is_as_before = slower.iter().all(|law| distance(&self.before) < distance(law));

@@ -1,24 +1,24 @@
 //! Estimates a call's failure probability from its batch size.
 
-/// Weight of a call after each one that follows.
+/// Decay factor applied to past observations after each call.
 const MEMORY: f64 = 0.98;
 
-/// Before anything is known: about one call in fifty fails, and larger ones more often.
+/// The prior: about one call in fifty fails, and larger calls fail more often.
 const PRIOR: [f64; 2] = [-4.0, 1.0];
 const PRIOR_PRECISION: [f64; 2] = [0.25, 1.0];
 
-/// The size at which the first coefficient stands for itself.
+/// The reference size, at which the log odds equal the intercept.
 const USUAL_SIZE: f64 = 30.0;
 
-/// The probability of failure as a logistic function of the logarithm of the size, which never falls with it.
+/// Models the failure probability as a non-decreasing logistic function of the log size.
 ///
 /// Source: online Bayesian logistic regression with forgetting; C. Bishop, "Pattern Recognition and Machine Learning", 2006, section 4.5.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Failures {
-    /// Log odds at the usual size, and their growth with its logarithm.
+    /// Log odds at the reference size, and their slope with respect to the log size.
     odds: f64,
     growth: f64,
-    /// Precision of both: that of the odds, of the two together, and of the growth.
+    /// The precision matrix: the entry for `odds`, the cross term and the entry for `growth`.
     precision: [f64; 3],
 }
 
@@ -26,7 +26,7 @@ impl Failures {
     pub(super) const UNKNOWN: Self =
         Self { odds: PRIOR[0], growth: 0.5, precision: [PRIOR_PRECISION[0], 0.0, PRIOR_PRECISION[1]] };
 
-    /// Probability that a call of so many items fails.
+    /// Returns the probability that a call of `size` items fails.
     pub(super) fn probability(&self, size: f64) -> f64 {
         1.0 / (1.0 + (-(self.odds + self.growth * (size / USUAL_SIZE).ln())).exp())
     }

@@ -2,18 +2,18 @@
 
 use crate::Reason;
 
-/// Of the items that were taken, the part that is sent next; and the least part of the headroom that a refusal leaves.
+/// Fraction of the accepted items to send after a rejection. A minor rejection keeps at least this much headroom.
 const BACK_OFF: f64 = 0.85;
 
-/// Growth with each call that was taken whole.
+/// Growth factor after each fully accepted call.
 const GROWTH: f64 = 1.02;
 
-/// Calls between two attempts at more: at first, after a refusal, and at most.
+/// Calls between headroom probes: initially, after a large rejection, and at most.
 const FIRST_INTERVAL: u32 = 8;
 const SHORTEST_INTERVAL: u32 = 3;
 const LONGEST_INTERVAL: u32 = 12;
 
-/// The most items that the upstream seems to take.
+/// The estimated maximum number of items that the upstream accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Headroom {
     pub(super) items: f64,
@@ -22,12 +22,12 @@ pub(super) struct Headroom {
 }
 
 impl Headroom {
-    /// Beyond any size that is allowed.
+    /// Creates an estimate that exceeds every allowed size.
     pub(super) fn beyond(max_size: u32) -> Self {
         Self { items: 4.0 * f64::from(max_size), interval: FIRST_INTERVAL, waited: 0 }
     }
 
-    /// The size to use where more is wanted than the upstream seems to take.
+    /// Returns a capped size or a probe if `wanted` exceeds the headroom.
     pub(super) fn limit(&mut self, wanted: f64) -> Option<(f64, Reason)> {
         if wanted <= self.items {
             return None;
@@ -40,7 +40,7 @@ impl Headroom {
         Some((self.items, Reason::Headroom))
     }
 
-    /// Of `sent` items, the upstream refused some and took these, at least one.
+    /// Records that the upstream accepted only `taken` of `sent` items. `taken` is at least 1.
     pub(super) fn refused(&mut self, sent: f64, taken: f64, is_probe: bool) {
         let is_storm = taken < 0.5 * self.items.min(sent);
         if is_storm {
@@ -49,14 +49,14 @@ impl Headroom {
             self.interval = (self.interval * 2).min(LONGEST_INTERVAL);
         }
 
-        // A refusal of much more than the headroom says little about the headroom.
+        // Limit the decrease only for a minor rejection of a call near the headroom.
         let is_near = !is_storm && sent <= 1.3 * self.items;
         let floor = if is_near { BACK_OFF * self.items } else { 0.0 };
         self.items = (BACK_OFF * taken).max(floor).max(1.0);
         self.waited = 0;
     }
 
-    /// The upstream took all of `sent` items. Returns true if that shows that there is much more room than was thought.
+    /// Records that the upstream accepted all `sent` items. Returns true if a probe found much more headroom.
     pub(super) fn took(&mut self, sent: f64, is_probe: bool) -> bool {
         if sent < 0.95 * self.items {
             return false;

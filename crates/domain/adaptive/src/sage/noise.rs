@@ -1,9 +1,9 @@
 //! Estimates the latency variance between calls of the same size.
 
-/// The most calls that the variance is averaged over.
+/// Maximum number of calls that the variance is averaged over.
 const MOST_CALLS: f64 = 50.0;
 
-/// Variance of the logarithm of latency, from successive calls of one size: that is blind to drift, and to a wall between two sizes.
+/// Variance of log latency. It compares only consecutive calls of equal size, so drift and walls do not inflate it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Noise {
     pub(super) variance: f64,
@@ -20,7 +20,7 @@ impl Noise {
         self.variance.sqrt()
     }
 
-    /// Logarithm of the mean latency of which this was one: the mean of a lognormal distribution lies above its median.
+    /// Estimates the log mean latency from one sample. The mean of a lognormal distribution is above its median.
     pub(super) fn ln_mean(&self, latency_s: f64) -> f64 {
         latency_s.ln() + 0.5 * self.variance
     }

@@ -6,21 +6,21 @@ use super::law::Law;
 use super::noise::Noise;
 use crate::{LaneLimits, normal};
 
-/// Step between two sizes that are compared, as a logarithm.
+/// Logarithmic step between candidate sizes.
 const STEP: f64 = 0.05;
 
-/// The largest size that is looked at, and the smallest, relative to the one in use.
+/// Maximum and minimum candidate size, relative to the current size.
 const MOST: f64 = 2.2;
 const LEAST: f64 = 0.1;
 
-/// The most sizes that are compared: from the smallest to the largest by these steps.
+/// Maximum number of candidate sizes, enough to cover their whole range.
 const GRID: usize = 64;
 
-/// Goodput that is given up rather than to change the size.
+/// Relative goodput difference that does not justify a size change.
 const TIE: f64 = 0.005;
 
-/// Standard deviations of doubt about the shares: noisy calls say little of the overhead, and then larger ones get the benefit of the
-/// doubt; congestion must be proven before it shrinks the size.
+/// Biases of the overhead and congestion shares, in standard deviations. Uncertain overhead favors larger calls, and
+/// congestion must be significant before it reduces the size.
 const OPTIMISM: f64 = 0.5;
 const DOUBT: f64 = 1.0;
 
@@ -33,7 +33,7 @@ pub(super) struct Optimum<'a> {
 }
 
 impl Optimum<'_> {
-    /// The best size: the one in use if that is about as good.
+    /// Returns the optimal size, or the current size if it is nearly as good.
     pub(super) fn size(&self, calls: u32) -> f64 {
         let (law, shares) = (self.estimate.law, self.estimate.shares);
         let optimism = OPTIMISM * (self.noise.variance / 0.12).min(1.0);
@@ -41,7 +41,7 @@ impl Optimum<'_> {
         let congestion = (law.congestion - DOUBT * shares.congestion.sqrt()).max(0.0);
         let doubtful = Law { overhead, congestion, ..law };
 
-        // The sizes within a tie of the best, on a grid that has the present size itself.
+        // Find the sizes within `TIE` of the best, on a grid that includes the current size.
         let in_use = law.size;
         let lowest = -((in_use / (in_use * LEAST).max(1.0)).ln() / STEP).floor();
         let highest = ((f64::from(self.limits.max_size).min(MOST * in_use) / in_use).ln() / STEP).floor();
@@ -61,13 +61,13 @@ impl Optimum<'_> {
             return in_use.clamp(first, last);
         }
 
-        // Where calls surely cost next to nothing, smaller ones are as good, and safer.
+        // If the overhead is clearly negligible, smaller calls are equally efficient and safer.
         let is_cheap = overhead + shares.overhead.sqrt() < 0.1;
         let smaller = 0.97 * in_use;
         if is_cheap && calls.is_multiple_of(8) && smaller >= first { smaller } else { in_use }
     }
 
-    /// Goodput at `ratio` times the size in use, relative to that of the law alone.
+    /// Returns the expected goodput at `ratio` times the current size, relative to the current modeled throughput.
     fn goodput(&self, law: &Law, ratio: f64) -> f64 {
         let relative = law.relative(ratio);
         let variance =

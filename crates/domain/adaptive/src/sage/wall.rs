@@ -2,19 +2,19 @@
 
 use crate::Reason;
 
-/// Calls below a wall before it is tried again: at first, and at most. Each time that it still stands, twice as many.
+/// Initial and maximum number of calls between wall probes. The interval doubles after each slow probe.
 const FIRST_INTERVAL: u32 = 5;
 const LONGEST_INTERVAL: u32 = 256;
 
-/// A wall between two sizes; tried again like a circuit breaker that is half open.
+/// A wall between two sizes. It is probed periodically, like a half-open circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Wall {
     /// The smallest size that was slow, and the largest that was not.
     pub(super) slow: f64,
     pub(super) fine: f64,
-    /// The logarithm of the factor by which calls were slower beyond it.
+    /// Logarithm of the slowdown factor beyond the wall.
     pub(super) excess: f64,
-    /// The distance between the two sizes is still being halved.
+    /// True while bisection is still locating the wall.
     is_bisecting: bool,
     interval: u32,
     waited: u32,
@@ -27,7 +27,7 @@ impl Wall {
         Self { slow, fine, excess, is_bisecting: true, interval: FIRST_INTERVAL, waited: 0 }
     }
 
-    /// The size to use where more is wanted than is known to be fine.
+    /// Returns a capped size or a probe if `wanted` exceeds the largest size known to be fast.
     pub(super) fn limit(&mut self, wanted: f64) -> Option<(f64, Reason)> {
         if wanted <= self.fine {
             return None;
@@ -45,7 +45,7 @@ impl Wall {
         Some((self.fine, Reason::Ceiling))
     }
 
-    /// A size was slow that was tried to find the wall, or to see whether it still stands.
+    /// Records that a bisection step or probe was slow.
     pub(super) fn stands(&mut self, slow: f64, is_probe: bool) {
         self.slow = slow;
         self.waited = 0;

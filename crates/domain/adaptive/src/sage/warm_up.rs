@@ -2,19 +2,19 @@
 
 use super::noise::Noise;
 
-/// Sizes that differ by less than this, as a logarithm, count as one: upstreams that prepare for a size do so for a range.
+/// Minimum log ratio that counts as a size change, because upstreams warm up for a range of sizes.
 const CHANGE: f64 = 0.2;
 
-/// The most pairs of calls that the cost is averaged over.
+/// Maximum number of call pairs that the cost is averaged over.
 const MOST_PAIRS: u32 = 20;
 
-/// Some upstreams are slow at first when the size changes: they compile, allocate or fill a cache for it. Taken for the latency of the size,
-/// that would make every other size look bad.
+/// The warm-up cost of a size change. Some upstreams compile, allocate or fill a cache for each new size. Without a
+/// correction, every size but the current one would appear slow.
 ///
-/// It shows in pairs: the first call of a size, and the one after it.
+/// The cost is measured on pairs: the first call of a size and the next call.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct WarmUp {
-    /// Mean excess of the logarithm of latency of first calls, and the number of pairs it is of.
+    /// Mean excess log latency of first calls, and the number of pairs measured.
     excess: f64,
     pairs: u32,
     /// Size of the last call, and the logarithm of its latency if it was the first of its size.
@@ -25,11 +25,11 @@ pub(super) struct WarmUp {
 impl WarmUp {
     pub(super) const UNKNOWN: Self = Self { excess: 0.0, pairs: 0, last_size: 0, first_ln_latency: None };
 
-    /// The latency that the call would have had if the one before it had had the same size.
+    /// Records a call, and returns its latency without the warm-up cost.
     pub(super) fn without(&mut self, size: u32, latency_s: f64, noise: &Noise) -> f64 {
         let has_changed = self.last_size > 0 && (f64::from(size) / f64::from(self.last_size)).ln().abs() > CHANGE;
         if let Some(first) = self.first_ln_latency.take().filter(|_| !has_changed) {
-            // A straggler says nothing of the change.
+            // Clamp outliers, which are unrelated to the size change.
             let most = 6.0 * noise.deviation() + 1.0;
             self.pairs = (self.pairs + 1).min(MOST_PAIRS);
             self.excess += ((first - latency_s.ln()).clamp(-most, most) - self.excess) / f64::from(self.pairs);
