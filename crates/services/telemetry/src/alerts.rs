@@ -9,22 +9,22 @@ use crate::names;
 /// The type of a notification receiver.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ReceiverKind {
-    /// A channel of Slack.
+    /// A Slack channel.
     Slack,
-    /// A service of PagerDuty.
+    /// A PagerDuty service.
     PagerDuty,
-    /// Mail.
+    /// Email over SMTP.
     Email,
     /// A webhook that accepts Tollgate's JSON format.
     Webhook,
-    /// An Alertmanager of Prometheus.
+    /// Prometheus Alertmanager.
     Alertmanager,
 }
 
 impl ReceiverKind {
     const ALL: [Self; 5] = [Self::Slack, Self::PagerDuty, Self::Email, Self::Webhook, Self::Alertmanager];
 
-    /// The kind of the receiver of this name, as the configuration has it.
+    /// Looks up a receiver type by its name in the configuration.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.label() == name)
     }
@@ -40,7 +40,7 @@ impl ReceiverKind {
     }
 }
 
-/// Messages to one kind of receiver, by their outcome.
+/// Delivery counters for one receiver type, by outcome.
 struct Messages {
     delivered: Counter,
     later: Counter,

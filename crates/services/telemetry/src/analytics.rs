@@ -45,14 +45,14 @@ pub struct Analytics {
     lanes: Arc<Lanes>,
     telemetry: Arc<Telemetry>,
     present: Mutex<Interval>,
-    /// Held while an interval moves from memory to disk, so that a reading finds it in one of them.
+    /// Held while an interval moves from memory to disk, so that a concurrent read cannot miss it.
     moving: tokio::sync::Mutex<()>,
-    /// A thread reads or writes files.
+    /// True while a disk operation is in progress.
     is_at_disk: Arc<AtomicBool>,
 }
 
 impl Analytics {
-    /// Begins to sum up `samples`. Intervals are kept for `retention` in a folder of `data`.
+    /// Starts aggregating `samples`. Stores intervals under `data` for `retention`.
     pub fn start(
         (node, lanes, telemetry): (Arc<Node>, Arc<Lanes>, Arc<Telemetry>),
         clock: Arc<dyn Clock>,
@@ -103,11 +103,11 @@ impl Analytics {
         }
     }
 
-    /// Intervals that ended after `from_ms` and began before `until_ms`, the oldest first, at most [`MAX_INTERVALS`]; and where the next ones
-    /// begin, if there are more.
+    /// Returns up to [`MAX_INTERVALS`] intervals that overlap `from_ms..until_ms`, oldest first. Also returns the start
+    /// time of the next page, if any.
     ///
     /// # Errors
-    /// A file that cannot be read.
+    /// Fails if a file is unreadable or the disk operation times out.
     pub async fn read(&self, from_ms: i64, until_ms: i64) -> io::Result<(Vec<AnalyticsInterval>, Option<i64>)> {
         let _moving = self.moving.lock().await;
         let present = self.present.lock().document(self.clock.wall_ms(), &changes_of(&self.node));

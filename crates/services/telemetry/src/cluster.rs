@@ -8,7 +8,7 @@ use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;
 use crate::names;
 
-/// Times in nanoseconds, served as seconds in the classes of samples.
+/// The latency scale: recorded in nanoseconds and exported in seconds, with the same bounds as samples.
 pub(super) static SECONDS: Scale = Scale { unit: 1e-9, bounds: &LATENCY_BOUNDS_NS };
 
 const LATENCY_BOUNDS_NS: [u64; LATENCY_BOUNDS_US.len()] = {
@@ -65,7 +65,7 @@ impl ClusterMetrics {
         }
     }
 
-    /// Counts what happened.
+    /// Records an event.
     pub(super) fn on(&self, event: Event) {
         match event {
             Event::Committed { took_ns, .. } => {
@@ -99,7 +99,7 @@ impl ClusterMetrics {
         }
     }
 
-    /// Shows how the cluster is as the node of this number sees it.
+    /// Updates the cluster gauges from the viewpoint of node `me`.
     pub(super) fn show(&self, me: NodeId, status: &ClusterStatus) {
         let leaderless = status.shards.iter().filter(|shard| shard.leader.is_none()).count();
         self.leaderless.set(leaderless as f64);
@@ -109,7 +109,7 @@ impl ClusterMetrics {
         self.nodes_alive.set(status.nodes.iter().filter(|node| node.alive).count() as f64);
     }
 
-    /// Shows how full the disk is.
+    /// Updates the disk usage gauge.
     pub(super) fn show_disk(&self, disk: &Disk) {
         self.disk_fill.set(disk.fill.unwrap_or(0.0));
     }

@@ -11,31 +11,30 @@ use tollgate_limiter::Limit;
 use super::space_saving::SpaceSaving;
 use super::striped::Striped;
 
-/// Limits that a group of threads tells apart within a second: as many are counted exactly, and of more those that deny often.
+/// Limits tracked per stripe and second. Counts are exact up to this number; beyond it, the most frequent are retained.
 const LIMITS: usize = 128;
 
-/// Keys that a group of threads tells apart within a second. Whatever is more than one in so many of its denials is among them.
+/// Keys tracked per stripe and second. Any key with more than `1 / KEYS` of the stripe's denials is retained.
 const KEYS: usize = 128;
 
-/// The most limits that a sample has.
+/// Maximum number of limits in a sample.
 pub(super) const MOST_LIMITS: usize = 100;
 
-/// The most keys that a sample has.
+/// Maximum number of keys in a sample.
 pub(super) const MOST_KEYS: usize = 64;
 
-/// Denials that a group of threads looks at one by one within a second; of those beyond, one in [`SAMPLING`] is looked at, and counts as
-/// so many.
+/// Denials recorded individually per stripe and second. After that, one in [`SAMPLING`] is recorded with that weight.
 const ONE_BY_ONE: u64 = 1_000;
 const SAMPLING: u64 = 8;
 
-/// The most of a key's text, in bytes.
+/// Maximum length of a key's text, in bytes.
 const MAX_KEY_BYTES: usize = 256;
 
-/// Text in place of a label that a limit counts by and the request lacks.
+/// Text shown for a `by` label that the request lacks.
 const ABSENT: &str = "-";
 
-/// The denials of the present second. Costs nothing where nothing is denied. In the worst case, when keys are as long as they can be, it
-/// takes a third of a megabyte.
+/// The current second's denials. Allowed requests cost nothing. With maximum-length keys, it uses a third of a
+/// megabyte.
 #[derive(Default)]
 pub(super) struct Denials(Striped<Mutex<Stripe>>);
 
@@ -56,7 +55,7 @@ struct Key {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Denied {
     pub(super) limits: BTreeMap<String, u64>,
-    /// The one that was denied most first.
+    /// Sorted by denial count, highest first.
     pub(super) keys: Vec<DeniedKey>,
 }
 
@@ -67,12 +66,12 @@ impl Default for Stripe {
 }
 
 impl Denials {
-    /// Counts that a limit denied a request with these labels.
+    /// Records a limit's denial of a request with these labels.
     pub(super) fn denied<'a>(&self, limit: &Arc<Limit>, label: impl Fn(&str) -> Option<&'a str> + Copy) {
         self.0.mine().lock().denied(limit, label);
     }
 
-    /// Counts since this was last called.
+    /// Returns and resets the counts.
     pub(super) fn take(&self) -> Denied {
         let mut limits = BTreeMap::new();
         let mut keys = BTreeMap::new();
@@ -87,12 +86,12 @@ impl Denials {
 
 impl Stripe {
     fn denied<'a>(&mut self, limit: &Arc<Limit>, label: impl Fn(&str) -> Option<&'a str> + Copy) {
-        // Kept alive by its counter, so that no other limit can have its address.
+        // The counter keeps the limit alive, so no other limit can reuse its address.
         let address = Arc::as_ptr(limit).addr() as u64;
         self.limits.offer(address, 1, |place| *place = Some(Arc::clone(limit)));
         let weight = self.weight();
 
-        // Without labels to count by, all requests are of one key.
+        // A limit without `by` labels has only one key.
         if weight == 0 || limit.by.is_empty() {
             return;
         }
@@ -139,7 +138,7 @@ fn hash<'a>(limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) -> u64 {
     hasher.finish()
 }
 
-/// The values of the labels that the limit counts by, in its order, with what cannot be printed replaced.
+/// Writes the values of the limit's `by` labels in order, replacing unprintable characters.
 fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) {
     text.clear();
     for (index, by) in limit.groupings().enumerate() {
@@ -156,12 +155,12 @@ fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Optio
 }
 
 fn printable(character: char) -> char {
-    // What is escaped by its number cannot be printed, or would change what stands before it.
+    // A character with a Unicode escape is unprintable, or combines with the preceding one.
     let is_odd = character.is_control() || character.escape_debug().len() > 2;
     if is_odd { char::REPLACEMENT_CHARACTER } else { character }
 }
 
-/// The greatest counts, the greatest first; of equal ones the first in order.
+/// Returns the `at_most` highest counts in descending order. Ties keep their key order.
 pub(super) fn most<K: Ord>(counts: BTreeMap<K, u64>, at_most: usize) -> Vec<(K, u64)> {
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::text::{escaped, header, line};
 use crate::names::Metric;
 
-/// Classes and unit of a histogram.
+/// A histogram's bucket bounds and unit.
 pub(super) struct Scale {
     /// Factor from the recorded unit to the exported unit: 1e-9 from nanoseconds to seconds.
     pub(super) unit: f64,
@@ -15,14 +15,14 @@ pub(super) struct Scale {
     pub(super) bounds: &'static [u64],
 }
 
-/// Observations by their class.
+/// A histogram with atomic bucket counts.
 pub(super) struct Histogram {
     scale: &'static Scale,
     classes: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
 
-/// Observations: how often in each class, and all together.
+/// A snapshot of a histogram's bucket counts and sum.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Counted {
     pub(super) classes: Vec<u64>,
@@ -30,7 +30,7 @@ pub(super) struct Counted {
 }
 
 impl Histogram {
-    /// One with nothing in it.
+    /// Creates an empty histogram.
     pub(super) fn new(scale: &'static Scale) -> Self {
         let classes = (0..=scale.bounds.len()).map(|_| AtomicU64::new(0)).collect();
         Self { scale, classes, sum: AtomicU64::new(0) }
@@ -43,7 +43,7 @@ impl Histogram {
         self.sum.fetch_add(value, Ordering::Relaxed);
     }
 
-    /// Appends it as Prometheus reads it.
+    /// Appends the histogram in the Prometheus text format.
     pub(super) fn render(&self, metric: &Metric, text: &mut String) {
         render(metric, self.scale, [(None, self.counted())], text);
     }
@@ -57,7 +57,7 @@ impl Histogram {
 /// A label's name and value.
 pub(super) type LabelText<'a> = (&'a str, &'a str);
 
-/// Appends histograms of one name as Prometheus reads them; no two have the same label.
+/// Appends one metric's histograms in the Prometheus text format. Their labels must be distinct.
 pub(super) fn render<'a>(
     metric: &Metric,
     scale: &Scale,
@@ -76,7 +76,7 @@ fn render_one(name: &str, scale: &Scale, label: Option<LabelText<'_>>, counted: 
     let with_bound = label.as_ref().map_or(String::new(), |label| format!("{label},"));
     let alone = label.map_or(String::new(), |label| format!("{{{label}}}"));
 
-    // Buckets of the text format are cumulative; the classes are not.
+    // The text format uses cumulative counts, unlike the stored buckets.
     let mut below = 0;
     for (bound, count) in scale.bounds.iter().zip(&counted.classes) {
         below += count;
@@ -90,7 +90,7 @@ fn render_one(name: &str, scale: &Scale, label: Option<LabelText<'_>>, counted: 
     line(text, format_args!("{name}_count{alone} {count}"));
 }
 
-/// A bound without the error of its conversion: nine decimals are a nanosecond.
+/// Rounds a bound to nine decimals (one nanosecond) to remove floating-point error.
 fn rounded(bound: f64) -> f64 {
     (bound * 1e9).round() / 1e9
 }

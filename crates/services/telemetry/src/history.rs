@@ -18,7 +18,7 @@ pub use ring::Window;
 
 /// A node's rolling statistics, held in memory.
 pub struct History {
-    /// The seconds since the start, of the latest sample.
+    /// Time of the latest sample, in seconds since startup.
     now_s: u64,
     node: Rings,
     batches: BTreeMap<Window, Ring<Batches>>,
@@ -29,16 +29,16 @@ pub struct History {
 /// Statistics of a window.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Rolling {
-    /// Part of the window that the node knows of, in seconds.
+    /// Seconds of the window for which the node has data.
     pub seconds: u64,
-    /// Requests decided or refused.
+    /// Request counts and latencies.
     pub requests: Requests,
-    /// `None` for an endpoint: batches are counted of the node.
+    /// Batch counts. `None` for an endpoint, because batches are counted only per node.
     pub batches: Option<Batches>,
 }
 
 impl History {
-    /// One of a node that has measured nothing yet.
+    /// Creates an empty history.
     pub(crate) fn new() -> Self {
         Self {
             now_s: 0,
@@ -49,7 +49,7 @@ impl History {
         }
     }
 
-    /// Adds a sample that was taken so many seconds after the start.
+    /// Adds a sample taken `now_s` seconds after startup.
     pub(crate) fn add(&mut self, now_s: u64, sample: &Sample) {
         self.now_s = self.now_s.max(now_s);
         self.node.add(self.now_s, &sample.requests);
@@ -70,7 +70,7 @@ impl History {
         }
     }
 
-    /// Statistics of a window: of the node, or of one endpoint.
+    /// Returns a window's statistics for one endpoint, or for the node if `endpoint` is `None`.
     pub fn rolling(&self, window: Window, endpoint: Option<&str>) -> Rolling {
         let seconds = window.seconds_known(self.now_s);
         let sum = |rings: &Rings| rings.sum(window, self.now_s);
@@ -86,12 +86,12 @@ impl History {
         }
     }
 
-    /// The limits that denied most within the last minute.
+    /// Returns the limits with the most denials in the last minute.
     pub fn denials(&self) -> Vec<(String, u64)> {
         self.denied.limits(self.now_s)
     }
 
-    /// The keys that were denied most within the last minute.
+    /// Returns the keys with the most denials in the last minute.
     pub fn denied_keys(&self) -> Vec<DeniedKey> {
         self.denied.keys(self.now_s)
     }

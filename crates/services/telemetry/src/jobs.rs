@@ -12,13 +12,13 @@ use super::registry::MetricRegistry;
 use super::series::OTHER;
 use crate::names;
 
-/// The most queues with series of their own.
+/// Maximum number of queues with their own series.
 const MAX_QUEUES: usize = 200;
 
-/// Time in which the workers of a new queue have certainly started and been counted.
+/// Grace period for a new queue's workers to start and be counted.
 const WORKERS_START_MS: u64 = 15_000;
 
-/// Series of queues by their names.
+/// Metric series by queue name.
 #[derive(Default)]
 pub(super) struct JobMetrics(Mutex<BTreeMap<String, Queue>>);
 
@@ -30,9 +30,9 @@ struct Queue {
     failures: Counter,
     stuck: Gauge,
     workers_away: Gauge,
-    /// Start of the time in which messages could be run and none is.
+    /// When the queue became stuck: messages are runnable, but none is running.
     stuck_since: Option<Instant>,
-    /// Failed messages when it was looked at last; `None` while another node leads its group.
+    /// The last observed number of failed messages; `None` while another node leads the queue's group.
     failed_before: Option<u64>,
     /// State for the next sample; `None` while another node leads its group.
     state: Option<JobQueue>,
@@ -41,11 +41,11 @@ struct Queue {
 /// Message and worker counts of a job queue.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct JobLoad {
-    /// Messages that wait.
+    /// Queued messages.
     pub waiting: u64,
-    /// Messages that workers have.
+    /// Messages leased to workers.
     pub running: u64,
-    /// Messages that no attempt has answered.
+    /// Messages that failed permanently.
     pub failed: u64,
     /// Workers that are alive.
     pub workers: u64,
@@ -53,14 +53,14 @@ pub struct JobLoad {
     pub is_ready: bool,
 }
 
-/// Outcome of an attempt at a message.
+/// The outcome of an attempt to process a message.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum JobOutcome {
-    /// The provider answered.
+    /// The provider returned a successful response.
     Answered,
     /// The call failed.
     Failed,
-    /// No call was made: a limit had no room for it.
+    /// No call was made, because a limit had no capacity.
     Postponed,
 }
 
@@ -82,7 +82,7 @@ impl Queue {
         }
     }
 
-    /// Notes what it has now; `None` if another node leads its group.
+    /// Records the queue's load. `load` is `None` if another node leads the queue's group.
     fn observe(&mut self, load: Option<JobLoad>, now: Instant) {
         let JobLoad { waiting, running, failed, workers, is_ready } = load.unwrap_or_default();
         self.waiting.set(waiting as f64);
@@ -106,7 +106,7 @@ impl Queue {
 }
 
 impl JobMetrics {
-    /// Notes all queues whose group this node leads; it says nothing of the others any more.
+    /// Records the loads of all queues that this node leads, and resets the gauges of the others.
     pub(super) fn show(&self, registry: &MetricRegistry, loads: &BTreeMap<String, JobLoad>, now: Instant) {
         let mut queues = self.0.lock();
         let mut shown: BTreeMap<String, JobLoad> = BTreeMap::new();
@@ -124,7 +124,7 @@ impl JobMetrics {
         }
     }
 
-    /// The queues whose group this node leads, with what failed since they were taken last.
+    /// Returns the states of the queues that this node leads, and resets their failure counts.
     pub(super) fn take(&self) -> BTreeMap<String, JobQueue> {
         let mut queues = self.0.lock();
         let taken = queues.iter_mut().filter_map(|(name, queue)| {
@@ -136,7 +136,7 @@ impl JobMetrics {
         taken.collect()
     }
 
-    /// A queue whose messages wait while no worker is alive: for some seconds, as one that was just made has none either.
+    /// Returns a queue that has no live worker and has been stuck for longer than the grace period.
     pub(super) fn without_workers(&self) -> Option<String> {
         let queues = self.0.lock();
         let is_left = |queue: &Queue| {
@@ -152,7 +152,7 @@ impl JobMetrics {
     }
 }
 
-/// Name of the series of a queue, which are there from then on. Queues beyond the most share theirs.
+/// Creates a queue's series if needed, and returns their label. Queues beyond the maximum share `other`.
 fn series_of<'a>(queues: &mut BTreeMap<String, Queue>, registry: &MetricRegistry, queue: &'a str) -> &'a str {
     let is_too_much = !queues.contains_key(queue) && queues.len() >= MAX_QUEUES;
     let name = if is_too_much { OTHER } else { queue };

@@ -66,7 +66,7 @@ pub use stream::Samples;
 pub struct Telemetry {
     registry: MetricRegistry,
     series: ArcSwap<Series>,
-    /// Held while series are made, so that none is made twice.
+    /// Serializes series creation, which prevents duplicates.
     making: Mutex<()>,
     outcomes: Outcomes,
     shadow_denials: Counter,
@@ -98,15 +98,15 @@ struct Outcomes {
 pub struct Figures {
     /// Buckets in memory.
     pub buckets: u64,
-    /// Estimate of their bytes.
+    /// Estimated memory use of the buckets, in bytes.
     pub bucket_bytes: u64,
-    /// True if there is no room for more.
+    /// True if the node has no capacity for more buckets.
     pub is_full: bool,
-    /// Limits in force.
+    /// Number of active limits.
     pub limits: usize,
     /// Shards that the node leads.
     pub shards_led: usize,
-    /// True if the disk takes writes.
+    /// True if the disk is writable.
     pub store_healthy: bool,
 }
 
@@ -143,7 +143,7 @@ impl Telemetry {
         }
     }
 
-    /// Makes series for the tiers and endpoints that the limits name. Cheap where it knows these limits.
+    /// Creates series for the tiers and endpoints that the limits name. Returns early if the limits are unchanged.
     pub fn know(&self, limits: &Limits) {
         if self.series.load().knows(limits) {
             return;
@@ -153,7 +153,7 @@ impl Telemetry {
         self.series.store(Arc::new(series));
     }
 
-    /// Gives series to the tiers and endpoints of one limit, without a look at all others.
+    /// Creates series for one limit's tiers and endpoints, without scanning the other limits.
     pub fn know_one(&self, limit: &tollgate_limiter::Limit) {
         let _making = self.making.lock();
         let series = self.series.load().with_named(&[limit], &self.registry);
@@ -166,7 +166,7 @@ impl Telemetry {
         verdict.view(|verdict| self.decided_all([(request, verdict)], took));
     }
 
-    /// Counts decisions that took so long together. Neighbours that count alike update the shared counters once.
+    /// Records a batch of decisions, each with latency `took`. Adjacent decisions of one kind share a counter update.
     pub fn decided_all<'a>(
         &self,
         decided: impl IntoIterator<Item = (&'a Request<'a>, VerdictView<'a>)>,
@@ -224,7 +224,7 @@ impl Telemetry {
         }
     }
 
-    /// Counts a slice of `requests` requests like this one, which cost `units` together.
+    /// Records a granted slice of `requests` requests with a total cost of `units`.
     pub fn slice_granted(&self, request: &Request<'_>, requests: u64, units: u64) {
         self.series.load().tier(request.label("tier")).decided(requests, true, units);
         self.sliced_requests.increment(requests);
@@ -246,17 +246,17 @@ impl Telemetry {
         self.stream.tell(sample);
     }
 
-    /// Recent measurements.
+    /// Locks and returns the rolling statistics.
     pub fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }
 
-    /// State of the parts of the node.
+    /// Returns the status of the node's components.
     pub fn parts(&self) -> PartsStatus {
         self.parts.status()
     }
 
-    /// The endpoints that are counted, in the order of their names; the last stands for all others.
+    /// Returns the tracked endpoints sorted by name, followed by `other`.
     pub fn endpoints(&self) -> Vec<String> {
         self.series.load().endpoints().map(|(name, _)| name.to_owned()).collect()
     }
@@ -296,12 +296,12 @@ impl Telemetry {
         self.parts.queue(length, limit);
     }
 
-    /// Sets the length of the fullest lane's queue, and its bound.
+    /// Sets the length and capacity of the fullest lane queue.
     pub fn lane_queue(&self, length: u64, limit: u64) {
         self.parts.lane_queue(length, limit);
     }
 
-    /// The worst state of the circuit breakers for which this node decides, and how often any of them has opened since the start.
+    /// Sets the worst state among this node's circuit breakers, and their total trips since startup.
     pub fn breakers(&self, worst: BreakerState, trips: u64) {
         self.parts.breakers(worst, trips);
     }
@@ -311,7 +311,7 @@ impl Telemetry {
         self.parts.mode(mode);
     }
 
-    /// Sets whether limits follow their `on_unavailable`.
+    /// Sets whether the `on_unavailable` fallback is active.
     pub fn fallback(&self, is_active: bool) {
         self.parts.fallback(is_active);
     }
@@ -321,12 +321,12 @@ impl Telemetry {
         self.parts.redis_answered(latency);
     }
 
-    /// An operation on Redis failed.
+    /// Counts a failed Redis operation.
     pub fn redis_failed(&self) {
         self.parts.redis_failed();
     }
 
-    /// Counts admitted units that were left out of Redis.
+    /// Counts admitted units that were dropped before reaching Redis.
     pub fn redis_dropped(&self, units: u64) {
         self.parts.redis_dropped(units);
     }
@@ -341,22 +341,22 @@ impl Telemetry {
         self.llm.count(&self.registry, call);
     }
 
-    /// Sets the messages of the queues whose group this node leads: of all of them.
+    /// Updates the job queue metrics. `loads` must include every queue whose group this node leads.
     pub fn job_queues(&self, loads: &BTreeMap<String, JobLoad>) {
         self.jobs.show(&self.registry, loads, Instant::now());
     }
 
-    /// A queue whose messages wait while no worker of it is alive, of those whose group this node leads.
+    /// Returns a queue led by this node that has waiting messages but no live worker.
     pub fn queue_without_workers(&self) -> Option<String> {
         self.jobs.without_workers()
     }
 
-    /// Counts an attempt at a message of the batch service.
+    /// Counts an attempt to process a batch job message.
     pub fn job_attempt(&self, queue: &str, outcome: JobOutcome) {
         self.jobs.attempted(&self.registry, queue, outcome);
     }
 
-    /// Sums over the calls to AI providers since the node was started, by provider and model.
+    /// Returns LLM call totals since startup, by provider and model.
     pub fn llm_totals(&self) -> Vec<((String, String), LlmTotals)> {
         self.llm.totals()
     }
@@ -366,12 +366,12 @@ impl Telemetry {
         self.alerts.firing(severity, alerts);
     }
 
-    /// An attempt was made to deliver a message.
+    /// Counts a notification delivery attempt.
     pub fn alert_message(&self, receiver: ReceiverKind, outcome: DeliveryOutcome) {
         self.alerts.message(receiver, outcome);
     }
 
-    /// Sets the number of messages that wait to be delivered.
+    /// Sets the number of pending notifications.
     pub fn alert_messages_waiting(&self, messages: usize) {
         self.alerts.waiting(messages);
     }

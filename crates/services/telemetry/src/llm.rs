@@ -11,7 +11,7 @@ use super::registry::MetricRegistry;
 use super::series::OTHER;
 use crate::names;
 
-/// The most models with series of their own.
+/// Maximum number of models with their own series.
 const MAX_MODELS: usize = 200;
 
 /// How long a model stays marked as slow after its last call.
@@ -22,29 +22,29 @@ const MEMORY: Duration = Duration::from_secs(60);
 pub(super) struct LlmMetrics(Mutex<BTreeMap<(String, String), Model>>);
 
 struct Model {
-    /// By their outcomes, of which there are few.
+    /// Call counters by outcome. The set of outcomes is small.
     calls: BTreeMap<String, Counter>,
     input_tokens: Counter,
     output_tokens: Counter,
     cost_micros: Counter,
     slow: Gauge,
-    /// When a call was made last after which it was slow.
+    /// When a call last reported the model as slow.
     slow_at: Option<Instant>,
     totals: LlmTotals,
 }
 
-/// Sums over the calls to a model since the node was started.
+/// A model's call totals since startup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct LlmTotals {
     /// All calls.
     pub calls: u64,
-    /// Calls without an answer.
+    /// Calls without a successful response.
     pub failed: u64,
-    /// Tokens that the provider has counted.
+    /// Input and output tokens reported by the provider.
     pub tokens: u64,
-    /// Tokens of answers that cost nothing.
+    /// Tokens saved by reusing responses.
     pub tokens_saved: u64,
-    /// Price, in millionths of a dollar.
+    /// Cost, in millionths of a dollar.
     pub cost_micros: u64,
 }
 
@@ -53,21 +53,21 @@ pub struct LlmTotals {
 pub struct LlmCall<'a> {
     /// The provider.
     pub provider: &'a str,
-    /// The model, as clients name it.
+    /// The model name that the client requested.
     pub model: &'a str,
-    /// True if there was an answer.
+    /// True if the call succeeded.
     pub is_answered: bool,
     /// `answered`, `cached`, or the class of an error.
     pub outcome: &'a str,
-    /// Tokens that it has cost.
+    /// Billed input tokens.
     pub input_tokens: u64,
-    /// See `input_tokens`.
+    /// Billed output tokens.
     pub output_tokens: u64,
-    /// Tokens that it would have cost, had its answer not been there already.
+    /// Tokens saved by reusing an existing response.
     pub tokens_saved: u64,
-    /// Price, in millionths of a dollar.
+    /// Cost, in millionths of a dollar.
     pub cost_micros: u64,
-    /// True if the model now takes much longer than usual; `None` if the call says nothing of that.
+    /// Whether the model is much slower than usual; `None` if this call did not measure it.
     pub is_slow: Option<bool>,
 }
 
@@ -120,12 +120,12 @@ impl LlmMetrics {
         totals.cost_micros += call.cost_micros;
     }
 
-    /// Sums over the calls, by provider and model.
+    /// Returns call totals by provider and model.
     pub(super) fn totals(&self) -> Vec<((String, String), LlmTotals)> {
         self.0.lock().iter().map(|(of, model)| (of.clone(), model.totals)).collect()
     }
 
-    /// Models that are slow, each with its provider.
+    /// Returns the slow `(provider, model)` pairs, after clearing expired marks.
     pub(super) fn slow(&self) -> BTreeSet<(String, String)> {
         let mut models = self.0.lock();
         for model in models.values_mut().filter(|model| model.slow_at.is_some_and(|at| at.elapsed() > MEMORY)) {

@@ -27,12 +27,12 @@ pub struct MetricsActor {
     data: PathBuf,
     started: Instant,
     sampler: Sampler,
-    /// Fill level of the disk, and the task that reads it now.
+    /// The last measured disk usage, and the measurement in flight.
     fill: Option<f64>,
     filling: Option<JoinHandle<Option<f64>>>,
 }
 
-/// Present state that a sample is made from.
+/// The current state from which a sample is built.
 struct Now {
     status: ClusterStatus,
     disk: Disk,
@@ -47,17 +47,17 @@ struct Sampler {
     batches: Batches,
     breaker_trips: u64,
     processor: ProcessorTime,
-    /// Since when shards have had no leader.
+    /// When each leaderless shard was first seen without a leader.
     leaderless: BTreeMap<ShardId, Instant>,
 }
 
 impl MetricsActor {
-    /// Starts it; `data` is where the node's data is, whose disk is watched.
+    /// Spawns the actor. It monitors the disk that holds the `data` directory.
     pub fn spawn(telemetry: Arc<Telemetry>, node: &Arc<Node>, data: PathBuf) {
         let sampler = Sampler::default();
         let node = Arc::downgrade(node);
 
-        // The data has just been read, so the disk answers.
+        // Blocking is safe here, because the node has just read from this disk.
         let fill = fill(&data);
         let actor = Self { telemetry, node, data, started: Instant::now(), sampler, fill, filling: None };
         tokio::spawn(actor.run());
@@ -66,7 +66,7 @@ impl MetricsActor {
     async fn run(mut self) {
         let mut seconds = interval(PERIOD);
 
-        // A machine that was asleep has nothing to say of that time.
+        // Do not backfill samples after a suspend.
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         seconds.tick().await;
         loop {
@@ -83,7 +83,7 @@ impl MetricsActor {
             Some(filling) if filling.is_finished() => {
                 self.fill = filling.now_or_never().and_then(Result::ok).flatten();
             }
-            // A disk that hangs must not hang the metrics: while it is asked the figure is unknown.
+            // A hung disk must not block sampling, so report unknown usage until the query returns.
             Some(filling) => {
                 self.filling = Some(filling);
                 return None;
@@ -113,12 +113,12 @@ impl MetricsActor {
     }
 }
 
-/// In seconds, to the nearest one: samples are taken a little after each.
+/// Rounds to the nearest second, because samples are taken slightly after each tick.
 fn whole_seconds(span: Duration) -> u64 {
     (span + Duration::from_millis(500)).as_secs()
 }
 
-/// Fill level of a disk, as `df` says it: what only the superuser may write counts as used.
+/// Returns disk usage as `df` computes it: blocks reserved for root do not count as available.
 fn fill(data: &Path) -> Option<f64> {
     let disk = rustix::fs::statvfs(data).ok()?;
     let used = disk.f_blocks.saturating_sub(disk.f_bfree);
@@ -137,7 +137,7 @@ impl Sampler {
         let denied = telemetry.denials.take();
         let parts = telemetry.parts.status();
 
-        // Samples carry what happened since the last one.
+        // Convert the total to the change since the last sample.
         let trips = parts.breaker_trips.saturating_sub(std::mem::replace(&mut self.breaker_trips, parts.breaker_trips));
         Sample {
             requests,

@@ -15,7 +15,7 @@ use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;
 use crate::names;
 
-/// Sizes of batches: powers of two up to the most items that a request may have.
+/// Batch size bounds: powers of two, up to the maximum number of items per request.
 static BATCH_SIZES: Scale = Scale { unit: 1.0, bounds: &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024] };
 
 /// Outcome of a batch.
@@ -29,14 +29,14 @@ pub enum BatchOutcome {
     Failed,
 }
 
-/// The metrics of the parts.
+/// Metrics for the node's components.
 pub(super) struct Parts {
     state: State,
     batch_size: Histogram,
     shown: Shown,
 }
 
-/// Last reports of the parts, and counts since the start.
+/// The components' last reported values, and totals since startup.
 #[derive(Default)]
 struct State {
     successful: AtomicU64,
@@ -44,14 +44,14 @@ struct State {
     failed: AtomicU64,
     queue_length: AtomicU64,
     queue_limit: AtomicU64,
-    /// The fullest queue of lanes, as it was told last.
+    /// The last reported fullest lane queue.
     lane_queue: Mutex<Queue>,
     breaker: AtomicU8,
     breaker_trips: AtomicU64,
     mode: AtomicU8,
-    /// True if there is a Redis at all, which is known when it was spoken to.
+    /// True once the Redis adapter has reported its status.
     has_redis: AtomicBool,
-    /// Since when it is not reached; `None` while it is.
+    /// When Redis became unreachable; `None` while it is reachable.
     redis_away: ArcSwapOption<Instant>,
     redis_latency_us: AtomicU64,
 }
@@ -72,49 +72,49 @@ struct Shown {
     redis_failures: Counter,
     redis_dropped: Counter,
     redis_latency: Gauge,
-    /// `None` without the names of the older systems.
+    /// `None` unless legacy metric names are enabled.
     redis_latency_ms: Option<Gauge>,
 }
 
 /// The status of a node's components.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PartsStatus {
-    /// Batches since the start.
+    /// Batch counts since startup.
     pub batches: Batches,
     /// The fullest queue of requests.
     pub queue: Queue,
-    /// State of the circuit breaker.
+    /// The worst state of any circuit breaker.
     pub breaker: BreakerState,
-    /// Times that the circuit breaker has opened since the start.
+    /// Circuit breaker trips since startup.
     pub breaker_trips: u64,
-    /// Working mode of the node.
+    /// The node's operating mode.
     pub mode: Mode,
-    /// Redis; `None` where there is none.
+    /// Redis status, if Redis is configured.
     pub redis: Option<Redis>,
 }
 
-/// Length of a queue, and its bound.
+/// A queue's length and capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Queue {
-    /// Requests in it.
+    /// Number of queued requests.
     pub length: u64,
-    /// Its bound.
+    /// Maximum number of queued requests.
     pub limit: u64,
 }
 
 impl Queue {
-    /// Fill level, 0 to 1; 0 where nothing may wait.
+    /// Returns the utilization from 0 to 1, or 0 if the capacity is 0.
     pub fn utilization(self) -> f64 {
         if self.limit == 0 { 0.0 } else { self.length as f64 / self.limit as f64 }
     }
 }
 
-/// The mode of this number in samples and metrics.
+/// Decodes the numeric mode used in samples and metrics.
 fn mode_of(number: u8) -> Mode {
     [Mode::Normal, Mode::Reduced, Mode::Emergency].get(usize::from(number)).copied().unwrap_or_default()
 }
 
-/// The state of a circuit breaker of this number.
+/// Decodes a numeric circuit breaker state.
 fn breaker_of(number: u8) -> BreakerState {
     let states = [BreakerState::Closed, BreakerState::HalfOpen, BreakerState::Open];
     states.get(usize::from(number)).copied().unwrap_or_default()
@@ -199,7 +199,7 @@ impl Parts {
         self.shown.redis_available.set(f64::from(u8::from(is_available)));
     }
 
-    /// State of the parts now.
+    /// Returns the components' current status.
     pub(super) fn status(&self) -> PartsStatus {
         let state = &self.state;
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);

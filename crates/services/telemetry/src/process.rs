@@ -12,19 +12,19 @@ use crate::names::Metric;
 struct Stat {
     cpu_ticks: u64,
     threads: u64,
-    /// Since the machine booted.
+    /// Process start time, in ticks since boot.
     started_ticks: u64,
     virtual_bytes: u64,
     resident_pages: u64,
 }
 
-/// Appends all figures as Prometheus reads them; what cannot be read is not there.
+/// Appends the process metrics in the Prometheus text format. Omits any that cannot be read.
 pub(super) fn render(text: &mut String) {
     if let Some(stat) = read("/proc/self/stat").as_deref().and_then(Stat::parse) {
         stat.render(text);
     }
     if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-        // One of them is open only to list them.
+        // Exclude the descriptor used to list the directory.
         gauge(text, &names::PROCESS_OPEN_FDS, open.count().saturating_sub(1) as f64);
     }
     if let Some(limit) = getrlimit(Resource::Nofile).current {
@@ -45,7 +45,7 @@ fn read(path: &str) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// Processor time of the machine since it booted, in ticks.
+/// The machine's CPU time since boot, in ticks.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct ProcessorTime {
     used: u64,
@@ -53,12 +53,12 @@ pub(crate) struct ProcessorTime {
 }
 
 impl ProcessorTime {
-    /// Processor time of the machine until now; none where that cannot be read.
+    /// Reads the machine's CPU time. Returns zero if it is unavailable.
     pub(crate) fn now() -> Self {
         read("/proc/stat").as_deref().and_then(Self::parse).unwrap_or_default()
     }
 
-    /// The first line of `/proc/stat`: user, nice, system, idle, iowait, and what else keeps processors busy (proc(5)).
+    /// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal (proc(5)).
     fn parse(text: &str) -> Option<Self> {
         let fields = text.lines().next()?.strip_prefix("cpu ")?;
         let ticks: Vec<u64> = fields.split_whitespace().map_while(|field| field.parse().ok()).take(8).collect();
@@ -67,7 +67,7 @@ impl ProcessorTime {
         Some(Self { used: all - idle, all })
     }
 
-    /// The share that was used since then, 0 to 1.
+    /// Returns the CPU utilization since `before`, 0 to 1.
     pub(crate) fn share_since(self, before: Self) -> f64 {
         let all = self.all.saturating_sub(before.all);
         if all == 0 { 0.0 } else { self.used.saturating_sub(before.used) as f64 / all as f64 }
@@ -81,11 +81,11 @@ fn boot_time(stat: &str) -> Option<u64> {
 
 impl Stat {
     fn parse(text: &str) -> Option<Self> {
-        // The program's name, in parentheses, may have anything in it.
+        // The parenthesized program name can contain any character.
         let (_, fields) = text.rsplit_once(')')?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
 
-        // What follows the name is field 3.
+        // Field 3 is the first after the name.
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         Some(Self {
             cpu_ticks: field(14)? + field(15)?,

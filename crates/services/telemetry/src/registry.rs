@@ -36,7 +36,7 @@ impl MetricRegistry {
         self.counter_of(metric, &[])
     }
 
-    /// A counter with labels: their names and values.
+    /// Returns the counter with these `(name, value)` labels.
     pub(super) fn counter_of(&self, metric: &Metric, labels: &[(&'static str, &str)]) -> Counter {
         Counter::from_arc(self.series(metric, Kind::Counter, labels))
     }
@@ -45,7 +45,7 @@ impl MetricRegistry {
         self.gauge_of(metric, &[])
     }
 
-    /// A gauge with labels: their names and values.
+    /// Returns the gauge with these `(name, value)` labels, set to 0.
     pub(super) fn gauge_of(&self, metric: &Metric, labels: &[(&'static str, &str)]) -> Gauge {
         let gauge = Gauge::from_arc(self.series(metric, Kind::Gauge, labels));
         gauge.set(0.0);

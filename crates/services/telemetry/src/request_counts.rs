@@ -9,7 +9,7 @@ use tollgate_alerts::sample::{LATENCY_BOUNDS_US, LATENCY_CLASSES, Latencies, Req
 use super::histogram::Counted;
 use super::striped::Striped;
 
-/// Requests since the start. A decision is counted once, in the class of the time it took; all else that is served follows from these.
+/// Request counts since startup. Each decision increments one latency bucket, and exported totals derive from those.
 #[derive(Default)]
 pub(super) struct RequestCounts(Striped<Counts>);
 
@@ -24,11 +24,11 @@ struct Counts {
 
 type Classes = [AtomicU64; LATENCY_CLASSES];
 
-/// Counts since the start.
+/// Counts since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Totals {
     pub(super) requests: Requests,
-    /// All decisions together, in nanoseconds.
+    /// Total latency of all decisions, in nanoseconds.
     pub(super) took_ns: u64,
 }
 
@@ -51,7 +51,7 @@ impl RequestCounts {
         add(&self.0.mine().failed, 1);
     }
 
-    /// Counts until now.
+    /// Sums the counts of all stripes.
     pub(super) fn totals(&self) -> Totals {
         self.0.iter().map(Counts::totals).fold(Totals::default(), Totals::plus)
     }
@@ -72,13 +72,13 @@ impl Counts {
 }
 
 impl Totals {
-    /// These and others.
+    /// Returns the sum of both totals.
     pub(super) fn plus(mut self, other: Self) -> Self {
         self.requests.add(&other.requests);
         Self { took_ns: self.took_ns.wrapping_add(other.took_ns), ..self }
     }
 
-    /// Counts after `earlier`.
+    /// Returns the increase since `earlier`.
     pub(super) fn since(&self, earlier: &Self) -> Requests {
         let (now, before) = (&self.requests, &earlier.requests);
         Requests {
@@ -90,13 +90,13 @@ impl Totals {
         }
     }
 
-    /// The decisions by the time they took.
+    /// Returns the decision latency histogram.
     pub(super) fn latencies(&self) -> Counted {
         Counted { classes: self.requests.latencies.into(), sum: self.took_ns }
     }
 }
 
-/// The class of a decision that took so long: a bound belongs to the class below it.
+/// Returns the histogram bucket for a latency. Upper bounds are inclusive.
 #[inline]
 fn class_of(took_ns: u64) -> usize {
     let took_us = took_ns.div_ceil(1_000);

@@ -15,28 +15,28 @@ use super::striped::Striped;
 use crate::names;
 use crate::names::Metric;
 
-/// The most values of a label with series of their own; requests with others count as [`OTHER`]. An endpoint takes 3 KiB of counters, a
-/// tier 1 KiB.
+/// Maximum number of values per label with their own series. Further values count as [`OTHER`]. An endpoint's counters
+/// use 3 KiB, and a tier's 1 KiB.
 const MAX_VALUES: usize = 200;
 
-/// Label of all values without series of their own.
+/// The label value shared by all values without their own series.
 pub(super) const OTHER: &str = "other";
 
 /// The tiers and endpoints named by any limit since startup. Series are never removed, because a disappearing series
 /// looks like a node failure.
 pub(super) struct Series {
-    /// Of the limits that were looked at last.
+    /// Version of the limits last scanned.
     version: Option<u64>,
-    /// True if tiers are also shown by the names of the older systems.
+    /// Whether tier metrics are also exported under their legacy names.
     legacy_names: bool,
     tiers: Values<Tier>,
     endpoints: Values<Endpoint>,
 }
 
-/// The values of one label, each with what counts it.
+/// The counters for each value of one label.
 struct Values<T> {
     named: BTreeMap<String, Arc<T>>,
-    /// The same by the hashes of their names, in the order of these: found in half the time that names take to compare.
+    /// The same counters, sorted by name hash. A lookup takes half as long as one by name.
     by_hash: Vec<(u64, Box<str>, Arc<T>)>,
     other: Arc<T>,
     folded: Counter,
@@ -45,7 +45,7 @@ struct Values<T> {
 /// Counters of a tier.
 pub(super) struct Tier {
     counts: Striped<TierCounts>,
-    /// Of one name, or of two that show the same.
+    /// The exported counters, each followed by its legacy alias if enabled.
     consumed: Vec<Counter>,
     breaches: Vec<Counter>,
 }
@@ -65,7 +65,7 @@ pub(super) struct Endpoint {
 }
 
 impl Series {
-    /// Those that are there before any limit is known: of all that has none of its own.
+    /// Creates the initial set, which has only the `other` series.
     pub(super) fn new(registry: &MetricRegistry, legacy_names: bool) -> Self {
         Self {
             version: None,
@@ -75,18 +75,18 @@ impl Series {
         }
     }
 
-    /// True if there is nothing new to learn from these limits.
+    /// True if this version of the limits has already been scanned.
     pub(super) fn knows(&self, limits: &Limits) -> bool {
         self.version == Some(limits.version())
     }
 
-    /// With those that the limits name.
+    /// Returns a copy that includes the tiers and endpoints named by `limits`, and records their version.
     pub(super) fn with(&self, limits: &Limits, registry: &MetricRegistry) -> Self {
         let all: Vec<&Limit> = limits.iter().map(|(_, limit)| &**limit).collect();
         Self { version: Some(limits.version()), ..self.with_named(&all, registry) }
     }
 
-    /// With those that some of the limits name.
+    /// Like `with`, but for a subset of the limits. Keeps the recorded version.
     pub(super) fn with_named(&self, limits: &[&Limit], registry: &MetricRegistry) -> Self {
         let legacy_names = self.legacy_names;
         let tier = |registry: &MetricRegistry, tier: &str| Tier::new(registry, tier, legacy_names);
@@ -107,7 +107,7 @@ impl Series {
         self.endpoints.of(Some(endpoint))
     }
 
-    /// All endpoints with series, in the order of their names, the one of all others last.
+    /// Returns the endpoints sorted by name, followed by `other`.
     pub(super) fn endpoints(&self) -> impl Iterator<Item = (&str, &Endpoint)> {
         self.endpoints.iter()
     }
@@ -119,7 +119,7 @@ impl Series {
     }
 }
 
-/// The values of a label that limits name exactly, and that can be told from each other in the metrics.
+/// Returns the literal values of `label` in the limits' selectors that can have their own series.
 fn named<'a>(limits: &[&'a Limit], label: &'a str) -> BTreeSet<&'a str> {
     let selectors = limits.iter().flat_map(|limit| &limit.selectors);
     let patterns = selectors.filter(|selector| selector.label == label).flat_map(|selector| selector.any_of.iter());
@@ -150,7 +150,7 @@ impl<T> Values<T> {
             }
         }
 
-        // The most that there were at a time, since those that have gone and come again cannot be told from new ones.
+        // Record a high-water mark, because returning values are indistinguishable from new ones.
         self.folded.absolute(without);
         let entry = |(value, counted): (&String, &Arc<T>)| (hash(value), value.as_str().into(), Arc::clone(counted));
         let mut by_hash: Vec<_> = named.iter().map(entry).collect();
@@ -195,7 +195,7 @@ impl Tier {
         }
     }
 
-    /// Counts `number` decisions about so many units in all.
+    /// Counts `number` decisions with a total of `cost` units.
     #[inline]
     pub(super) fn decided(&self, number: u64, allowed: bool, cost: u64) {
         let counts = self.counts.mine();

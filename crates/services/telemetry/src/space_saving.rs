@@ -4,10 +4,10 @@
 //! A counter overestimates by at most the count of the element that it evicted. With so few counters, a linear scan is
 //! faster than keeping them sorted.
 
-/// Counts the most frequent of what it is offered.
+/// Approximate counts of the most frequent elements in a stream.
 pub(super) struct SpaceSaving<T> {
     capacity: usize,
-    /// Hashes of the elements; likewise the others, each at its element's place.
+    /// Element hashes. All four vectors share their indices.
     hashes: Vec<u64>,
     counts: Vec<u64>,
     errors: Vec<u64>,
@@ -48,7 +48,7 @@ impl<T: Default> SpaceSaving<T> {
         counts.min_by_key(|(_, count)| **count).map_or(0, |(place, _)| place)
     }
 
-    /// All elements, each with how often it was counted at least, and forgets them.
+    /// Drains all elements, each with a lower bound on its count.
     pub(super) fn take(&mut self) -> impl Iterator<Item = (T, u64)> {
         self.hashes.clear();
         let counts = self.counts.drain(..).zip(self.errors.drain(..));

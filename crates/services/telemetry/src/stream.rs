@@ -7,7 +7,7 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tollgate_alerts::sample::Sample;
 
-/// Samples that wait for a subscriber at most: a quarter of a minute. Beyond that it loses the oldest.
+/// Maximum number of samples buffered for a subscriber, about 15 seconds. Overflow drops the oldest.
 const SAMPLES: usize = 16;
 
 /// The sending side of the sample stream.
@@ -25,7 +25,7 @@ impl Stream {
         Self(broadcast::Sender::new(SAMPLES))
     }
 
-    /// The samples from here on; what the subscriber loses is counted by `dropped`.
+    /// Subscribes to future samples. `dropped` counts the samples that the subscriber misses.
     pub(super) fn subscribe(&self, dropped: Counter) -> Samples {
         Samples { receiver: self.0.subscribe(), dropped }
     }
@@ -37,7 +37,7 @@ impl Stream {
 }
 
 impl Samples {
-    /// Waits for the next sample; `None` when there are no more.
+    /// Waits for the next sample. Returns `None` once the stream is closed.
     pub async fn next(&mut self) -> Option<Arc<Sample>> {
         loop {
             match self.receiver.recv().await {

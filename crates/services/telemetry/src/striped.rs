@@ -3,20 +3,20 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Copies of each counter. With more threads than that some share one, which costs time and loses nothing.
+/// Number of copies of each value. Additional threads share copies, which adds contention but loses no updates.
 const STRIPES: usize = 8;
 
 /// One copy of a value per group of threads, so that two threads rarely write to the same cache line.
 #[derive(Default)]
 pub(super) struct Striped<T>([Padded<T>; STRIPES]);
 
-/// Two lines of a cache, because processors fetch them in pairs.
+/// Aligns a value to two cache lines, because CPUs prefetch lines in pairs.
 #[derive(Default)]
 #[repr(align(128))]
 struct Padded<T>(T);
 
 impl<T> Striped<T> {
-    /// The copy of the calling thread.
+    /// Returns the calling thread's copy.
     pub(super) fn mine(&self) -> &T {
         &self.0[stripe()].0
     }
@@ -27,7 +27,7 @@ impl<T> Striped<T> {
     }
 }
 
-/// Which copy the calling thread uses: threads take them in turn when they first ask.
+/// Returns the calling thread's stripe index, assigned round-robin on first use.
 #[inline]
 fn stripe() -> usize {
     const UNKNOWN: usize = usize::MAX;

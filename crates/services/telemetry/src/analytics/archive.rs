@@ -12,10 +12,10 @@ use tollgate_api::AnalyticsInterval;
 
 const EXTENSION: &str = "jsonl";
 
-/// The files of a node.
+/// A node's daily analytics files.
 pub(crate) struct Archive {
     directory: PathBuf,
-    /// Number of files, each of which is of a day.
+    /// Number of daily files to retain.
     days: usize,
 }
 
@@ -24,7 +24,7 @@ impl Archive {
         Self { directory, days: (retention.as_secs().div_ceil(86_400)).max(1) as usize }
     }
 
-    /// Appends an interval, and removes the files whose time is over.
+    /// Appends an interval, and deletes the files beyond the retention period.
     pub(crate) fn append(&self, interval: &AnalyticsInterval) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
         let path = self.directory.join(day(interval.from_ms)).with_extension(EXTENSION);
@@ -32,7 +32,7 @@ impl Archive {
         let mut line = serde_json::to_vec(interval)?;
         line.push(b'\n');
 
-        // A line that a crash has cut short is ended, so that it spoils no other.
+        // Terminate a line truncated by a crash, so that it does not corrupt the next one.
         if !ends_with_line(&mut file)? {
             line.insert(0, b'\n');
         }
@@ -46,9 +46,9 @@ impl Archive {
         Ok(())
     }
 
-    /// Intervals that ended after `from_ms` and began before `until_ms`, the oldest first; at most so many.
+    /// Returns up to `most` intervals that overlap `from_ms..until_ms`, oldest first.
     pub(crate) fn read(&self, from_ms: i64, until_ms: i64, most: usize) -> io::Result<Vec<AnalyticsInterval>> {
-        // An interval is in the file of the day on which it began, which may be the one before.
+        // An interval is stored under its start date, which may be the previous day.
         let days = day(from_ms.saturating_sub(crate::analytics::INTERVAL_MS))..=day(until_ms);
         let mut intervals = Vec::new();
         for file in self.files()?.into_iter().filter(|file| days.contains(&name(file).to_owned())) {
@@ -58,7 +58,7 @@ impl Archive {
             for line in BufReader::new(File::open(file)?).split(b'\n') {
                 let interval: AnalyticsInterval = match serde_json::from_slice(&line?) {
                     Ok(interval) => interval,
-                    // One that a crash has cut short, or the end of the file.
+                    // Skip an empty line or one truncated by a crash.
                     Err(error) if error.is_eof() => continue,
                     Err(error) => {
                         tracing::warn!(%error, "skipping malformed line in analytics file");
@@ -71,13 +71,13 @@ impl Archive {
             }
         }
 
-        // A clock that was set back has written them in another order.
+        // A backward clock jump can leave intervals out of order.
         intervals.sort_by_key(|interval| interval.from_ms);
         intervals.truncate(most);
         Ok(intervals)
     }
 
-    /// The files of days, the oldest first; whatever else is there is not ours.
+    /// Lists the daily files, oldest first. Ignores other files.
     fn files(&self) -> io::Result<Vec<PathBuf>> {
         let entries = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -10,7 +10,7 @@ use tollgate_api::{
 use tollgate_node::{GuardChange, GuardSubject as Changed};
 use tollgate_upstreams::LaneStatus;
 
-/// A mode.
+/// Converts an operating mode to its API type.
 pub fn mode(mode: Mode) -> NodeMode {
     match mode {
         Mode::Normal => NodeMode::Normal,
@@ -19,7 +19,7 @@ pub fn mode(mode: Mode) -> NodeMode {
     }
 }
 
-/// A mode by its number in samples.
+/// Converts a sample's numeric mode to its API type.
 pub(crate) fn mode_of_number(number: u8) -> NodeMode {
     match number {
         0 => NodeMode::Normal,
@@ -28,7 +28,7 @@ pub(crate) fn mode_of_number(number: u8) -> NodeMode {
     }
 }
 
-/// The state of a circuit breaker.
+/// Converts a circuit breaker state to its API type.
 pub fn breaker(state: tollgate_adaptive::BreakerState) -> BreakerState {
     match state {
         tollgate_adaptive::BreakerState::Closed => BreakerState::Closed,
@@ -37,7 +37,7 @@ pub fn breaker(state: tollgate_adaptive::BreakerState) -> BreakerState {
     }
 }
 
-/// The reason for a size.
+/// Converts the reason for a batch size to its API type.
 pub fn size_reason(reason: Reason) -> SizeReason {
     match reason {
         Reason::Start => SizeReason::Start,
@@ -53,7 +53,7 @@ pub fn size_reason(reason: Reason) -> SizeReason {
     }
 }
 
-/// A change of the mode, of a circuit breaker, or of sizing.
+/// Converts a mode, circuit breaker or sizing change to an API event.
 pub fn event(change: &GuardChange) -> GuardEvent {
     let (subject, lane, from, to) = match &change.subject {
         Changed::Mode(from, to) => (GuardSubject::Mode, None, json_name(mode(*from)), json_name(mode(*to))),
@@ -78,7 +78,7 @@ fn sizing(is_frozen: bool) -> String {
     if is_frozen { "frozen" } else { "adaptive" }.to_owned()
 }
 
-/// Batches and calls of a lane.
+/// Converts a lane's batch and call statistics to their API type.
 pub fn lane_stats(lane: &LaneStatus) -> LaneStats {
     LaneStats {
         batch_size: u64::from(lane.size),
@@ -95,13 +95,13 @@ pub fn lane_stats(lane: &LaneStatus) -> LaneStats {
     }
 }
 
-/// Calls to a model of an AI provider.
+/// Converts a model's call totals to their API type.
 pub(crate) fn model_calls(totals: &LlmTotals) -> ModelCalls {
     let LlmTotals { calls, failed, tokens, tokens_saved, cost_micros } = *totals;
     ModelCalls { calls, failed_calls: failed, tokens, tokens_saved, cost_micros }
 }
 
-/// Batches by how much of them was granted.
+/// Converts batch counts to their API type.
 pub fn batch_stats(Batches { successful, partial, failed }: Batches) -> BatchStats {
     BatchStats { successful, partial, failed }
 }
@@ -110,7 +110,7 @@ pub fn batch_stats(Batches { successful, partial, failed }: Batches) -> BatchSta
 pub fn request_stats(requests: &Requests) -> RequestStats {
     let Requests { allowed, denied, failed, degraded, latencies } = *requests;
 
-    // Latencies are in buckets, between whose bounds they are interpolated.
+    // Percentiles are interpolated within histogram buckets.
     let quantile = |q: f64| quantile_ms(&latencies, q);
     let latency_ms = LatencyStats { p50: quantile(0.5), p95: quantile(0.95), p99: quantile(0.99) };
     RequestStats { allowed, denied, failed, degraded, latency_ms }

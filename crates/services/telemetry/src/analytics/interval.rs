@@ -12,13 +12,13 @@ use tollgate_upstreams::{LaneName, LaneStatus, owner_of};
 use crate::analytics::INTERVAL_MS;
 use crate::analytics::documents::{batch_stats, event, lane_stats, mode_of_number, model_calls, request_stats};
 
-/// The most lanes in the document of an interval.
+/// Maximum number of lanes reported per interval.
 const MAX_LANES: usize = 100;
 
-/// The most lanes that an interval tracks between samples. Beyond it, half are dropped.
+/// Maximum number of lanes tracked between samples. Exceeding it drops half of them.
 const MAX_TRACKED: usize = 10_000;
 
-/// An interval that has begun.
+/// The interval being aggregated.
 #[derive(Debug, Default)]
 pub(crate) struct Interval {
     from_ms: i64,
@@ -29,22 +29,22 @@ pub(crate) struct Interval {
     circuit_trips: u64,
     mode: u8,
     lanes: BTreeMap<String, LaneStats>,
-    /// The lanes as they were seen last; their counts began when the node began to decide for them.
+    /// Each lane's last observed totals, counted since this node took over the lane.
     seen: BTreeMap<LaneName, LaneStats>,
-    /// Calls to AI providers, and as they were seen last.
+    /// LLM calls in this interval, and the last observed totals.
     models: BTreeMap<String, ModelCalls>,
     seen_models: BTreeMap<String, ModelCalls>,
-    /// The last change that an interval has.
+    /// The last change reported in an earlier interval.
     last_change: Option<GuardChange>,
 }
 
 impl Interval {
-    /// One that begins now, after this change.
+    /// Starts an interval at `from_ms`. It reports only the changes after `last_change`.
     pub(crate) fn new(from_ms: i64, last_change: Option<GuardChange>) -> Self {
         Self { from_ms, last_change, ..Self::default() }
     }
 
-    /// True if it has lasted long enough; also if the clock was set back.
+    /// True if the interval has elapsed, or the clock has jumped back before its start.
     pub(crate) fn is_over(&self, now_ms: i64) -> bool {
         !(0..INTERVAL_MS).contains(&now_ms.saturating_sub(self.from_ms))
     }
@@ -61,7 +61,7 @@ impl Interval {
         self.mode = sample.mode;
     }
 
-    /// Adds what lanes have counted since they were seen last. One that another node decided for in between counts from 0 again.
+    /// Adds each lane's counts since the last call. A lane's totals restart at 0 if it moved to another node and back.
     pub(crate) fn add_lanes(&mut self, lanes: &[(LaneName, LaneStatus)]) {
         let mut seen = BTreeMap::new();
         for (name, status) in lanes {
@@ -80,10 +80,10 @@ impl Interval {
         }
     }
 
-    /// Adds the calls to AI providers since they were seen last, of sums since the start of the node.
+    /// Adds the LLM usage since the last call, given the totals since startup.
     pub(crate) fn add_models(&mut self, totals: Vec<((String, String), LlmTotals)>) {
         for ((provider, model), totals) in totals {
-            // Clients choose names of models, and a comma would end a column of a report.
+            // Clients choose model names, so replace characters that would break a CSV report.
             let name = format!("{provider}/{model}").replace([',', '"', '\n', '\r'], "_");
             let now = model_calls(&totals);
             let before = self.seen_models.insert(name.clone(), now).unwrap_or_default();
@@ -103,7 +103,7 @@ impl Interval {
         document
     }
 
-    /// The interval up to now, with those of the cluster's latest changes that no earlier one has.
+    /// Returns the interval so far, including the `changes` that no earlier interval reported.
     pub(crate) fn document(&self, now_ms: i64, changes: &[GuardChange]) -> AnalyticsInterval {
         let known = self.last_change.as_ref().and_then(|last| changes.iter().rposition(|change| change == last));
         let new_changes = &changes[known.map_or(0, |known| known + 1)..];
@@ -137,7 +137,7 @@ fn busiest(lanes: &BTreeMap<String, LaneStats>, most: usize) -> BTreeMap<String,
     ranked.into_values().take(most).map(|(name, stats)| (name.clone(), *stats)).collect()
 }
 
-/// The counts of two readings, combined.
+/// Combines two sets of call counts field by field.
 fn combine_calls(one: &ModelCalls, other: &ModelCalls, with: fn(u64, u64) -> u64) -> ModelCalls {
     ModelCalls {
         calls: with(one.calls, other.calls),
@@ -148,7 +148,7 @@ fn combine_calls(one: &ModelCalls, other: &ModelCalls, with: fn(u64, u64) -> u64
     }
 }
 
-/// The later of two readings, with its counts combined with those of the other.
+/// Combines the counters field by field, and takes the other fields from `later`.
 fn combine(later: LaneStats, other: &LaneStats, with: fn(u64, u64) -> u64) -> LaneStats {
     LaneStats {
         batches: BatchStats {

@@ -6,14 +6,14 @@ use tollgate_alerts::sample::{DeniedKey, Sample};
 
 use crate::denials::{MOST_KEYS, MOST_LIMITS, most};
 
-/// The minute, in spans of this many seconds.
+/// Length of a span in seconds, and the number of spans per minute.
 const SPAN_SECONDS: u64 = 10;
 const SPANS: u64 = 6;
 
-/// The most limits, and the most keys, that are told apart within a span. When there are more, those with the fewest denials are forgotten.
+/// Maximum number of limits, and of keys, per span. Those with the fewest denials are evicted.
 const MOST: usize = 200;
 
-/// Denials of the last minute, to ten seconds.
+/// The last minute's denials, at ten-second resolution.
 pub(super) struct DeniedRecently(VecDeque<Span>);
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl DeniedRecently {
         Self(VecDeque::new())
     }
 
-    /// Adds the denials of a second, not before the one that was added last.
+    /// Adds a sample's denials. `now_s` must not decrease.
     pub(super) fn add(&mut self, now_s: u64, sample: &Sample) {
         let number = now_s / SPAN_SECONDS;
         self.0.retain(|span| is_recent(span, number));
@@ -40,13 +40,13 @@ impl DeniedRecently {
         }
     }
 
-    /// The limits that denied most.
+    /// Returns the limits with the most denials.
     pub(super) fn limits(&self, now_s: u64) -> Vec<(String, u64)> {
         let spans = self.0.iter().filter(|span| is_recent(span, now_s / SPAN_SECONDS));
         most(summed(spans.map(|span| &span.limits)), MOST_LIMITS)
     }
 
-    /// The keys that were denied most.
+    /// Returns the keys with the most denials.
     pub(super) fn keys(&self, now_s: u64) -> Vec<DeniedKey> {
         let spans = self.0.iter().filter(|span| is_recent(span, now_s / SPAN_SECONDS));
         let keys = most(summed(spans.map(|span| &span.keys)), MOST_KEYS).into_iter();

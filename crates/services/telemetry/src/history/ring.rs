@@ -7,18 +7,18 @@ use tollgate_alerts::sample::{Batches, LATENCY_CLASSES, Requests};
 /// A rolling window.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Window {
-    /// A minute, to the second.
+    /// One minute, at one-second resolution.
     Minute,
-    /// A quarter of an hour, to ten seconds.
+    /// 15 minutes, at ten-second resolution.
     Quarter,
-    /// A day, to five minutes.
+    /// One day, at five-minute resolution.
     Day,
 }
 
 impl Window {
     pub const ALL: [Self; 3] = [Self::Minute, Self::Quarter, Self::Day];
 
-    /// Number of slots that it has.
+    /// Returns the number of slots.
     const fn slots(self) -> usize {
         match self {
             Self::Minute => 60,
@@ -36,7 +36,7 @@ impl Window {
         }
     }
 
-    /// Part of it that is known so many seconds after the start: all that its slots hold, of which the last is not over yet.
+    /// Returns the seconds covered at `now_s` seconds after startup, including the partial last slot.
     pub(super) fn seconds_known(self, now_s: u64) -> u64 {
         let begun = now_s % self.slot_seconds() + 1;
         now_s.min((self.slots() as u64 - 1) * self.slot_seconds() + begun)
@@ -45,13 +45,13 @@ impl Window {
 
 /// Counts that a ring can hold.
 pub(super) trait Count: Sized {
-    /// As a ring keeps it.
+    /// The representation stored in a slot.
     type Slot: Clone + Default;
 
-    /// Adds to a slot; a slot that is full stays so.
+    /// Adds these counts to a slot, saturating on overflow.
     fn add_to(&self, slot: &mut Self::Slot);
 
-    /// Adds what is in a slot.
+    /// Adds a slot's counts to `self`.
     fn add(&mut self, slot: &Self::Slot);
 }
 
@@ -59,17 +59,17 @@ pub(super) trait Count: Sized {
 pub(super) struct Ring<C: Count> {
     window: Window,
     slots: Box<[C::Slot]>,
-    /// The number of the slot that was written last: its seconds since the start by what each stands for.
+    /// Index of the last slot written: seconds since startup divided by the slot length.
     last: u64,
 }
 
 impl<C: Count + Default> Ring<C> {
-    /// One with nothing in it.
+    /// Creates an empty ring.
     pub(super) fn new(window: Window) -> Self {
         Self { window, slots: vec![C::Slot::default(); window.slots()].into(), last: 0 }
     }
 
-    /// Adds what was counted so many seconds after the start, not before what was added last.
+    /// Adds counts at `now_s` seconds after startup. `now_s` must not decrease.
     pub(super) fn add(&mut self, now_s: u64, count: &C) {
         let now = now_s / self.window.slot_seconds();
         let stale = (now - self.last).min(self.slots.len() as u64);
@@ -85,7 +85,7 @@ impl<C: Count + Default> Ring<C> {
         &mut self.slots[(number % slots) as usize]
     }
 
-    /// All that was counted within the window that ends so many seconds after the start, not before what was added last.
+    /// Sums the window that ends at `now_s`, which must not precede the last addition.
     pub(super) fn sum(&self, now_s: u64) -> C {
         let slots = self.slots.len() as u64;
         let first = (now_s / self.window.slot_seconds() + 1).saturating_sub(slots);
@@ -112,7 +112,7 @@ impl Rings {
     }
 }
 
-/// Requests in half of their size. Five minutes would have to see 14 million a second to fill it.
+/// 32-bit request counts, which halve memory use. A five-minute slot saturates at 14 million requests per second.
 #[derive(Clone, Default)]
 pub(super) struct RequestSlot {
     allowed: u32,
