@@ -29,19 +29,19 @@ use crate::shared;
 use crate::strict::StrictLimits;
 use crate::tally::{COUNT_EVERY, Tally};
 
-/// Interval at which requests of others are read.
+/// Interval between reads of legacy requests.
 const READ_EVERY: Duration = Duration::from_millis(100);
 
 /// Interval between limit refreshes, and the idle time after which Redis is pinged.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Interval at which the start of mirroring is stored again, well within its time to live.
+/// Interval between rewrites of the mirroring start time, well within its TTL.
 const START_EVERY: Duration = Duration::from_secs(60);
 
-/// The most endpoints that are read at once.
+/// Maximum number of endpoints per read pipeline.
 const READ_AT_ONCE: usize = 50;
 
-/// Time after which requests are counted that were made before a node led their bucket, in microseconds.
+/// Minimum age of the requests that a bucket's new leader counts in bulk, in microseconds.
 const COUNTED_AFTER_US: i64 = 500_000;
 
 /// Maximum number of keys whose errors are logged, once each.
@@ -56,16 +56,16 @@ pub(crate) struct RedisActor {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) strict: Arc<StrictLimits>,
     pub(crate) link: Link,
-    /// Least time for which strings with the units that buckets have left live.
+    /// Minimum TTL of the keys that hold each bucket's remaining units.
     pub(crate) token_expiry: Duration,
     /// The pending startup import; `None` if it is done or disabled.
     pub(crate) importer: Option<Importer>,
     pub(crate) tally: Tally,
     pub(crate) reader: Reader,
     pub(crate) told: Told,
-    /// When limits and the window were looked at last.
+    /// When the limits were last refreshed and the mirror swept.
     pub(crate) looked: Option<Instant>,
-    /// When Redis answered last.
+    /// When Redis last responded.
     pub(crate) answered: Instant,
 }
 
@@ -78,9 +78,9 @@ pub(crate) struct Told {
     errors: BTreeSet<String>,
     /// When the start of mirroring was last stored.
     start: Option<Instant>,
-    /// Endpoints of which a server took nothing because their keys have moved to another one.
+    /// Endpoints whose commands were rejected because their keys moved to another server.
     moved: BTreeSet<Subject>,
-    /// Number of looks in a row at which there were some.
+    /// Number of consecutive checks that found moved keys.
     looks_moved: u32,
 }
 
@@ -112,7 +112,7 @@ impl RedisActor {
         }
     }
 
-    /// Looks at which endpoints are shared, and forgets what has left the window.
+    /// Refreshes the set of shared endpoints, and drops expired units.
     fn look(&mut self) {
         self.looked = Some(Instant::now());
         self.tally.mirror.sweep(now_us(&*self.clock));
@@ -221,7 +221,7 @@ impl RedisActor {
         }
     }
 
-    /// Sends commands; returns the answer to each.
+    /// Sends a pipeline and returns each command's response.
     async fn ask(&mut self, commands: &Pipeline) -> RedisResult<Vec<RedisResult<Value>>> {
         let Some(connection) = self.link.connection().filter(|_| !commands.is_empty()) else { return Ok(Vec::new()) };
         let begun = Instant::now();
@@ -252,7 +252,7 @@ impl RedisActor {
         self.send(batch, updates).await
     }
 
-    /// Removes what was given back to limits that are decided in Redis.
+    /// Removes the refunded units of `shared_strict` limits from Redis.
     async fn remove_returned(&mut self) -> RedisResult<()> {
         let (returned, removals) = self.strict.take_returned();
         let removed = self.ask(&removals).await;
@@ -270,7 +270,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Charges what others have admitted to the shared limits that this node leads.
+    /// Charges legacy requests to the shared buckets that this node leads.
     async fn read_others(&mut self, now_us: i64) -> RedisResult<()> {
         let mut led = self.reader.led(&self.node, now_us);
         self.load_checkpoints(&mut led, now_us).await?;
@@ -320,7 +320,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Reads endpoints, and adds the charges that follow; returns whether all could be read.
+    /// Reads the endpoints' requests and appends their charges to `due`. Returns false if any key has moved.
     async fn read(&mut self, led: Vec<Led>, due: &mut Vec<Due>, now_us: i64) -> RedisResult<bool> {
         let (mut led, mut are_all_read) = (led.into_iter(), true);
         loop {
@@ -343,8 +343,8 @@ impl RedisActor {
         }
     }
 
-    /// Counts the requests to endpoints of which this node has just begun to lead a bucket: to all of them before any is charged, for buckets may be of
-    /// several.
+    /// Counts recent requests to the endpoints with a newly led bucket. Counts them all before charging, because
+    /// endpoints can share a bucket.
     async fn count_before(&mut self, led: &[Led], now_us: i64) -> RedisResult<()> {
         // Limiters write a request shortly after admitting it. Leave the newest ones to the regular read.
         let until_us = (now_us - COUNTED_AFTER_US).div_euclid(SLOT_US) * SLOT_US;
@@ -361,7 +361,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Tells Redis how far batches are, of the groups that this node leads.
+    /// Writes the batch progress of the job groups that this node leads.
     async fn tell_batches(&mut self) -> RedisResult<()> {
         let counts = self.tally.during(batches::counts(&self.node, &self.told.batches)).await;
         let answers = self.ask(&batches::write(&self.told.batches, &counts)).await?;
@@ -370,7 +370,7 @@ impl RedisActor {
         Ok(())
     }
 
-    /// Tells Redis of breakers and alerts that have changed, if this node leads the cluster.
+    /// Writes changed breaker states and alerts, if this node leads the metadata group.
     async fn tell_history(&mut self) -> RedisResult<()> {
         if self.node.leader() != Some(self.node.number()) || !self.node.has_lease() {
             (self.told.states, self.told.alerts) = Default::default();
@@ -423,7 +423,7 @@ impl RedisActor {
     }
 }
 
-/// Texts that are not among those that were told.
+/// Returns the values that differ from those last written.
 fn changes(told: &Texts, texts: &Texts) -> Texts {
     let is_new = |(subject, text): &(&Subject, &Vec<String>)| told.get(subject) != Some(text);
     texts.iter().filter(is_new).map(|(subject, text)| (subject.clone(), text.clone())).collect()

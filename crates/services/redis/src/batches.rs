@@ -7,16 +7,17 @@ use tollgate_jobs::BatchId;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_node::Node;
 
-/// Time to live of a hash, in seconds: seven days, as results are kept.
+/// TTL of a hash in seconds: seven days, like the retention of results.
 const TTL_S: u64 = 7 * 86_400;
 
-/// Batches of a group that are looked at: the latest.
+/// Number of recent batches queried per job group.
 const LATEST: usize = 200;
 
-/// Messages of batches, and those that have ended.
+/// Total and completed message counts, by batch.
 pub(crate) type Counts = BTreeMap<BatchId, (u32, u32)>;
 
-/// Counts of the latest batches of the groups that this node leads, and of those that were told while they were not over.
+/// Returns the counts of recent batches in the groups that this node leads. Includes older batches that were incomplete
+/// when last written.
 pub(crate) async fn counts(node: &Node, told: &Counts) -> Counts {
     let mut counts = Counts::new();
     for group in (0..node.job_groups() as u8).filter(|group| node.leads_jobs(*group)) {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-/// Length of a slot, in microseconds. Requests are counted by the slots of their times, so that a number is kept and not each request.
+/// Length of a slot, in microseconds. Counting per slot avoids storing each request.
 pub(crate) const SLOT_US: i64 = 100_000;
 
-/// Requests of others to one endpoint that were charged, by slot.
+/// One endpoint's charged legacy requests, counted by slot.
 #[derive(Debug, Default)]
 pub(crate) struct Charges(BTreeMap<i64, u64>);
 
 impl Charges {
-    /// Number of requests that are to be charged now. `scores_us` are the times of all requests of others since some time; none is read again that is older
-    /// than `oldest_us`.
+    /// Returns how many requests are not yet charged, and marks them as charged. `scores_us` holds the timestamps of
+    /// all legacy requests in the range read. Later reads must not start before `oldest_us`.
     pub(crate) fn next(&mut self, scores_us: impl IntoIterator<Item = i64>, oldest_us: i64) -> u64 {
         let mut seen = BTreeMap::<i64, u64>::new();
         scores_us.into_iter().for_each(|at_us| *seen.entry(at_us.div_euclid(SLOT_US)).or_default() += 1);
@@ -21,7 +21,7 @@ impl Charges {
 
         let mut units = 0;
         for (slot, count) in seen {
-            // Of the oldest slot only a part may be read, and a set that is full loses some.
+            // A count can shrink: a read may cover only part of the oldest slot, and a full set drops members.
             let charged = self.0.entry(slot).or_default();
             units += count.saturating_sub(*charged);
             *charged = count.max(*charged);

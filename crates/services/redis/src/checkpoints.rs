@@ -8,7 +8,7 @@ use tollgate_limiter::BucketId;
 
 use crate::schema::{KEY_TTL_S, Subject, set_string};
 
-/// Key of the time since which the cluster mirrors its requests. Later members of nodes are already in its buckets.
+/// Returns the key of the mirroring start time. Members that nodes wrote after that time are already charged.
 pub(crate) fn start_key(cluster: u128) -> String {
     format!("tg:{cluster:x}:since")
 }
@@ -18,7 +18,7 @@ pub(crate) fn key(cluster: u128, subject: &Subject, bucket: BucketId) -> String 
     format!("tg:{cluster:x}:charged:{subject}:{}", bucket.limit.0)
 }
 
-/// Commands that read the keys.
+/// Builds the commands that read `keys`.
 pub(crate) fn read(keys: impl IntoIterator<Item = String>) -> Pipeline {
     let mut commands = Pipeline::new();
     commands.ignore_errors();
@@ -28,7 +28,7 @@ pub(crate) fn read(keys: impl IntoIterator<Item = String>) -> Pipeline {
     commands
 }
 
-/// Commands that write times, in Unix microseconds.
+/// Builds the commands that write timestamps, in Unix microseconds.
 pub(crate) fn write(times: impl IntoIterator<Item = (String, i64)>) -> Pipeline {
     let mut commands = Pipeline::new();
     commands.ignore_errors();

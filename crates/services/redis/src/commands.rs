@@ -6,15 +6,15 @@ use crate::mirror::Update;
 use crate::schema::{KEY_TTL_S, Subject, WINDOW_US, own_member, score};
 use crate::seconds::Seconds;
 
-/// The most units in one command, and the most commands and units that Redis is sent before it answers: milliseconds of its time.
+/// Maximum units per command, and maximum commands and units per pipeline. A full pipeline takes Redis milliseconds.
 const MOST_ADDED: usize = 1_000;
 const MOST_COMMANDS: usize = 5_000;
 const MOST_UNITS: usize = 20_000;
 
-/// The most requests to an endpoint that are read each time.
+/// Maximum number of requests per read of an endpoint.
 const MOST_READ: usize = 100_000;
 
-/// Commands that are sent together, each with the index of the update that it is of.
+/// A pipeline, with the index of the update that produced each command.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) commands: Pipeline,
@@ -23,20 +23,20 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Adds a command that adds so many units.
+    /// Appends a command that writes `units` units.
     pub(crate) fn push(&mut self, (command, units): (Cmd, usize), update: usize) {
         self.commands.ignore_errors().add_command(command);
         self.updates.push(update);
         self.units += units;
     }
 
-    /// True if it is to be sent before more is added.
+    /// True if the pipeline must be sent before more commands are added.
     pub(crate) fn is_full(&self) -> bool {
         self.updates.len() >= MOST_COMMANDS || self.units >= MOST_UNITS
     }
 }
 
-/// Commands for an update, and how many units each adds. They are made as they are taken, for there may be many.
+/// Returns an update's commands and their unit counts. Builds them lazily, because there may be many.
 pub(crate) fn tell(node: u64, now_us: i64, update: &Update) -> impl Iterator<Item = (Cmd, usize)> {
     let (requests, metrics) = (update.subject.requests_key(), update.subject.metrics_key());
     let mut units =
@@ -77,7 +77,7 @@ pub(crate) fn tell(node: u64, now_us: i64, update: &Update) -> impl Iterator<Ite
     additions.chain(others.into_iter().map(|command| (command, 0)))
 }
 
-/// Reads the requests to endpoints until a time, newest first: of each those since another time.
+/// Builds the commands that read each endpoint's requests from its start time to `until_us`, newest first.
 pub(crate) fn read<'a>(subjects: impl IntoIterator<Item = (&'a Subject, i64)>, until_us: i64) -> Pipeline {
     let mut pipeline = Pipeline::new();
     pipeline.ignore_errors();
@@ -88,7 +88,7 @@ pub(crate) fn read<'a>(subjects: impl IntoIterator<Item = (&'a Subject, i64)>, u
     pipeline
 }
 
-/// Number of commands that count the requests to an endpoint.
+/// Returns the number of commands that `count` appends.
 pub(crate) fn counts(until_us: i64) -> usize {
     Seconds::of_minute(until_us).count()
 }

@@ -8,17 +8,17 @@ use redis::cluster_async::ClusterConnection;
 use redis::cluster_routing::{Route, RoutingInfo, SingleNodeRoutingInfo, SlotAddr};
 use redis::{Arg, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
 
-/// Number of keys that a server looks at before it answers others again.
+/// Number of keys that one `SCAN` call examines.
 const SCANNED_AT_ONCE: usize = 1_000;
 
-/// Errors of a server to which a key does not belong, or does not any more. It has done nothing.
+/// Error codes for a key that is on another server or is migrating. The command was not executed.
 const MOVED: [&str; 3] = ["MOVED", "ASK", "TRYAGAIN"];
 
 /// Error codes that affect the whole server rather than one key.
 const OF_SERVER: [&str; 9] =
     ["CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "NOREPLICAS", "OOM", "READONLY", "WRONGPASS"];
 
-/// A connection, whose commands are on one key each.
+/// A Redis connection. Each command may access only one key.
 #[derive(Clone)]
 pub(crate) enum Connection {
     Server(MultiplexedConnection),
@@ -26,7 +26,7 @@ pub(crate) enum Connection {
 }
 
 impl Connection {
-    /// The answer to one command.
+    /// Runs one command.
     pub(crate) async fn run<T: FromRedisValue>(&self, command: &Cmd) -> RedisResult<T> {
         match self.clone() {
             Self::Server(mut server) => command.query_async(&mut server).await,
@@ -34,7 +34,7 @@ impl Connection {
         }
     }
 
-    /// The answer of any server to a command without a key.
+    /// Runs a keyless command on any server.
     pub(crate) async fn run_anywhere<T: FromRedisValue>(&self, command: &Cmd) -> RedisResult<T> {
         self.run_at(&SingleNodeRoutingInfo::Random, command).await
     }
@@ -46,7 +46,7 @@ impl Connection {
         Ok(redis::from_redis_value(answer.extract_error()?)?)
     }
 
-    /// Names of the keys that match a pattern and are wanted; too many are an error.
+    /// Returns the keys that match `pattern` and `is_wanted`. Fails if there are more than `most`.
     pub(crate) async fn keys(
         &self,
         pattern: &str,
@@ -74,7 +74,7 @@ impl Connection {
         Ok(keys)
     }
 
-    /// Routes to all servers that hold keys of their own: each by a slot that it has, for the address that it tells may be another than that of clients.
+    /// Returns a route to each primary. Routes use slots, because clients may not reach a server's advertised address.
     async fn primaries(&self) -> RedisResult<Vec<SingleNodeRoutingInfo>> {
         let Self::Cluster(_) = self else { return Ok(vec![SingleNodeRoutingInfo::Random]) };
         let nodes: String = self.run_anywhere(cmd("CLUSTER").arg("NODES")).await?;
@@ -82,7 +82,7 @@ impl Connection {
         Ok(nodes.lines().filter_map(first_slot).map(route).collect())
     }
 
-    /// The answer to each of several commands.
+    /// Sends a pipeline and returns each command's response.
     pub(crate) async fn send(&self, commands: &Pipeline) -> RedisResult<Vec<RedisResult<Value>>> {
         match self.clone() {
             Self::Server(mut server) => commands.query_async(&mut server).await,
@@ -92,7 +92,7 @@ impl Connection {
     }
 }
 
-/// True if the server is of no more use than one that does not answer. All other errors are of a key, or of what a user may do with it.
+/// True if the error makes the whole server unusable. Other errors concern one key or its permissions.
 pub(crate) fn is_of_server(error: &RedisError) -> bool {
     error.code().is_none_or(|code| OF_SERVER.contains(&code))
 }
@@ -102,17 +102,17 @@ pub(crate) fn has_moved(error: &RedisError) -> bool {
     error.code().is_some_and(|code| MOVED.contains(&code))
 }
 
-/// The first slot of a server, by its line in the answer to `CLUSTER NODES`; `None` for a replica, and for one that was deposed.
+/// Parses a primary's first slot from a `CLUSTER NODES` line. Returns `None` for a replica or a deposed primary.
 fn first_slot(line: &str) -> Option<u16> {
     let mut fields = line.split(' ');
     let is_primary = fields.nth(2)?.split(',').any(|flag| flag == "master");
 
-    // Behind the state of the connection; what is in brackets is on its way elsewhere.
+    // Slots follow the link state. Those in brackets are migrating.
     let slots = fields.skip(5).find(|slots| !slots.starts_with('['))?;
     slots.split('-').next()?.parse().ok().filter(|_| is_primary)
 }
 
-/// Sends the commands of each key by themselves, for a server refuses those of keys that others have.
+/// Sends one pipeline per key, because a server rejects keys that it does not own.
 async fn send_by_key(cluster: &ClusterConnection, commands: &Pipeline) -> RedisResult<Vec<RedisResult<Value>>> {
     let mut keys = BTreeMap::<&[u8], (Pipeline, Vec<usize>)>::new();
     for (index, command) in commands.cmd_iter().enumerate() {

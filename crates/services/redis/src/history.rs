@@ -10,10 +10,10 @@ use tollgate_node::{Guard, GuardSubject, NodeId};
 
 use crate::schema::{ENDPOINT, Subject, set_string};
 
-/// Time to live of both, in seconds: seven days.
+/// TTL of the state and alert keys, in seconds: seven days.
 const TTL_S: u64 = 7 * 86_400;
 
-/// The most alerts in a list.
+/// Maximum number of alerts per list.
 const MAX_ALERTS: usize = 100;
 
 /// The circuit breaker of an endpoint, and the mode of the cluster.
@@ -21,14 +21,14 @@ const MAX_ALERTS: usize = 100;
 struct State {
     circuit_status: &'static str,
     circuit_breaker_trips: usize,
-    /// When it opened last, in Unix seconds.
+    /// When the breaker last opened, in Unix seconds.
     last_error_time: i64,
     mode: &'static str,
     updated_at: i64,
     node: NodeId,
 }
 
-/// An alert that fires, or did. Times are in Unix seconds.
+/// A firing or resolved alert. Times are Unix seconds.
 #[derive(Debug, Serialize)]
 struct Alert<'a> {
     rule: &'a str,
@@ -38,10 +38,11 @@ struct Alert<'a> {
     until: Option<i64>,
 }
 
-/// Texts for the keys of endpoints.
+/// JSON values to write, by endpoint.
 pub(crate) type Texts = BTreeMap<Subject, Vec<String>>;
 
-/// The state of each of these endpoints and of those with a breaker that has changed, as JSON, as far as anything is remembered to have changed.
+/// Returns the JSON state of `endpoints` and of any endpoint whose breaker has changed. Omits endpoints with no
+/// recorded mode or breaker change.
 pub(crate) fn states(guard: &Guard, endpoints: &BTreeSet<Subject>, node: NodeId) -> Texts {
     let mode = guard.mode();
     let unchanged = || State {
@@ -84,7 +85,8 @@ pub(crate) fn states(guard: &Guard, endpoints: &BTreeSet<Subject>, node: NodeId)
     states.into_iter().filter(|(_, state)| state.updated_at > 0).filter_map(text).collect()
 }
 
-/// Alerts that fire, and then those that are over, the latest first, as JSON: for each endpoint those of it, and those that name none.
+/// Returns each endpoint's alerts as JSON: firing before resolved, newest first. Alerts without an endpoint label
+/// appear in every list.
 pub(crate) fn alerts(ledger: &Ledger, endpoints: &BTreeSet<Subject>) -> Texts {
     let firing = ledger.standing().map(|(subject, standing)| (subject, standing.since_ms, None));
     let over = ledger.over().map(|over| (&over.subject, over.from_ms, Some(over.until_ms)));
@@ -105,7 +107,7 @@ pub(crate) fn alerts(ledger: &Ledger, endpoints: &BTreeSet<Subject>) -> Texts {
     lists.filter(|(_, list)| !list.is_empty()).collect()
 }
 
-/// Commands that write the states. A key that holds no text is left alone.
+/// Builds the commands that write the states. They do not overwrite non-string keys.
 pub(crate) fn write_states(states: &Texts) -> Pipeline {
     let mut pipeline = Pipeline::new();
     pipeline.ignore_errors();
@@ -115,13 +117,13 @@ pub(crate) fn write_states(states: &Texts) -> Pipeline {
     pipeline
 }
 
-/// Commands that write the alerts of an endpoint, all of them or none. A key that holds no list is left alone.
+/// Builds a transaction that replaces an endpoint's alerts. It does not overwrite a non-list key.
 pub(crate) fn write_alerts(subject: &Subject, alerts: &[String]) -> Pipeline {
     let key = subject.alerts_key();
     let mut pipeline = Pipeline::new();
     pipeline.atomic().ignore_errors();
 
-    // A range without elements empties a list, and is an error for anything else, where DEL would delete it.
+    // Trimming to an empty range clears a list. Unlike DEL, it fails on other types.
     pipeline.cmd("LTRIM").arg(&key).arg(1).arg(0);
     pipeline.cmd("RPUSH").arg(&key).arg(alerts);
     pipeline.cmd("EXPIRE").arg(&key).arg(TTL_S);

@@ -2,20 +2,20 @@
 
 use redis::{Client, IntoConnectionInfo, RedisResult, TlsCertificates};
 
-/// Servers of one kind, and what their URLs have in common.
+/// The components of a multi-host URL.
 #[derive(Clone, Debug)]
 pub(crate) struct Hosts {
     scheme: &'static str,
-    /// Empty, or with an `@` at its end.
+    /// Credentials with a trailing `@`, or an empty string.
     credentials: String,
-    /// Each with its port.
+    /// Addresses, as `host:port`.
     pub(crate) hosts: Vec<String>,
-    /// The parts of the path.
+    /// The path segments.
     pub(crate) path: Vec<String>,
 }
 
 impl Hosts {
-    /// Takes a URL whose scheme ends with `+` and `kind`; `None` if it is of another kind.
+    /// Parses a URL whose scheme ends with `+` and `kind`. Returns `None` for other schemes.
     pub(crate) fn parse(url: &str, kind: &str, port: u16) -> Option<Self> {
         let (scheme, rest) = url.split_once("://")?;
         let scheme = match scheme.strip_suffix(kind)? {
@@ -37,7 +37,7 @@ impl Hosts {
         Some(Self { scheme, credentials, hosts, path: parts.collect() })
     }
 
-    /// URL of a host, without and with the user and the password.
+    /// Returns a host's URL without credentials.
     pub(crate) fn anonymous_url(&self, host: &str) -> String {
         format!("{}{host}", self.scheme)
     }
@@ -47,7 +47,7 @@ impl Hosts {
     }
 }
 
-/// A client of the server at `url`, with these certificates if it speaks TLS.
+/// Creates a client for `url`. The certificates apply only to TLS URLs.
 pub(crate) fn client(url: &str, certificates: Option<&TlsCertificates>) -> RedisResult<Client> {
     match certificates {
         Some(certificates) if url.starts_with("rediss://") => {

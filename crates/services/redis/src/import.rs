@@ -24,15 +24,15 @@ use crate::seconds::Seconds;
 use crate::server::Server;
 use crate::shared;
 
-/// Deadline of an import.
+/// Timeout of an import.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// The most keys of a pattern, patterns, and keys in an answer.
+/// Maximum keys per pattern, patterns per request, and keys per response.
 const MAX_KEYS: usize = 100_000;
 const MAX_PATTERNS: usize = 16;
 const MAX_ANSWERED: usize = 1_000;
 
-/// Sorted sets and numbers that are read at once, and keys that are charged at once.
+/// Sorted sets and counters read per pipeline, and keys charged concurrently.
 const SETS_AT_ONCE: usize = 10;
 const NUMBERS_AT_ONCE: usize = 200;
 const CHARGED_AT_ONCE: usize = 50;
@@ -40,10 +40,10 @@ const CHARGED_AT_ONCE: usize = 50;
 /// Cluster-wide lock key. Concurrent imports would charge the same usage twice.
 const LOCK: &str = "tg:import";
 
-/// First part of the keys that hold the numbers that were imported.
+/// Prefix of the keys that record each counter's last imported value.
 const IMPORTED: &str = "tg:imported:";
 
-/// Time to live of such a key for units that are left, in seconds.
+/// TTL of the import record for a counter of remaining units, in seconds.
 const LEFT_TTL_S: i64 = 86_400;
 
 /// Reads the legacy limiters' keys and charges their usage.
@@ -57,22 +57,22 @@ pub(crate) struct Importer {
     pub(crate) skips_charged: bool,
 }
 
-/// A key, and the buckets that it is of.
+/// A legacy key and the buckets that it maps to.
 struct Found {
     key: RedisKey,
     buckets: Vec<(Matched, Charge)>,
-    /// A number that is to be remembered once it is charged, with the time for which it counts, in seconds.
+    /// The counter value to record after charging, and the record's TTL in seconds.
     number: Option<(i64, i64)>,
 }
 
 impl Found {
-    /// A key that says nothing of any bucket, for this reason.
+    /// Creates the entry for a key that cannot be imported.
     fn useless(key: &str, problem: String) -> Self {
         Self { key: RedisKey { problem: Some(problem), ..empty(key) }, buckets: Vec::new(), number: None }
     }
 
-    /// A number that may be of several buckets: units spent in a fixed window, or else units that are left. Only what has been spent since it was imported
-    /// last is charged.
+    /// Maps a counter to its buckets. The counter holds either a fixed window's usage or the remaining units. Only
+    /// usage since the last import is charged.
     fn of_number(
         limits: &Limits,
         request: &RedisImportRequest,
@@ -84,7 +84,7 @@ impl Found {
         let charge = |bucket: &Bucket<'_>, matched: Matched| {
             let algorithm = matched.limit.algorithm;
             let units = match bucket.window_s {
-                // When they were spent is not known. A bucket that is full again sooner may have all of them back.
+                // The time of the usage is unknown, so a bucket that refills faster may already be full again.
                 Some(window_s) if refill_ns(&algorithm) < i128::from(window_s) * 1_000_000_000 => return None,
                 Some(_) => units(imported.unwrap_or(0), number),
                 None => {
@@ -104,14 +104,14 @@ impl Found {
     }
 }
 
-/// Labels by which a bucket is known, and the length of the window that was counted in.
+/// A legacy bucket's labels and window length.
 struct Bucket<'a> {
     labels: BTreeMap<&'a str, &'a str>,
     window_s: Option<i64>,
 }
 
 impl<'a> Bucket<'a> {
-    /// `None` if the window is over.
+    /// Returns `None` if the key's window has expired.
     fn new(BucketKey { labels, window }: BucketKey<'a>, now_us: i64) -> Option<Self> {
         let window_s = match window {
             Some(number) => Some(window_s(number, now_us)?),
@@ -121,7 +121,7 @@ impl<'a> Bucket<'a> {
     }
 }
 
-/// The buckets that a key may be of, and that still count.
+/// Returns the unexpired buckets that a key may belong to.
 fn buckets<'a>(patterns: &'a [KeyPattern], key: &'a str, now_us: i64) -> Vec<Bucket<'a>> {
     let of_key = patterns.iter().filter_map(|pattern| pattern.read(key));
     of_key.filter_map(|bucket| Bucket::new(bucket, now_us)).collect()
@@ -162,7 +162,7 @@ impl Importer {
         locked.ok_or(ImportError::Busy)?;
         let imported = self.import_all(&connection, request, patterns).await;
 
-        // A key without time left is deleted.
+        // A TTL of 0 deletes the key.
         let unlocked: RedisResult<u8> = connection.run(cmd("EXPIRE").arg(LOCK).arg(0)).await;
         imported.and_then(|imported| unlocked.map(|_| imported)).map_err(failed)
     }
@@ -187,7 +187,7 @@ impl Importer {
         Ok(RedisImportAnswer { keys, total, charged, problems })
     }
 
-    /// Charges what was found, so many keys at once, and remembers what is charged before it goes on.
+    /// Charges `at_once` keys concurrently, and records their imported values before starting the next group.
     async fn charge_all(
         &self,
         connection: &Connection,
@@ -206,7 +206,7 @@ impl Importer {
         }
     }
 
-    /// The sorted sets of endpoints, in which each request is a member.
+    /// Reads the endpoints' sorted sets, which have one member per request.
     async fn requests(&self, connection: &Connection, counts_off: bool) -> RedisResult<Vec<Found>> {
         let keys = connection.keys("*:*:requests", |key| Subject::of_requests(key).is_some(), MAX_KEYS).await?;
         let subjects: Vec<Subject> = keys.iter().filter_map(|key| Subject::of_requests(key)).collect();
@@ -214,7 +214,7 @@ impl Importer {
         let subjects = if self.skips_charged { self.uncharged(connection, &limits, subjects).await? } else { subjects };
         let (mut keys, mut buckets) = (Vec::new(), BTreeMap::<BucketId, Seconds>::new());
         for some in subjects.chunks(SETS_AT_ONCE) {
-            // Those of the last second may be charged at this moment by the node that leads the bucket.
+            // Skip the last second, which the bucket's leader may be charging concurrently.
             let until_us = now_us(&*self.clock) - 1_000_000;
             let mut commands = Pipeline::new();
             commands.ignore_errors();
@@ -253,7 +253,7 @@ impl Importer {
             }
         }
 
-        // A bucket may be of several endpoints, and lacks what was spent for all of them.
+        // Several endpoints can share a bucket, so charge their combined usage.
         let now_us = now_us(&*self.clock);
         let charge = |matched: Matched| {
             let seconds = buckets.get(&matched.bucket)?;
@@ -286,7 +286,7 @@ impl Importer {
         Ok(uncharged)
     }
 
-    /// The strings that hold a number for each bucket.
+    /// Reads the per-bucket counters that match `patterns`.
     async fn numbers(
         &self,
         connection: &Connection,
@@ -323,7 +323,7 @@ impl Importer {
         Ok(found)
     }
 
-    /// Charges what a key says; returns the number that is to be remembered, if it has one and was charged.
+    /// Charges a key's usage. After a successful charge, also returns any counter value to record.
     async fn charge(&self, found: Found, is_dry: bool) -> (RedisKey, Option<(i64, i64)>) {
         let Found { mut key, buckets, number } = found;
         if buckets.is_empty() && key.spent + key.requests_off > 0 {
@@ -346,7 +346,7 @@ impl Importer {
     }
 }
 
-/// Remembers numbers that are charged, by their keys, for as long as they count.
+/// Records the imported counter values, each with its TTL.
 async fn remember(connection: &Connection, numbers: impl Iterator<Item = (&String, (i64, i64))>) -> RedisResult<()> {
     let mut commands = Pipeline::new();
     commands.ignore_errors();
@@ -359,7 +359,7 @@ async fn remember(connection: &Connection, numbers: impl Iterator<Item = (&Strin
     connection.send(&commands).await?.into_iter().try_for_each(|answer| answer.map(drop))
 }
 
-/// The patterns of a request that is valid.
+/// Validates a request and parses its key patterns.
 fn check(request: &RedisImportRequest) -> Result<Vec<KeyPattern>, FieldError> {
     validate_prefix(&request.prefix)?;
     validate_labels(&request.labels)?;
@@ -372,7 +372,7 @@ fn check(request: &RedisImportRequest) -> Result<Vec<KeyPattern>, FieldError> {
     request.keys.iter().enumerate().map(parse).collect()
 }
 
-/// Limits whose buckets are told apart by these labels, and the buckets of a request that has them.
+/// Returns the matching buckets of the limits that are keyed by these labels.
 fn limits_by_labels(limits: &Limits, request: &RedisImportRequest, labels: &BTreeMap<&str, &str>) -> Vec<Matched> {
     let given = |name: &str| request.labels.get(name).map(String::as_str);
     let label = |name: &str| labels.get(name).copied().or_else(|| given(name));
@@ -397,10 +397,10 @@ fn empty(key: &str) -> RedisKey {
     RedisKey { key, spent: 0, requests_off: 0, minutes_off: 0, limits: Vec::new(), problem: None }
 }
 
-/// Time in which an empty bucket is full again, in nanoseconds.
+/// Returns the time that an empty bucket takes to refill, in nanoseconds.
 fn refill_ns(algorithm: &Algorithm) -> i128 {
     match algorithm {
-        // An interval is in whole nanoseconds, so a part of one may be missing.
+        // Add 1, because the interval is rounded to whole nanoseconds.
         Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => {
             (i128::from(pace.interval_ns()) + 1) * i128::from(algorithm.capacity())
         }
@@ -409,10 +409,10 @@ fn refill_ns(algorithm: &Algorithm) -> i128 {
     }
 }
 
-/// Content of a key, or why it has none of this kind.
+/// Parses a key's value. The inner error describes a problem with this key only.
 ///
 /// # Errors
-/// A server that fails: other keys would fail, too.
+/// Fails on a server-wide error or a cluster redirect.
 fn read<T: FromRedisValue>(answer: &RedisResult<Value>) -> RedisResult<Result<T, String>> {
     match answer {
         Ok(value) => Ok(redis::from_redis_value_ref(value).map_err(|_| "value is not an integer".to_owned())),

@@ -10,35 +10,35 @@ use tollgate_telemetry::BatchOutcome;
 use crate::schema::{Subject, now_us};
 use crate::tokens::{Changed, Tokens};
 
-/// The most decisions that wait to be counted, which takes milliseconds. One more is not mirrored.
+/// Maximum number of buffered decisions. The buffer drains within milliseconds. Excess decisions are not mirrored.
 const MAX_WAITING: usize = 1 << 20;
 
 /// The decision on one request, or on the items of one batch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Decision {
     pub(crate) subject: Subject,
-    /// When, in Unix microseconds.
+    /// Decision time, in Unix microseconds.
     pub(crate) at_us: i64,
     /// Units admitted.
     pub(crate) units: u64,
-    /// Number of the first of them, if Redis knows them by it already.
+    /// Sequence number of the first unit, if the units are already in Redis.
     pub(crate) counted_from: Option<u64>,
     pub(crate) counts: Counts,
 }
 
-/// Counts of an endpoint, as the hash in Redis has them.
+/// The counters in an endpoint's Redis hash.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Counts {
     pub(crate) total: u64,
     pub(crate) blocked: u64,
-    /// Batches of which all items, some, or none were admitted.
+    /// Numbers of fully admitted, partly admitted and denied batches.
     pub(crate) batches: [u64; 3],
-    /// Updates that Redis did not take.
+    /// Updates that failed to reach Redis.
     pub(crate) redis_failures: u64,
 }
 
 impl Counts {
-    /// Counts with the names of their fields, but for those that are 0.
+    /// Returns the non-zero counters with their hash field names.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let [successful, partial, failed] = self.batches;
         let all = [
@@ -60,7 +60,7 @@ impl Counts {
     }
 }
 
-/// Decisions that are not counted yet.
+/// A buffer of decisions waiting to be mirrored.
 pub(crate) struct Intake {
     clock: Arc<dyn Clock>,
     waiting: Mutex<Waiting>,
@@ -71,7 +71,7 @@ pub(crate) struct Intake {
 #[derive(Debug, Default)]
 struct Waiting {
     decisions: Vec<Decision>,
-    /// Decisions that found no place.
+    /// Decisions dropped because the buffer was full.
     dropped: u64,
 }
 
@@ -80,12 +80,12 @@ impl Intake {
         Self { clock, waiting: Mutex::default(), tokens: counts_tokens.then(Mutex::default) }
     }
 
-    /// Takes the units that buckets have left, of those that have changed.
+    /// Drains the remaining-unit counts of the buckets that changed.
     pub(crate) fn take_tokens(&self) -> Changed {
         self.tokens.as_ref().map(|tokens| tokens.lock().take()).unwrap_or_default()
     }
 
-    /// Takes all that wait, and the number of those that found no place.
+    /// Drains the buffered decisions, and returns them with the number dropped.
     pub(crate) fn take(&self) -> (Vec<Decision>, u64) {
         let Waiting { decisions, dropped } = std::mem::take(&mut *self.waiting.lock());
         (decisions, dropped)

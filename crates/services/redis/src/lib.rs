@@ -63,10 +63,10 @@ pub enum ServerError {
     Url {
         /// Position of the URL in the list, from 1.
         index: usize,
-        /// Description of the problem, without its password.
+        /// Description of the problem. It never contains the password.
         reason: String,
     },
-    /// A file of certificates that cannot be read.
+    /// An unreadable certificate or key file.
     #[error("redis: failed to read {}: {source}", path.display())]
     Certificate {
         /// The file.
@@ -102,11 +102,14 @@ impl Certificates<'_> {
 pub struct Servers(Vec<Server>);
 
 impl Servers {
-    /// Takes URLs such as `redis://user:password@host:6379/0`, `redis+sentinel://user:password@host1:26379,host2:26379/name/0`, or
-    /// `redis+cluster://user:password@host1:6379,host2:6379`; with `rediss` for TLS.
+    /// Parses server URLs in these forms, with `rediss` instead of `redis` for TLS:
+    ///
+    /// - `redis://user:password@host:6379/0`
+    /// - `redis+sentinel://user:password@host1:26379,host2:26379/name/0`
+    /// - `redis+cluster://user:password@host1:6379,host2:6379`
     ///
     /// # Errors
-    /// The first URL that is not like these, and files that cannot be read.
+    /// Fails if a URL is invalid or a certificate file is unreadable.
     pub fn new<'a>(
         urls: impl IntoIterator<Item = &'a str>,
         certificates: Certificates<'_>,

@@ -12,37 +12,37 @@ use tokio::time::Instant;
 use crate::connection::Connection;
 use crate::server::{self, Server};
 
-/// Interval at which earlier servers are tried while a later one is in use.
+/// Interval between failback attempts to servers earlier in the list.
 const LOOK_BACK_EVERY: Duration = Duration::from_secs(10);
 
-/// The pause after all servers have failed: it doubles with each failure.
+/// Minimum and maximum backoff after all servers have failed. It doubles after each round.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// Connects to servers in their order, and goes on to the next when one fails.
+/// Connects to servers in order, and fails over to the next on an error.
 pub(crate) struct Link {
     servers: Arc<[Server]>,
     /// Index of the server in use, or that is tried next.
     current: usize,
     connection: Option<Connection>,
-    /// The same, for limits that are decided in Redis.
+    /// The connection published for `shared_strict` limits.
     shown: Arc<ArcSwapOption<Connection>>,
-    /// Address of the server that was connected to last, without its password.
+    /// Address of the last server tried, without credentials.
     address: String,
-    /// The latest failover of a cluster when it was connected to.
+    /// The Redis Cluster's epoch at connection time.
     epoch: u64,
-    /// Servers that failed one after the other.
+    /// Number of consecutive server failures.
     failures: u32,
-    /// No server is tried before.
+    /// Earliest time of the next connection attempt.
     not_before: Instant,
-    /// When earlier servers were tried last.
+    /// Time of the last failback attempt.
     looked_back: Instant,
-    /// The look that is under way: for the index of a server that is to be connected to instead.
+    /// The background check in flight. It returns the index of a server to switch to, if any.
     looking: Option<JoinHandle<Option<usize>>>,
 }
 
 impl Link {
-    /// A link to these servers, which shows its connection in `shown`.
+    /// Creates a link that publishes its connection in `shown`.
     pub(crate) fn new(servers: Arc<[Server]>, shown: Arc<ArcSwapOption<Connection>>) -> Self {
         debug_assert!(!servers.is_empty(), "at least one Redis server is required");
         let (current, connection, failures) = (0, None, 0);
@@ -60,7 +60,7 @@ impl Link {
         }
     }
 
-    /// True if it is connected, or may try to be.
+    /// True if the link is connected or its backoff has elapsed.
     pub(crate) fn may_try(&self) -> bool {
         self.connection.is_some() || Instant::now() >= self.not_before
     }
@@ -70,7 +70,7 @@ impl Link {
         self.connection.as_ref()
     }
 
-    /// Connects if it is not; returns whether the connection is new.
+    /// Connects if needed. Returns whether the connection is new.
     pub(crate) async fn connect(&mut self) -> RedisResult<bool> {
         if self.connection.is_some() {
             return Ok(false);
@@ -120,17 +120,17 @@ impl Link {
         &self.address
     }
 
-    /// True if no server has failed since one has answered.
+    /// True if no server has failed since the last success.
     pub(crate) fn is_first_failure(&self) -> bool {
         self.failures == 0
     }
 
-    /// True if a server is left that has not failed since one has answered.
+    /// True if some server has not been tried since the last success.
     pub(crate) fn has_more(&self) -> bool {
         (self.failures as usize) < self.servers.len()
     }
 
-    /// The server has answered.
+    /// Resets the failure count after a successful response.
     pub(crate) fn succeeded(&mut self) {
         self.failures = 0;
     }
@@ -141,14 +141,14 @@ impl Link {
         self.current = (self.current + 1) % self.servers.len();
         self.failures = self.failures.saturating_add(1);
 
-        // The others are tried at once, and all of them again after a pause.
+        // Try the remaining servers immediately, and back off once all have failed.
         let rounds = self.failures / self.servers.len() as u32;
         let pause = if rounds == 0 { Duration::ZERO } else { MIN_PAUSE * (1 << (rounds - 1).min(10)) };
         self.not_before = Instant::now() + pause.min(MAX_PAUSE);
     }
 }
 
-/// True if sentinels name another primary, or a cluster has elected one: the one before takes writes for seconds, and loses them.
+/// True if Sentinel or the cluster has elected a new primary. The old one accepts writes for seconds, then loses them.
 async fn is_deposed(server: &Server, connection: &Connection, address: &str, epoch: u64) -> bool {
     match server {
         Server::Known(_) => false,
@@ -157,7 +157,7 @@ async fn is_deposed(server: &Server, connection: &Connection, address: &str, epo
     }
 }
 
-/// The first server that can be used, by its index, where older limiters return to as well; with a connection to it.
+/// Connects to the first usable server, and returns its index and connection. Legacy limiters fail back to it too.
 pub(crate) async fn first_that_answers(servers: &[Server]) -> Option<(usize, Connection)> {
     for (index, server) in servers.iter().enumerate() {
         let connecting = async { server.connect(&server.address().await?).await };

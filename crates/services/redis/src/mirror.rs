@@ -6,24 +6,24 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::intake::{Counts, Decision};
 use crate::schema::{Subject, WINDOW_US};
 
-/// The most units of an endpoint that are kept, the latest: as many as any older limiter counts up to.
+/// Maximum number of recent units retained per endpoint. No legacy limiter counts higher.
 const MAX_UNITS: u64 = 100_000;
 
-/// The most endpoints that are mirrored at once, and the most decisions that are kept for them. Reaching either evicts endpoints.
+/// Maximum numbers of mirrored endpoints and retained decisions. Reaching either evicts endpoints.
 const MAX_SUBJECTS: usize = 200_000;
 const MAX_RUNS: usize = 1 << 21;
 
 /// Retention of written units under memory pressure, in microseconds. It exceeds the span that a Redis failover loses.
 const KEPT_US: i64 = 10_000_000;
 
-/// Intervals at which keys get a new time to live, and sets lose what is no longer within the window, in microseconds.
+/// Intervals between TTL renewals and between removals of expired members, in microseconds.
 const EXTENDED_EVERY_US: i64 = 60_000_000;
 const TRIMMED_EVERY_US: i64 = 10_000_000;
 
-/// Units that were admitted at once.
+/// The units admitted by one decision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Run {
-    /// Number of the first. Numbers tell all units of a node apart, also after a restart.
+    /// Sequence number of the first unit. Numbers are unique per node, even across restarts.
     pub(crate) first: u64,
     pub(crate) count: u64,
     /// When they were admitted, in Unix microseconds.
@@ -36,19 +36,19 @@ pub(crate) struct Update {
     pub(crate) subject: Subject,
     pub(crate) runs: Vec<Run>,
     pub(crate) counts: Counts,
-    /// The set is to lose what has left the window.
+    /// Whether to remove expired members from the set.
     pub(crate) trims: bool,
-    /// The keys are to get a new time to live.
+    /// Whether to renew the keys' TTL.
     pub(crate) extends: bool,
 }
 
-/// Traffic of all endpoints within the window, as far as this node has admitted it.
+/// The traffic that this node admitted within the window, by endpoint.
 #[derive(Debug)]
 pub(crate) struct Mirror {
     subjects: BTreeMap<Subject, Traffic>,
     changed: BTreeSet<Subject>,
     next_number: u64,
-    /// Number of runs of all endpoints.
+    /// Total number of runs across all endpoints.
     runs: usize,
     /// Units that expired or were evicted before they were written.
     pub(crate) dropped: u64,
@@ -58,7 +58,7 @@ pub(crate) struct Mirror {
 struct Traffic {
     /// Oldest first. Includes written runs, so that they can be resent if Redis loses them.
     runs: VecDeque<Run>,
-    /// Number of those, the first ones, that Redis was told of.
+    /// Number of leading runs already sent to Redis.
     sent: usize,
     units: u64,
     counts: Counts,
@@ -67,7 +67,7 @@ struct Traffic {
 }
 
 impl Traffic {
-    /// Drops the oldest run; returns its units if Redis was never told of them.
+    /// Drops the oldest run, and returns the number of unsent units lost.
     fn drop_oldest(&mut self) -> u64 {
         let Some(run) = self.runs.pop_front() else { return 0 };
         self.units -= run.count;
@@ -76,7 +76,7 @@ impl Traffic {
         if was_sent { 0 } else { run.count }
     }
 
-    /// Drops the oldest units above the most that are kept.
+    /// Drops the oldest units in excess of `MAX_UNITS`.
     fn cut(&mut self) {
         while let Some(excess) = self.units.checked_sub(MAX_UNITS).filter(|excess| *excess > 0) {
             match self.runs.front_mut() {
@@ -90,7 +90,7 @@ impl Traffic {
         }
     }
 
-    /// Drops what has left the window, and what Redis was told of `kept_us` ago; returns the units that it was never told of.
+    /// Drops runs outside the window, and sent runs older than `kept_us`. Returns the number of unsent units lost.
     fn expire(&mut self, now_us: i64, kept_us: i64) -> u64 {
         let mut dropped = 0;
         while let Some(run) = self.runs.front() {
@@ -105,7 +105,8 @@ impl Traffic {
 }
 
 impl Mirror {
-    /// An empty mirror. Numbers of units begin at `now_us`, above those of an earlier process, which gave fewer than one a microsecond.
+    /// Creates an empty mirror. Sequence numbers start at `now_us`. They exceed those of any earlier process that used
+    /// fewer than one per microsecond.
     pub(crate) fn new(now_us: i64) -> Self {
         let next_number = now_us.unsigned_abs();
         Self { subjects: BTreeMap::new(), changed: BTreeSet::new(), next_number, runs: 0, dropped: 0 }
@@ -174,7 +175,7 @@ impl Mirror {
             let runs: Vec<Run> = traffic.runs.range(traffic.sent..).copied().collect();
             traffic.sent = traffic.runs.len();
 
-            // A key that lives on has lost what is old: so its time to live says how old the rest can be.
+            // Trim on every TTL renewal, so that the TTL bounds the age of the remaining members.
             let extends = now_us.saturating_sub(traffic.extended_us) >= EXTENDED_EVERY_US;
             let is_due = now_us.saturating_sub(traffic.trimmed_us) >= TRIMMED_EVERY_US;
             let trims = extends || (is_due && !runs.is_empty());
@@ -196,7 +197,7 @@ impl Mirror {
         }
     }
 
-    /// The same for one endpoint.
+    /// Marks one endpoint's retained units for resending.
     pub(crate) fn tell_again_of(&mut self, subject: &Subject) {
         if let Some(traffic) = self.subjects.get_mut(subject) {
             (traffic.sent, traffic.extended_us) = (0, 0);

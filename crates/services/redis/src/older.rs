@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use crate::reader::AHEAD_US;
 use crate::schema::{KEY_TTL_S, WINDOW_US};
 
-/// Place in a pattern for the number of the window that was counted in.
+/// Name of the pattern variable that holds the window number.
 const WINDOW: &str = "window";
 
-/// Lengths in seconds, from which on a window is told from its number only if it is whole hours, or days: two that are close have the same number for a
-/// while.
+/// Window lengths, in seconds, from which only whole hours or whole days are inferred. Long windows of similar length
+/// can have the same number.
 const WHOLE_HOURS_FROM_S: i64 = 40_000;
 const WHOLE_DAYS_FROM_S: i64 = 500_000;
 
-/// Differences between time zones are multiples of this, in seconds, and at most so many.
+/// Granularity of time zone offsets in seconds, and the maximum offset in those steps.
 const QUARTER_S: i64 = 900;
 const MOST_QUARTERS: i64 = 14 * 4;
 
-/// Pattern of the keys of buckets, such as `rate_limit:{user}:{window}`.
+/// A pattern for bucket keys, such as `rate_limit:{user}:{window}`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct KeyPattern(Vec<Part>);
 
@@ -29,7 +29,7 @@ enum Part {
 }
 
 impl KeyPattern {
-    /// Takes a pattern whose names in braces are apart from each other.
+    /// Parses a pattern. Labels in braces must be separated by literal text.
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let mut parts = Vec::new();
         let mut rest = text;
@@ -52,7 +52,7 @@ impl KeyPattern {
         Ok(Self(parts))
     }
 
-    /// The same as Redis takes it.
+    /// Converts the pattern to a Redis glob.
     pub(crate) fn glob(&self) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.chars().flat_map(escaped).collect(),
@@ -61,8 +61,8 @@ impl KeyPattern {
         self.0.iter().map(part).collect()
     }
 
-    /// Values of the labels in a key, and the number of its window; `None` for a key of another kind. A value may have what stands behind it in the
-    /// pattern, as IPv6 addresses have colons.
+    /// Extracts a key's labels and window number, or returns `None` if the key does not match. Matches from the right,
+    /// so the first value may contain separators, such as the colons of an IPv6 address.
     pub(crate) fn read<'a>(&'a self, key: &'a str) -> Option<BucketKey<'a>> {
         let mut labels = BTreeMap::new();
         let mut rest = key;
@@ -90,21 +90,21 @@ impl KeyPattern {
     }
 }
 
-/// A character as it stands for itself in a pattern of Redis.
+/// Escapes a character for a Redis glob.
 fn escaped(letter: char) -> impl Iterator<Item = char> {
     let is_special = ['*', '?', '[', ']', '\\', '^'].contains(&letter);
     is_special.then_some('\\').into_iter().chain([letter])
 }
 
-/// A bucket by its key.
+/// A parsed bucket key.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct BucketKey<'a> {
     pub(crate) labels: BTreeMap<&'a str, &'a str>,
-    /// Number of the fixed window that was counted in.
+    /// The fixed window's number, if the pattern has one.
     pub(crate) window: Option<i64>,
 }
 
-/// Length of the window that has this number now, in seconds; `None` if it is over.
+/// Infers a current window's length in seconds from its number. Returns `None` if the window has expired.
 pub(crate) fn window_s(number: i64, now_us: i64) -> Option<i64> {
     let now_s = now_us.div_euclid(1_000_000);
     let longest = now_s.checked_div(number.max(0))?;
@@ -114,17 +114,17 @@ pub(crate) fn window_s(number: i64, now_us: i64) -> Option<i64> {
     (length_s > 0 && now_s / length_s == number).then_some(length_s)
 }
 
-/// Times at which requests of the last minute may have been written by a clock that is off.
+/// The score range in which a misconfigured clock would have written the last minute's requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Off {
-    /// Range of their scores.
+    /// Bounds of the score range.
     pub(crate) from: f64,
     pub(crate) until: f64,
     /// Minutes by which the clock is ahead; 0 for times in milliseconds.
     pub(crate) minutes: i64,
 }
 
-/// All such times: hosts whose time zone is wrong write times that are whole quarters of an hour off, and some write milliseconds.
+/// Returns all candidate ranges: one per 15-minute time zone offset, and one for millisecond timestamps.
 pub(crate) fn off(now_us: i64) -> impl Iterator<Item = Off> {
     let (from, until) = ((now_us - WINDOW_US) as f64 / 1e6, (now_us + AHEAD_US) as f64 / 1e6);
     let zone = move |quarters: i64| {

@@ -13,8 +13,8 @@ use crate::schema::{Subject, WINDOW_US, is_own, time_of};
 use crate::seconds::Seconds;
 use crate::shared;
 
-/// Time for which requests of others are read again, because their clocks are late or their commands take long, in microseconds: most times, and once a
-/// second.
+/// Overlap between reads, in microseconds, which catches requests from lagging clocks and slow commands. The longer
+/// overlap applies once a second.
 const READ_AGAIN_US: i64 = 300_000;
 const READ_BACK_US: i64 = 2_000_000;
 const READ_BACK_EVERY: Duration = Duration::from_secs(1);
@@ -25,14 +25,14 @@ pub(crate) const AHEAD_US: i64 = 2_000_000;
 /// Interval at which a checkpoint advances without legacy requests, in microseconds. It bounds what a new leader reads.
 const CHECKPOINT_EVERY_US: i64 = 5_000_000;
 
-/// Deadline of a bucket to be charged.
+/// Timeout for charging a bucket.
 const CHARGE_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Charges requests of others to the buckets of shared limits that this node leads.
+/// Charges legacy requests to the shared buckets that this node leads.
 pub(crate) struct Reader {
     subjects: BTreeMap<Subject, Known>,
     pub(crate) read: Instant,
-    /// When requests were read again for long.
+    /// Time of the last read with the longer overlap.
     read_back: Instant,
     /// Time up to which everything was read, in Unix microseconds.
     read_until_us: i64,
@@ -42,16 +42,16 @@ pub(crate) struct Reader {
     pub(crate) unsaved: BTreeMap<(Subject, BucketId), i64>,
 }
 
-/// Requests to an endpoint that are charged.
+/// The charging state of one endpoint.
 #[derive(Default)]
 struct Known {
     charges: Charges,
-    /// All buckets that its requests meet.
+    /// All buckets that the endpoint's requests match.
     met: Vec<BucketId>,
-    /// All requests that counted when this node began to lead one of them, until a time.
+    /// Request counts up to `counted_until_us`, taken when this node became the leader of one of the buckets.
     seconds: Seconds,
     counted_until_us: i64,
-    /// Buckets that this node led when it read last, with the units that could not be charged then.
+    /// Buckets that this node led at the last read, each with its uncharged units.
     led: BTreeMap<BucketId, u64>,
     /// For each bucket, the time up to which legacy requests are charged, in Unix microseconds.
     checkpoints: BTreeMap<BucketId, i64>,
@@ -59,11 +59,11 @@ struct Known {
     newest_us: i64,
 }
 
-/// An endpoint to be read, and the buckets that are charged.
+/// An endpoint to read, and the buckets to charge.
 pub(crate) struct Led {
     pub(crate) subject: Subject,
     pub(crate) buckets: Vec<Matched>,
-    /// This node has just begun to lead one of them, which lacks what requests took before.
+    /// True if this node has just become a bucket's leader, and must catch up on earlier requests.
     pub(crate) is_new: bool,
     /// Start of the range to read, in Unix microseconds.
     pub(crate) from_us: i64,
@@ -74,9 +74,9 @@ pub(crate) struct Led {
 /// Units to be charged to a bucket.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Charge {
-    /// A number of units in addition to those that are missing.
+    /// Adds this many units to the bucket's usage.
     More(u64),
-    /// As many as it takes until this number is missing.
+    /// Raises the bucket's usage to this many units.
     UpTo(u64),
     /// Like `UpTo(missing)`, but no more than the `unknown` units that this cluster did not admit itself.
     Restore { missing: u64, unknown: u64 },
@@ -87,7 +87,7 @@ pub(crate) struct Due {
     subject: Subject,
     matched: Matched,
     charge: Charge,
-    /// Units that the bucket owes when it is charged.
+    /// Units left to charge after this charge succeeds.
     owes: u64,
     /// The bucket's checkpoint after the charge.
     checkpoint_us: i64,
@@ -116,7 +116,7 @@ impl Reader {
         }
     }
 
-    /// Reads these endpoints from now on, and no others.
+    /// Sets the endpoints to read.
     pub(crate) fn follow(&mut self, shared: &BTreeSet<Subject>) {
         self.unsaved.retain(|(subject, _), _| shared.contains(subject));
         let mut known = std::mem::take(&mut self.subjects);
@@ -124,7 +124,7 @@ impl Reader {
             shared.iter().map(|subject| (subject.clone(), known.remove(subject).unwrap_or_default())).collect();
     }
 
-    /// Endpoints of which this node leads a bucket.
+    /// Returns the endpoints that have a bucket led by this node.
     pub(crate) fn led(&mut self, node: &Node, now_us: i64) -> Vec<Led> {
         let (limits, me) = (node.limits(), Some(node.number()));
         let reads_back = self.read_back.elapsed() >= READ_BACK_EVERY;
@@ -142,20 +142,20 @@ impl Reader {
             known.checkpoints.retain(|bucket, _| known.met.contains(bucket));
             let is_new = known.led.len() < buckets.len();
 
-            // What is read again later must be known from the beginning.
+            // The first read uses the longer overlap, so that later reads can be deduplicated.
             let from_us = if is_new || reads_back { back_us } else { again_us };
             Led { subject: subject.clone(), buckets, is_new, from_us, recent_us: from_us }
         });
         led.filter(|led| !led.buckets.is_empty()).collect()
     }
 
-    /// Endpoints were read: all of them, or those that could be.
+    /// Records a finished read. The read position advances only if all endpoints were read.
     pub(crate) fn has_read(&mut self, now_us: i64, are_all: bool) {
         self.read = Instant::now();
         self.read_until_us = if are_all { now_us } else { self.read_until_us };
     }
 
-    /// All requests to an endpoint in the minute before `until_us`. They are to be known before any of its buckets is charged.
+    /// Stores an endpoint's request counts for the minute before `until_us`. Call it before charging the buckets.
     pub(crate) fn counted(&mut self, subject: &Subject, seconds: Seconds, until_us: i64) {
         if let Some(known) = self.subjects.get_mut(subject) {
             (known.seconds, known.counted_until_us) = (seconds, until_us);
@@ -184,7 +184,7 @@ impl Reader {
         let spent: Vec<u64> = led.buckets.iter().map(|matched| if led.is_new { spent(matched) } else { 0 }).collect();
         let Some(known) = self.subjects.get_mut(&led.subject) else { return Vec::new() };
 
-        // A bucket that is new here is charged with what was counted, and owes what came later.
+        // A bucket without a checkpoint is charged the counted requests first, and newer ones on the next read.
         let others = members.iter().filter(|(member, _)| !is_own(member)).map(|(_, score)| time_of(*score));
         let later = others.clone().filter(|at_us| *at_us >= known.counted_until_us).count() as u64;
         let newly = known.charges.next(others.clone().filter(|at_us| *at_us >= led.recent_us), oldest_us);
@@ -211,13 +211,13 @@ impl Reader {
         led.buckets.into_iter().zip(spent).map(due).collect()
     }
 
-    /// A charge was made, or not: then it is tried again.
+    /// Records a charge's result. A failed charge is retried on the next read.
     pub(crate) fn charged(&mut self, due: &Due, is_charged: bool) {
         let Some(known) = self.subjects.get_mut(&due.subject) else { return };
         let owed = match (is_charged, due.charge) {
             (true, _) => due.owes,
             (false, Charge::More(units)) => units,
-            // As for a bucket that is new here.
+            // The next read treats the bucket as newly led again.
             (false, Charge::UpTo(_) | Charge::Restore { .. }) => return,
         };
         let bucket = due.matched.bucket;
@@ -232,7 +232,7 @@ impl Reader {
         }
     }
 
-    /// All requests that a bucket has met, to whichever endpoint.
+    /// Sums the request counts of all endpoints that share a bucket.
     fn seconds_of(&self, bucket: BucketId) -> Seconds {
         let mut seconds = Seconds::default();
         let known = self.subjects.values().filter(|known| known.met.contains(&bucket));
@@ -241,7 +241,7 @@ impl Reader {
     }
 }
 
-/// Charges buckets at the same time, but each with one charge after the other. Returns which were made.
+/// Applies charges concurrently across buckets, and sequentially within each. Returns whether each succeeded.
 pub(crate) async fn charge_all(node: &Node, due: Vec<Due>) -> Vec<(Due, bool)> {
     let mut buckets = BTreeMap::<BucketId, Vec<Due>>::new();
     due.into_iter().for_each(|due| buckets.entry(due.matched.bucket).or_default().push(due));
@@ -256,7 +256,7 @@ pub(crate) async fn charge_all(node: &Node, due: Vec<Due>) -> Vec<(Due, bool)> {
     join_all(charged).await.into_iter().flatten().collect()
 }
 
-/// Charges a bucket, or says why not.
+/// Charges a bucket. Returns the reason on failure.
 pub(crate) async fn charge_bucket(node: &Node, matched: Matched, charge: Charge) -> Result<(), String> {
     let limit = matched.limit.name.clone();
     let charging = async {

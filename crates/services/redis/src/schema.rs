@@ -8,16 +8,16 @@ use tollgate_node::Clock;
 /// Label by which requests and alerts name their endpoint.
 pub(crate) const ENDPOINT: &str = "endpoint";
 
-/// Time for which a request counts there, in microseconds.
+/// The legacy limiters' window, in microseconds.
 pub(crate) const WINDOW_US: i64 = 60_000_000;
 
 /// Time to live of the keys, in seconds; renewed while there are requests.
 pub(crate) const KEY_TTL_S: u64 = 3_600;
 
-/// First characters of the members that nodes write.
+/// Prefix of the sorted set members that Tollgate writes.
 const OWN: &[u8] = b"tg:";
 
-/// Requests that Redis counts together: those of one prefix to one endpoint, as `prefix:endpoint`. Neither has a colon of its own.
+/// The scope of a Redis counter, as `prefix:endpoint`. Neither part contains a colon.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct Subject(Box<str>);
 
@@ -26,7 +26,7 @@ impl Subject {
         Self([prefix, ":", endpoint].concat().into())
     }
 
-    /// The requests whose sorted set has this key; `None` for a key of another kind.
+    /// Parses a `prefix:endpoint:requests` key. Returns `None` for any other key.
     pub(crate) fn of_requests(key: &str) -> Option<Self> {
         let (prefix, rest) = key.split_once(':')?;
         let endpoint = rest.strip_suffix(":requests")?;
@@ -43,7 +43,7 @@ impl Subject {
         format!("{self}:requests")
     }
 
-    /// Key of the text with the state of the circuit breaker.
+    /// Key of the string that holds the circuit breaker state.
     pub(crate) fn state_key(&self) -> String {
         format!("{self}:state")
     }
@@ -65,37 +65,37 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A member that a node writes: `tg:<node>:<number>`, so that one that is written twice is there once.
+/// Formats a member as `tg:<node>:<number>`, which makes repeated writes idempotent.
 pub(crate) fn own_member(node: u64, number: u64) -> String {
     format!("tg:{node}:{number}")
 }
 
-/// True if a node has written this member, and no other limiter.
+/// True if Tollgate wrote this member, rather than a legacy limiter.
 pub(crate) fn is_own(member: &[u8]) -> bool {
     member.starts_with(OWN)
 }
 
-/// A time as the older limiters write it: Unix seconds, with microseconds behind the point.
+/// Formats a timestamp as the legacy limiters do: Unix seconds with six decimals.
 pub(crate) fn score(at_us: i64) -> String {
     let (seconds, micros) = (at_us.div_euclid(1_000_000), at_us.rem_euclid(1_000_000));
     format!("{seconds}.{micros:06}")
 }
 
-/// The time of a score, in Unix microseconds.
+/// Converts a score to Unix microseconds.
 pub(crate) fn time_of(score: f64) -> i64 {
     (score * 1e6) as i64
 }
 
-/// Present time, in Unix microseconds.
+/// Returns the current time, in Unix microseconds.
 pub(crate) fn now_us(clock: &dyn Clock) -> i64 {
     clock.read().wall_ns / 1_000
 }
 
-/// Writes a string that lives for so many seconds. A key that holds something else is left alone.
+/// Builds a command that sets a string with a TTL. It does not overwrite a key of another type.
 pub(crate) fn set_string(key: &str, value: impl ToRedisArgs, ttl_s: u64) -> Cmd {
     let mut set = cmd("SET");
 
-    // With GET, Redis refuses to replace anything but a string.
+    // With GET, the command fails if the key is not a string.
     set.arg(key).arg(value).arg("EX").arg(ttl_s).arg("GET");
     set
 }

@@ -10,7 +10,7 @@ use crate::schema::WINDOW_US;
 
 const SECOND_US: i64 = 1_000_000;
 
-/// Numbers of requests, by Unix seconds.
+/// Request counts by Unix second.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Seconds(BTreeMap<i64, u64>);
 
@@ -20,7 +20,7 @@ impl Seconds {
         (until_us - WINDOW_US).div_euclid(SECOND_US)..=(until_us - 1).div_euclid(SECOND_US)
     }
 
-    /// The answers to a count for each second of the minute before `until_us`; those that are errors count nothing.
+    /// Parses one `ZCOUNT` response per second of the minute before `until_us`. Errors count as 0.
     pub(crate) fn of_counts(answers: &[RedisResult<Value>], until_us: i64) -> Self {
         let mut seconds = Self::default();
         for (second, answer) in Self::of_minute(until_us).zip(answers) {
@@ -37,31 +37,32 @@ impl Seconds {
         seconds
     }
 
-    /// Adds requests of a second.
+    /// Adds `count` requests to a second.
     pub(crate) fn add(&mut self, second: i64, count: u64) {
         if count > 0 {
             *self.0.entry(second).or_default() += count;
         }
     }
 
-    /// Adds all requests of others.
+    /// Adds the counts of `others`.
     pub(crate) fn merge(&mut self, others: &Self) {
         others.0.iter().for_each(|(second, count)| self.add(*second, *count));
     }
 
-    /// Number of all requests.
+    /// Returns the total number of requests.
     pub(crate) fn total(&self) -> u64 {
         self.0.values().sum()
     }
 
-    /// Units that are missing in a bucket at `now_us` if nothing but these requests ever took any: one each, at the end of its second.
+    /// Returns the bucket usage that these requests alone cause at `now_us`. Each costs one unit at the end of its
+    /// second.
     pub(crate) fn spent(&self, algorithm: &Algorithm, now_us: i64) -> u64 {
         let requests =
             self.0.iter().map(|(second, count)| ((second + 1).saturating_mul(SECOND_US).min(now_us), *count));
         let since = |from_us: i64| requests.clone().filter(|(at_us, _)| *at_us > from_us).map(|(_, count)| count).sum();
         let window_us = |quota: &Quota| (quota.window_ns() / 1_000).max(1);
         let spent = match algorithm {
-            // As the generic cell rate algorithm counts: each request moves the end of what is spent by an interval.
+            // As in GCRA, each request advances the theoretical arrival time by one interval.
             Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => {
                 let interval_ns = i128::from(pace.interval_ns());
                 let end_ns = requests.clone().fold(i128::MIN, |end_ns, (at_us, count)| {
@@ -76,7 +77,7 @@ impl Seconds {
             }
             Algorithm::SlidingWindow(quota) => since(now_us - window_us(quota)),
             Algorithm::FixedWindow(quota, None) => since(now_us - now_us.rem_euclid(window_us(quota))),
-            // Just after its beginning this is a minute too much at most.
+            // Just after the window starts, this overcounts by at most one minute of requests.
             Algorithm::FixedWindow(_, Some(_)) => self.total(),
             Algorithm::Concurrency { .. } => 0,
         };

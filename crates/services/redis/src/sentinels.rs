@@ -8,26 +8,26 @@ use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisResult, TlsCertificat
 
 use crate::hosts::{Hosts, client};
 
-/// Deadline of a sentinel.
+/// Connect and response timeout of a sentinel.
 const DEADLINE: Duration = Duration::from_millis(500);
 
-/// Port of a sentinel whose URL names none.
+/// Default sentinel port.
 const PORT: u16 = 26379;
 
 /// The sentinels of one primary.
 #[derive(Clone, Debug)]
 pub(crate) struct Sentinels {
-    /// Each without the user and the password, and with them.
+    /// An anonymous and an authenticated client for each sentinel.
     sentinels: Vec<[Client; 2]>,
     /// Name of the primary, as the sentinels know it.
     name: String,
-    /// Their URL, whose user and password are those of the primary.
+    /// The parsed URL, which holds the primary's credentials.
     hosts: Hosts,
     certificates: Option<TlsCertificates>,
 }
 
 impl Sentinels {
-    /// Takes a URL such as `redis+sentinel://user:password@host1:26379,host2/name/0`; `None` if it is of another kind.
+    /// Parses a URL such as `redis+sentinel://user:password@host1:26379,host2/name/0`. Other schemes return `None`.
     pub(crate) fn parse(url: &str, certificates: Option<&TlsCertificates>) -> Option<RedisResult<Self>> {
         let hosts = Hosts::parse(url, "sentinel", PORT)?;
         let name = hosts.path.first().cloned().unwrap_or_default();
@@ -43,7 +43,7 @@ impl Sentinels {
         Some(sentinels.map(|sentinels| Self { sentinels, name, hosts, certificates: certificates.cloned() }))
     }
 
-    /// Address of the primary by the sentinel that knows of the latest failover.
+    /// Returns the primary's address, according to the sentinel with the highest epoch.
     pub(crate) async fn address(&self) -> RedisResult<String> {
         let mut asked: FuturesUnordered<_> = self.sentinels.iter().map(|sentinel| self.ask(sentinel)).collect();
         let (mut known, mut error) = (Vec::new(), (ErrorKind::EmptySentinelList, "no sentinel is configured").into());
@@ -61,13 +61,14 @@ impl Sentinels {
         known.into_iter().max().map(|(_, address)| address).ok_or(error)
     }
 
-    /// The server at an address.
+    /// Creates a client for the primary at `address`.
     pub(crate) fn server(&self, address: &str) -> RedisResult<Client> {
         let database = self.hosts.path.get(1).map(String::as_str).unwrap_or_default();
         client(&format!("{}/{database}", self.hosts.url(address)), self.certificates.as_ref())
     }
 
-    /// The epoch of the latest failover that a sentinel knows of, and the address of the primary since. Most sentinels know no users.
+    /// Queries a sentinel for its failover epoch and the primary's address. Tries anonymously first, because most
+    /// sentinels require no authentication.
     async fn ask(&self, [anonymous, user]: &[Client; 2]) -> RedisResult<(u64, String)> {
         match self.ask_as(anonymous).await {
             Err(error) if error.code() == Some("NOAUTH") => self.ask_as(user).await,

@@ -10,11 +10,11 @@ use crate::connection::Connection;
 use crate::hosts::{Hosts, client};
 use crate::sentinels::Sentinels;
 
-/// Deadlines of a server to take a connection, and to answer.
+/// Connect and response timeouts.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Port of a server whose URL names none.
+/// Default Redis port.
 const PORT: u16 = 6379;
 
 /// A single server, a Sentinel deployment or a Redis Cluster.
@@ -28,11 +28,11 @@ pub(crate) enum Server {
 /// A Redis Cluster.
 #[derive(Clone)]
 pub(crate) struct Cluster {
-    /// Sends each command once: one that comes again might count twice.
+    /// A client without retries, for commands that could count twice.
     once: ClusterClient,
-    /// Sends commands again, also to the server that a key has moved to.
+    /// A client that retries and follows redirects.
     again: ClusterClient,
-    /// Its first servers, without a password.
+    /// The seed addresses, without credentials.
     address: String,
 }
 
@@ -59,7 +59,7 @@ impl Server {
         })))
     }
 
-    /// Its address, without a password.
+    /// Returns the server's address, without credentials.
     pub(crate) async fn address(&self) -> RedisResult<String> {
         match self {
             Self::Known(server) => Ok(server.get_connection_info().addr().to_string()),
@@ -68,7 +68,7 @@ impl Server {
         }
     }
 
-    /// A connection to a server that calls itself a primary, or to a cluster.
+    /// Connects to a cluster, or to a server that reports the primary role.
     pub(crate) async fn connect(&self, address: &str) -> RedisResult<Connection> {
         let server = match self {
             Self::Known(server) => server.clone(),
@@ -83,7 +83,7 @@ impl Server {
         Ok(Connection::Server(connection))
     }
 
-    /// The same connection, or one to the same cluster, for commands that may come twice.
+    /// Returns a connection for idempotent commands. For a cluster, it is a new connection with retries.
     pub(crate) async fn connect_again(&self, connection: &Connection) -> RedisResult<Connection> {
         match self {
             Self::Known(_) | Self::Elected(_) => Ok(connection.clone()),
@@ -92,10 +92,10 @@ impl Server {
     }
 }
 
-/// Retries of a command that may come twice.
+/// Maximum retries of an idempotent command.
 const RETRIES: u32 = 5;
 
-/// Expects a server to be a primary: one that was deposed may not know it yet, and what it is told would be lost.
+/// Checks that the server reports the primary role, because writes to a deposed primary are lost.
 async fn check_primary(connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
     let role: RedisResult<Role> = cmd("ROLE").query_async(connection).await;
     match role {
@@ -107,14 +107,14 @@ async fn check_primary(connection: &mut MultiplexedConnection) -> Result<(), Red
     }
 }
 
-/// Number of the latest failover or move of slots in a cluster; 0 for a single server, and where the user may not ask.
+/// Returns the cluster epoch, which grows on failover or slot migration. Returns 0 for a single server or on an error.
 pub(crate) async fn epoch(connection: &Connection) -> u64 {
     let Connection::Cluster(_) = connection else { return 0 };
     let info: RedisResult<InfoDict> = connection.run_anywhere(cmd("CLUSTER").arg("INFO")).await;
     info.ok().and_then(|info| info.get("cluster_current_epoch")).unwrap_or(0)
 }
 
-/// The policy by which a server deletes keys when its memory is full; `None` if it deletes none, or the user may not ask.
+/// Returns the server's eviction policy, or `None` if it never evicts or the ACL denies `INFO`.
 pub(crate) async fn eviction(connection: &Connection) -> Option<String> {
     let info: InfoDict = connection.run_anywhere(cmd("INFO").arg("memory")).await.ok()?;
     let policy: String = info.get("maxmemory_policy")?;

@@ -6,20 +6,21 @@ use tollgate_limiter::{Costs, Limit, Limits, Matched};
 
 use crate::schema::{ENDPOINT, Subject};
 
-/// Prefix of the older limiters that were not given one.
+/// The legacy limiters' default prefix.
 const DEFAULT_PREFIX: &str = "app";
 
-/// The most endpoints that are read from Redis. Others are not charged.
+/// Maximum number of endpoints read from Redis. Further endpoints are not charged.
 const MAX_READ: usize = 1_000;
 
-/// The shared limits that a request to an endpoint meets.
+/// Returns the shared limits that match an endpoint's requests.
 pub(crate) fn limits_of<'a>(limits: &'a Limits, subject: &'a Subject) -> impl Iterator<Item = Matched> + 'a {
     let (prefix, endpoint) = subject.parts();
     let label = move |name: &str| (name == ENDPOINT).then_some(endpoint);
     limits.matching(prefix, Costs::of_requests(1), label).filter(|matched| counts_endpoint(&matched.limit))
 }
 
-/// Endpoints that shared limits name, with the prefix of the limit, or else with the older limiters' own and each of `prefixes`.
+/// Returns the endpoints that shared limits name. A limit without a prefix applies to the default prefix and to each of
+/// `prefixes`.
 pub(crate) fn subjects<'a>(limits: &Limits, prefixes: impl IntoIterator<Item = &'a str>) -> BTreeSet<Subject> {
     let shared: Vec<&Limit> = limits.iter().map(|(_, limit)| &**limit).filter(|limit| counts_endpoint(limit)).collect();
     let with = |limit: &Limit, prefix: &str| -> Vec<Subject> {
@@ -27,18 +28,18 @@ pub(crate) fn subjects<'a>(limits: &Limits, prefixes: impl IntoIterator<Item = &
         endpoints(limit).into_iter().map(|endpoint| Subject::new(prefix, endpoint)).collect()
     };
 
-    // Clients choose prefixes, so none of theirs may take the place of the usual one.
+    // Put the default prefix first, so that client-chosen prefixes cannot displace it.
     let prefixes = [DEFAULT_PREFIX].into_iter().chain(prefixes);
     prefixes.flat_map(|prefix| shared.iter().flat_map(move |limit| with(limit, prefix))).take(MAX_READ).collect()
 }
 
-/// True if a limit names endpoints in full and counts all of their requests together.
+/// True if a limit names endpoints without wildcards, and is keyed by no other label.
 fn counts_endpoint(limit: &Limit) -> bool {
     let counts_together = limit.by.iter().all(|label| label == ENDPOINT);
     counts_together && !limit.is_ban && !limit.algorithm.is_of_permits() && !endpoints(limit).is_empty()
 }
 
-/// Endpoints that a limit names in full.
+/// Returns the endpoints that a limit names without wildcards.
 fn endpoints(limit: &Limit) -> Vec<&str> {
     let of_endpoint = limit.selectors.iter().filter(|selector| selector.label == ENDPOINT);
     let patterns = of_endpoint.flat_map(|selector| selector.any_of.iter()).map(|pattern| pattern.as_str());

@@ -17,13 +17,14 @@ use tollgate_node::{Clock, Request};
 use crate::connection::Connection;
 use crate::schema::{KEY_TTL_S, Subject, WINDOW_US, now_us, own_member, score, time_of};
 
-/// Deadline of a decision.
+/// Timeout of a decision.
 const DEADLINE: Duration = Duration::from_millis(300);
 
-/// Counts the requests of the last minute, and adds those that are asked for if all of them fit. Requests far ahead are of clocks that are wrong, and do
-/// not count. Arguments: the time, that of a minute ago and that of a minute ahead, the limit, the time to live, and the members.
+/// Counts the last minute's requests, and adds the new members if all of them fit. Ignores requests far in the future,
+/// which come from wrong clocks. The script is idempotent.
 ///
-/// A script that comes again finds what it has added. Returns whether they fit, the number of requests, and the time of the oldest.
+/// Arguments: the current time, a minute earlier, a minute later, the limit, the TTL and the members. Returns whether
+/// they fit, the request count and the oldest timestamp.
 const SCRIPT: &str = "
 if redis.call('ZSCORE', KEYS[1], ARGV[6]) then return {1, 0, ARGV[1]} end
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', ARGV[2])
@@ -37,7 +38,7 @@ end
 local oldest = redis.call('ZRANGE', KEYS[1], 0, 0, 'WITHSCORES')
 return {fits and 1 or 0, count, oldest[2] or ARGV[1]}";
 
-/// Decides by the sets in which older limiters count.
+/// Makes decisions on the legacy limiters' sorted sets.
 pub(crate) struct StrictLimits {
     /// The connection of the Redis actor, while it has one.
     connection: Arc<ArcSwapOption<Connection>>,
@@ -47,23 +48,23 @@ pub(crate) struct StrictLimits {
     returned: Mutex<Vec<Returned>>,
 }
 
-/// Units that are to be removed from Redis. A command that was given up may arrive late, so they are removed twice.
+/// Refunded units to remove from Redis. They are removed twice, because a timed-out write may arrive late.
 pub(crate) struct Returned {
     units: SharedUnits,
     due: Instant,
     is_last: bool,
 }
 
-/// Time after which units are removed for the second time: longer than a connection without an answer lasts.
+/// Delay before the second removal. It exceeds the lifetime of an unresponsive connection.
 const REMOVED_AGAIN: Duration = Duration::from_secs(5);
 
-/// The most requests whose units are removed at once.
+/// Maximum number of refunds per pipeline.
 const MOST_AT_ONCE: usize = 1_000;
 
-/// The most requests whose units wait to be removed. Those of others count for a minute.
+/// Maximum number of pending refunds. Further refunds are dropped, and their units expire after a minute.
 const MAX_RETURNED: usize = 100_000;
 
-/// Added to the numbers of units that are decided here, so that no other unit of the node has them.
+/// Offset that separates the sequence numbers of strict units from those of mirrored units.
 const NUMBERS_FROM: u64 = 1 << 62;
 
 impl StrictLimits {
@@ -94,7 +95,7 @@ impl StrictLimits {
         })
     }
 
-    /// Takes units that are to be removed now, and the commands that do so.
+    /// Dequeues the due refunds, and builds the commands that remove their units.
     pub(crate) fn take_returned(&self) -> (Vec<Returned>, Pipeline) {
         let now = Instant::now();
         let due: Vec<Returned> =
@@ -107,7 +108,7 @@ impl StrictLimits {
         (due, removals)
     }
 
-    /// Has units be removed again: for the last time in a while, or as before if that failed.
+    /// Requeues refunds for an immediate retry after a failure, or else for their delayed second removal.
     pub(crate) fn put_back(&self, returned: Vec<Returned>, has_failed: bool) {
         let later = Instant::now() + REMOVED_AGAIN;
         let again = |one: Returned| match (has_failed, one.is_last) {

@@ -13,15 +13,16 @@ use crate::schema::Subject;
 /// Interval at which decisions are counted.
 pub(crate) const COUNT_EVERY: Duration = Duration::from_millis(10);
 
-/// Time for which a prefix is remembered after a request, and the most that are.
+/// How long a prefix is tracked after its last request, and the maximum number of tracked prefixes.
 const PREFIX_LASTS: Duration = Duration::from_secs(60);
 const MAX_PREFIXES: usize = 64;
 
-/// Counts decisions, also while Redis keeps the actor waiting.
+/// Moves decisions into the mirror, even while the actor waits for Redis.
 pub(crate) struct Tally {
     pub(crate) intake: Arc<Intake>,
     pub(crate) mirror: Mirror,
-    /// Endpoints with a shared limit. Only of these the units of a request count each: older limiters know requests, not costs.
+    /// Endpoints with a shared limit, which mirror a request's full cost. Other endpoints mirror one unit per request,
+    /// because legacy limiters have no costs.
     pub(crate) shared: BTreeSet<Subject>,
     /// Prefixes to which tokens are bound. They are tracked beyond [`MAX_PREFIXES`], so invented prefixes cannot displace them.
     pub(crate) bound_prefixes: BTreeSet<String>,
@@ -40,7 +41,7 @@ impl Tally {
         }
     }
 
-    /// Counts the decisions that wait.
+    /// Moves the buffered decisions into the mirror.
     pub(crate) fn count(&mut self) {
         let (decisions, dropped) = self.intake.take();
         self.mirror.dropped += dropped;
@@ -72,7 +73,7 @@ impl Tally {
         bound.into_iter().chain(others)
     }
 
-    /// Waits for an operation, and goes on counting decisions however long it takes.
+    /// Awaits an operation while continuing to count decisions.
     pub(crate) async fn during<T>(&mut self, operation: impl Future<Output = T>) -> T {
         let mut ticks = interval(COUNT_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

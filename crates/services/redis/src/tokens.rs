@@ -10,22 +10,22 @@ use tollgate_node::{Request, Verdict};
 
 use crate::schema::set_string;
 
-/// The most buckets that wait to be written, which takes milliseconds. Others are left out.
+/// Maximum number of buckets waiting to be written, which takes milliseconds. Further buckets are skipped.
 const MAX_BUCKETS: usize = 100_000;
 
-/// The most commands that Redis is sent before it answers.
+/// Maximum number of commands per pipeline.
 const MOST_COMMANDS: usize = 5_000;
 
-/// Time for which the least that a bucket had left counts: requests that are decided at once may be noted in another order.
+/// How long a bucket's lowest value takes precedence, because concurrent decisions may be recorded out of order.
 const ORDERED_AFTER: Duration = Duration::from_secs(1);
 
-/// Units that buckets have left, by the keys of the buckets.
+/// Remaining units, by each bucket's Redis key.
 #[derive(Debug, Default)]
 pub(crate) struct Tokens {
     changed: BTreeMap<String, Left>,
-    /// Those that were taken within the last second or two.
+    /// Values drained within the last one or two seconds.
     taken: BTreeMap<String, Left>,
-    /// When all that is older was forgotten.
+    /// When `taken` was last pruned.
     forgot: Option<Instant>,
 }
 
@@ -33,12 +33,12 @@ pub(crate) struct Tokens {
 struct Left {
     units: u64,
     noted: Instant,
-    /// Time until the bucket is full, in nanoseconds. Before, a key that is gone would say that it is.
+    /// Time until the bucket is full, in nanoseconds. The key must live this long, because a missing key means full.
     full_after_ns: i64,
 }
 
 impl Tokens {
-    /// Notes what a request has left in the buckets that it met.
+    /// Records the remaining units of the buckets that a request matched.
     pub(crate) fn note(&mut self, request: &Request<'_>, verdict: &Verdict) {
         // A degraded decision does not know the bucket's state.
         if verdict.degraded {
@@ -65,7 +65,7 @@ impl Tokens {
         }
     }
 
-    /// Takes all that has changed.
+    /// Drains the changed values.
     pub(crate) fn take(&mut self) -> Changed {
         let now = Instant::now();
         if self.forgot.is_none_or(|forgot| now.duration_since(forgot) >= ORDERED_AFTER) {
@@ -78,13 +78,13 @@ impl Tokens {
     }
 }
 
-/// Units that buckets have left, of those that have changed.
+/// The remaining units of the buckets that changed.
 #[derive(Debug, Default)]
 pub(crate) struct Changed(BTreeMap<String, Left>);
 
 impl Changed {
-    /// Commands that write what was noted, with their keys, in parts that Redis takes at once. Each key lives for `expiry` at least. One that holds no
-    /// string is left alone.
+    /// Builds bounded pipelines that write the values, each with its list of keys. The TTL is at least `expiry`.
+    /// Non-string keys are not overwritten.
     pub(crate) fn write(self, expiry: Duration) -> impl Iterator<Item = (Vec<String>, Pipeline)> {
         let mut buckets = self.0.into_iter();
         let part = move || {
@@ -101,8 +101,8 @@ impl Changed {
     }
 }
 
-/// Key of a bucket: the prefix, the limit, and the values of the labels that it counts by, in which a colon is written as `%3A`. No other key of ours ends
-/// like it.
+/// Builds a bucket's key from its prefix, limit and `by` values. Colons in values are escaped as `%3A`. No other
+/// Tollgate key ends in `:tokens`.
 fn key(prefix: &str, limit: &str, values: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut key = format!("{prefix}:{limit}");
     for value in values {
