@@ -35,14 +35,14 @@ const SEVERITY: &str = "severity";
 const CLUSTER: &str = "cluster";
 const AGGREGATED: &str = "aggregated";
 
-/// An Alertmanager.
+/// An Alertmanager receiver.
 #[derive(Debug)]
 pub(super) struct Alertmanager {
     settings: settings::Alertmanager,
     http: Http,
 }
 
-/// An alert as it is posted.
+/// An alert in Alertmanager's request format.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Posted {
@@ -67,7 +67,7 @@ impl Alertmanager {
         Ok(Self { settings: settings.clone(), http: Http::new(NAME, settings.url.expose(), redactor)? })
     }
 
-    /// Makes one attempt.
+    /// Makes one delivery attempt.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         let mut alerts = alerts(rendered);
         if let Content::Alerts(told) = &rendered.message.content
@@ -133,7 +133,7 @@ fn add_ends(alerts: &mut Vec<Posted>, held: Vec<Held>, rendered: &RenderedMessag
     }
 }
 
-/// Alerts that a message becomes.
+/// Converts a notification to Alertmanager alerts.
 fn alerts(rendered: &RenderedMessage) -> Vec<Posted> {
     match &rendered.message.content {
         Content::Alerts(alerts) => of_alerts(rendered, alerts),
@@ -186,7 +186,7 @@ fn labels(rendered: &RenderedMessage, name: &str, about: &Labels) -> BTreeMap<St
     labels
 }
 
-/// A name that Prometheus takes for a label.
+/// Converts `name` to a valid Prometheus label name.
 fn label_name(name: &str) -> String {
     let fit = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
     let name: String = name.chars().map(fit).collect();

@@ -19,7 +19,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, Url};
 use sha2::Sha256;
 
-/// Deadline of an attempt.
+/// Timeout of a delivery attempt.
 const ATTEMPT: Duration = Duration::from_secs(20);
 
 /// Prefix of a serialized secret.
@@ -39,7 +39,7 @@ pub struct BatchNews<'a> {
     pub url: &'a str,
     /// The webhook ID, the same on every attempt.
     pub id: &'a str,
-    /// Unix seconds of this attempt.
+    /// Time of this attempt, in Unix seconds.
     pub timestamp: i64,
     /// The JSON payload.
     pub body: &'a str,
@@ -63,7 +63,7 @@ pub enum NewsOutcome {
 }
 
 impl WebhookSecret {
-    /// A secret of these bytes.
+    /// Creates a secret from raw bytes.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
         Self(bytes.into())
     }
@@ -74,7 +74,7 @@ impl WebhookSecret {
         (24..=64).contains(&bytes.len()).then_some(Self(bytes))
     }
 
-    /// Reads one or two secrets with spaces between: while one replaces another, both sign.
+    /// Parses one or two whitespace-separated secrets. During rotation, both sign each request.
     pub fn parse_all(text: &str) -> Option<Vec<Self>> {
         let secrets: Vec<Self> = text.split_whitespace().map(Self::parse).collect::<Option<_>>()?;
         (1..=2).contains(&secrets.len()).then_some(secrets)
@@ -99,10 +99,10 @@ impl std::fmt::Debug for WebhookSecret {
 }
 
 impl BatchNotifier {
-    /// Posts to public addresses, and to private ones if that is allowed.
+    /// Creates a notifier. It posts only to public addresses unless `allows_private` is set.
     ///
     /// # Errors
-    /// The operating system trusts no certificates at all.
+    /// Fails if the system has no trusted CA certificates.
     pub fn new(allows_private: bool) -> Result<Self, std::io::Error> {
         let client = Client::builder()
             .redirect(Policy::none())
@@ -133,7 +133,7 @@ impl BatchNotifier {
         Ok(())
     }
 
-    /// Makes one attempt.
+    /// Makes one delivery attempt.
     pub async fn post(&self, news: &BatchNews<'_>) -> NewsOutcome {
         if let Err(reason) = self.check(news.url) {
             return NewsOutcome::Failed(format!("the address {reason}"));
@@ -222,7 +222,7 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
         [0, 0, 0, 0, 0, 0xffff | 0, high, low] => embedded(high, low),
         [0x64, 0xff9b, 0, 0, 0, 0, high, low] => embedded(high, low),
         [0x2002, high, low, ..] => embedded(high, low),
-        // Global unicast, but for documentation and Teredo.
+        // Global unicast, except the documentation and Teredo ranges.
         [0x2001, 0xdb8 | 0, ..] => false,
         [first, ..] => (0x2000..0x4000).contains(&first),
     }

@@ -12,7 +12,7 @@ use super::rendered::{kind, timestamp};
 /// Maximum characters in a label, name or reason. Only [`super::webhook`] sends untruncated values.
 const MOST_VALUE: usize = 200;
 
-/// Every label that some signal has, for samples.
+/// Label names of the sample notifications that validate templates.
 const LABELS: [&str; 6] = ["endpoint", "key", "limit", "node", "shard", Signal::LABEL];
 
 /// Template variables. Untrusted strings are sanitized and truncated. Fields of other notification kinds are absent.
@@ -22,7 +22,7 @@ pub(super) struct TemplateContext {
     pub(super) kind: &'static str,
     /// The receiver's name.
     receiver: String,
-    /// When the message was written.
+    /// When the notification was created.
     at: String,
     /// `info`, `warning`, `error` or `critical`.
     severity: &'static str,
@@ -41,34 +41,34 @@ pub(super) struct TemplateContext {
     /// The daily digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<DigestContext>,
-    /// Summary in one line, once it is known.
+    /// The one-line summary; empty until rendered.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) summary: String,
-    /// Details, once they are known.
+    /// The details; empty until rendered.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) details: String,
 }
 
-/// Alerts of a rule in a message.
+/// Template variables for one rule's alerts.
 #[derive(Debug, Serialize)]
 pub(super) struct AlertContext {
     rule: String,
     /// `firing`, `resolved` or `flapping`.
     status: &'static str,
     episode: u64,
-    /// When the first of them fired.
+    /// When the first alert fired.
     since: String,
     /// Fields of the first listed alert.
     #[serde(flatten)]
     first: Option<NamedFacts>,
     alerts: Vec<NamedFacts>,
-    /// Number of further alerts beside those named.
+    /// Number of unlisted alerts.
     more: u64,
-    /// Number of alerts beside the first.
+    /// Number of alerts other than the first.
     others: u64,
 }
 
-/// An alert.
+/// Template variables for one alert.
 #[derive(Clone, Debug, Serialize)]
 struct NamedFacts {
     labels: BTreeMap<String, String>,
@@ -105,7 +105,7 @@ struct DigestLine {
 }
 
 impl TemplateContext {
-    /// Variables of a message.
+    /// Builds the template variables for a delivery.
     pub(super) fn new(delivery: &Delivery, client_url: Option<&str>) -> Self {
         let Message { receiver, at_ms, content } = &delivery.message;
         let mut context = Self {
@@ -123,7 +123,7 @@ impl TemplateContext {
             details: String::new(),
         };
 
-        // Templates see one of three parts, by the kind of message.
+        // Set only the fields for this kind of notification.
         match content {
             Content::Alerts(alerts) => context.alerts = Some(AlertContext::new(alerts)),
             Content::Undelivered { receiver, rule, reason } => {
@@ -184,7 +184,7 @@ impl DigestContext {
     }
 }
 
-/// A status, in a word.
+/// Returns the status's name.
 pub(super) fn status(status: Status) -> &'static str {
     match status {
         Status::Firing => "firing",
@@ -199,7 +199,7 @@ pub(super) fn subject(labels: &Labels) -> String {
     labels.collect::<Vec<_>>().join(", ")
 }
 
-/// A value as people write it: two digits after the point, and none if it is whole.
+/// Rounds a value to two decimals for display. Whole numbers have no decimals.
 #[expect(clippy::cast_possible_truncation, reason = "it is whole and small")]
 fn number(value: f64) -> Value {
     const MOST_EXACT: f64 = 1e15;
@@ -215,7 +215,7 @@ fn short(text: &str) -> String {
     one_line(text, MOST_VALUE)
 }
 
-/// A message of each status with every label that there is.
+/// Returns a sample notification for each status, with all labels in `LABELS`.
 pub(super) fn sample() -> [Delivery; 3] {
     [Status::Firing, Status::Resolved, Status::Flapping].map(|status| {
         let labels = LABELS.into_iter().map(|label| (label.to_owned(), "1".to_owned())).collect();

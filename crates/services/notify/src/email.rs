@@ -32,7 +32,7 @@ use super::rendered::RenderedMessage;
 use crate::settings;
 
 const NAME: &str = "email";
-/// For how long each attempt to connect may take.
+/// Timeout of each connection attempt.
 const CONNECT: Duration = Duration::from_secs(5);
 /// Maximum characters in a subject. Mail clients display no more.
 const MOST_SUBJECT: usize = 200;
@@ -41,7 +41,7 @@ const SMTPS: u16 = 465;
 const SUBMISSION: u16 = 587;
 const SMTP: u16 = 25;
 
-/// Mail to some addresses.
+/// An email receiver.
 #[derive(Debug)]
 pub(super) struct Email {
     smtp: Secret,
@@ -49,7 +49,7 @@ pub(super) struct Email {
     to: Vec<Address>,
 }
 
-/// Where the server is and how to talk to it.
+/// Connection settings of the SMTP server.
 struct Server {
     host: String,
     port: u16,
@@ -70,23 +70,23 @@ enum Encryption {
     Needless,
 }
 
-/// A conversation in which the server waits for the message.
+/// An SMTP session that is ready for the message body.
 struct Ready {
     connection: AsyncSmtpConnection,
-    /// The addresses that the server does not take, with its reasons.
+    /// The rejected recipients, with the server's reasons.
     refused: Vec<String>,
 }
 
-/// Why a conversation ended before the message was sent.
+/// Why an SMTP session failed before the message was sent.
 #[derive(Debug)]
 enum Failure {
-    /// The server, or what is on the way to it.
+    /// An SMTP or network error.
     Smtp(Error),
-    /// It took none of the addresses.
+    /// The server rejected all recipients.
     AllRefused(Vec<String>, Error),
     /// The server lacks STARTTLS, so the password cannot be sent.
     NotEncrypted,
-    /// It took too long.
+    /// The session timed out.
     Late,
 }
 
@@ -104,7 +104,7 @@ impl Email {
         Ok(email)
     }
 
-    /// Makes one attempt.
+    /// Makes one delivery attempt.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         let (Some(server), Some(mail)) = (self.server(), self.mail(rendered)) else {
             return Attempt::GivenUp("failed to build the email".to_owned());
@@ -139,7 +139,7 @@ impl Email {
         Some(Server { port: url.port().unwrap_or(port), host, encryption, account })
     }
 
-    /// Talks to the server up to where it waits for the message.
+    /// Runs the SMTP session up to and including the `DATA` command.
     async fn prepare(&self, server: &Server) -> Result<Ready, Failure> {
         let mut connection = server.connect().await?;
         if let Some(account) = &server.account {
@@ -160,7 +160,7 @@ impl Email {
         for address in &self.to {
             match connection.command(Rcpt::new(address.clone(), Vec::new())).await {
                 Ok(_) => {}
-                // One address that the server does not take must not keep the mail from the others.
+                // One rejected recipient must not block delivery to the others.
                 Err(error) if error.status().is_some() => {
                     tracing::warn!(%address, %error, "SMTP server rejected alert recipient");
                     refused.push(format!("{address} ({error})"));
@@ -170,20 +170,20 @@ impl Email {
             }
         }
 
-        // Refused by all: the last answer says whether trying again can help.
+        // If all recipients were rejected, the last response determines whether to retry.
         match last {
             Some(error) if refused.len() == self.to.len() => Err(Failure::AllRefused(refused, error)),
             _ => Ok(refused),
         }
     }
 
-    /// The message as mail; `None` if it cannot be written as such.
+    /// Encodes the notification as an email. Returns `None` if encoding fails.
     fn mail(&self, rendered: &RenderedMessage) -> Option<Vec<u8>> {
         let mailbox = |address: &Address| Mailbox::new(None, address.clone());
         let mut mail = Message::builder()
             .from(mailbox(&self.from))
             .subject(one_line(&rendered.summary, MOST_SUBJECT))
-            // The same at each attempt, so that servers and programs know a repeat.
+            // The ID is stable across retries, so that servers and clients can detect duplicates.
             .message_id(Some(format!("<{}@{}>", identifier(&rendered.id), self.from.domain())))
             .raw_header(raw("Date", rfc2822::to_string(&rendered.written().to_zoned(jiff::tz::TimeZone::UTC)).ok()?))
             // Suppresses automatic replies (RFC 3834).
@@ -212,7 +212,7 @@ impl Server {
             return Ok(connection);
         }
 
-        // With a password, a connection that cannot be encrypted is refused rather than used.
+        // Never send a password over an unencrypted connection.
         if connection.can_starttls() {
             connection.starttls(TlsParameters::new(self.host.clone())?, &hello).await?;
         } else if self.encryption == Encryption::Required {
@@ -243,7 +243,7 @@ impl Failure {
             Self::Late => (false, "failed to send: the server timed out".to_owned()),
         };
 
-        // Nothing was handed over yet, so a second attempt cannot be a repeat.
+        // The message was not sent, so a retry cannot create a duplicate.
         if is_lasting {
             Attempt::GivenUp(reason)
         } else {
@@ -252,13 +252,13 @@ impl Failure {
     }
 }
 
-/// Outcome of a message that was sent.
+/// Classifies the server's response to the message body.
 fn judge(answer: Result<Result<String, Error>, Elapsed>, refused: &[String]) -> Attempt {
     match answer {
         Ok(Ok(words)) if refused.is_empty() => Attempt::Delivered(words),
         Ok(Ok(words)) => Attempt::Delivered(format!("{words}; rejected recipients: {}", refused.join(", "))),
         Ok(Err(error)) if error.is_permanent() => Attempt::GivenUp(format!("the server rejected the message: {error}")),
-        // After the text was sent only a clear refusal by the server proves that no mail went out.
+        // Once the body is sent, only an explicit rejection proves that it was not delivered.
         Ok(Err(error)) => Attempt::Retry(RetryLater {
             after: None,
             may_have_arrived: !error.is_transient(),

@@ -33,7 +33,7 @@ const BODY: Duration = Duration::from_secs(5);
 /// Maximum `Retry-After` delay. Older notifications are abandoned anyway.
 const LONGEST_PAUSE: Duration = Duration::from_secs(86_400);
 
-/// Makes requests.
+/// A receiver's HTTP client.
 #[derive(Clone)]
 pub(super) struct Http {
     client: Client,
@@ -48,18 +48,18 @@ pub(super) struct Answer {
     pub(super) retry_after: Option<Duration>,
     /// The beginning of the body.
     pub(super) body: String,
-    /// The beginning of the body, fit to be shown.
+    /// The start of the body, redacted and sanitized for display.
     said: String,
-    /// True if it is all of the body.
+    /// True if the body was read completely.
     pub(super) is_whole: bool,
 }
 
 impl Http {
-    /// Makes requests to `url`.
+    /// Creates a client for `url`.
     ///
     /// # Errors
-    /// The operating system trusts no certificates at all, as in a container without the package `ca-certificates`. That matters only
-    /// where a URL begins with `https://`.
+    /// Fails for an `https://` URL if the system has no trusted CA certificates, as in a container without the
+    /// `ca-certificates` package.
     pub(super) fn new(receiver: &'static str, url: &str, redactor: &Arc<Redactor>) -> Result<Self, ReceiversError> {
         let client = Client::builder()
             .redirect(Policy::none())
@@ -106,7 +106,7 @@ impl Http {
         match timeout_at(rendered.deadline, request.send()).await {
             Ok(Ok(response)) => Ok(self.read(response, rendered, most_bytes).await),
             Ok(Err(error)) => Err(unanswered(error)),
-            // The deadline covers the answer too: the receiver may have acted on the request.
+            // The deadline includes the response, so the receiver may have processed the request.
             Err(_) => Err(Attempt::Retry(RetryLater {
                 after: None,
                 may_have_arrived: true,
@@ -132,7 +132,7 @@ impl fmt::Debug for Http {
 }
 
 impl Answer {
-    /// Summary of the answer: the status, and the beginning of the body.
+    /// Summarizes the response as its status and the start of its body.
     pub(super) fn words(&self) -> String {
         let answered = format!("returned {}", self.status);
         match self.said.trim() {
@@ -141,7 +141,7 @@ impl Answer {
         }
     }
 
-    /// Outcome by the rules of HTTP, where the receiver has none of its own.
+    /// Classifies the response by standard HTTP semantics.
     pub(super) fn attempt(&self) -> Attempt {
         match self.status.as_u16() {
             200..=299 => Attempt::Delivered(self.words()),
@@ -186,7 +186,7 @@ fn cause(error: reqwest::Error) -> String {
     cause.to_string()
 }
 
-/// Reads a body to its end, its limit or the deadline, and says whether it came to its end.
+/// Reads a body, up to `most_bytes` and the deadline. Also returns whether it is complete.
 async fn read_body(mut response: Response, deadline: Instant, most_bytes: usize) -> (Vec<u8>, bool) {
     let mut body = Vec::new();
     while body.len() < most_bytes {
@@ -209,7 +209,7 @@ pub(super) fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duratio
     Some(Duration::from_secs_f64(seconds.clamp(0.0, LONGEST_PAUSE.as_secs_f64())))
 }
 
-/// A date in any of the three forms of RFC 9110, 5.6.7, or with a zone as in mail.
+/// Parses any of the three HTTP date formats (RFC 9110, 5.6.7), or an email-style date with a time zone.
 fn date(text: &str) -> Option<Timestamp> {
     match httpdate::parse_http_date(text) {
         Ok(date) => Some(Timestamp::try_from(date).unwrap_or(Timestamp::MAX)),
@@ -217,7 +217,7 @@ fn date(text: &str) -> Option<Timestamp> {
     }
 }
 
-/// The URL of `path` below `base`, whose query stays a query.
+/// Appends `path` to `base`, preserving the query and fragment.
 pub(super) fn below(base: &str, path: &str) -> String {
     let (base, query) = base.split_at(base.find(['?', '#']).unwrap_or(base.len()));
     format!("{}{path}{query}", base.trim_end_matches('/'))

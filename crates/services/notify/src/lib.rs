@@ -63,7 +63,7 @@ pub struct Settings<'a> {
     pub templates: BTreeMap<String, String>,
     /// The Tollgate URL that notifications link to, if any.
     pub client_url: Option<String>,
-    /// URL of the runbook; `None` if it has none.
+    /// URL of the runbook, if configured.
     pub runbook_url: Option<String>,
 }
 
@@ -112,8 +112,8 @@ impl Receivers {
         Ok(())
     }
 
-    /// Makes one attempt to deliver a message to the receiver that it names, at `now_ms` (Unix time in milliseconds, for signatures and the
-    /// ends of alerts). Ends within 20 seconds.
+    /// Makes one attempt to deliver a message to its receiver, and completes within 20 seconds. `now_ms` is the Unix
+    /// time in milliseconds, used for signatures and alert end times.
     pub fn deliver(&self, delivery: Delivery, now_ms: i64) -> impl Future<Output = Attempt> + Send + use<> {
         let configured = self.0.load_full();
         async move { configured.deliver(delivery, now_ms).await }

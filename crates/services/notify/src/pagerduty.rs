@@ -27,7 +27,7 @@ const MOST_DEDUP_KEY: usize = 255;
 const MOST_FIELD: usize = 255;
 const MOST_DETAILS: usize = 20_000;
 
-/// A service of PagerDuty.
+/// A PagerDuty receiver.
 #[derive(Debug)]
 pub(super) struct PagerDuty {
     settings: settings::PagerDuty,
@@ -80,7 +80,7 @@ impl PagerDuty {
             "links": links.collect::<Vec<_>>(),
         });
 
-        // Left out where there is nothing to link to, rather than sent empty.
+        // Omit the field rather than send an empty URL.
         if let Some(url) = &rendered.client_url {
             event["client_url"] = json!(url);
         }
@@ -125,7 +125,7 @@ fn payload(rendered: &RenderedMessage) -> Value {
         Content::Digest(_) | Content::Test => String::new(),
     };
 
-    // Lengths are those of the Events API v2, which refuses longer fields as a whole.
+    // Truncate the fields, because the Events API v2 rejects an event that exceeds its limits.
     json!({
         "summary": cut(&rendered.summary, MOST_SUMMARY),
         "severity": content.severity().name(),
@@ -149,7 +149,7 @@ fn dedup_key(rendered: &RenderedMessage) -> String {
     if is_fit { key } else { hex(&Sha256::digest(key)) }
 }
 
-/// Bytes in hexadecimal digits.
+/// Encodes bytes as hexadecimal.
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

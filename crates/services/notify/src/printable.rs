@@ -1,6 +1,6 @@
 //! Sanitizes and truncates untrusted text for display.
 
-/// Mark where something was cut off.
+/// Marks truncated text.
 const CUT: char = '…';
 
 /// Replaces control characters and bidirectional marks, which can disguise text, with spaces. Removing them instead
@@ -9,13 +9,13 @@ pub(super) fn printable(text: &str) -> String {
     text.chars().map(|character| if is_shown(character) { character } else { ' ' }).collect()
 }
 
-/// The same on one line with single spaces, and at most `most` characters.
+/// Sanitizes text, collapses its whitespace and truncates it to `most` characters.
 pub(super) fn one_line(text: &str, most: usize) -> String {
     let words: Vec<_> = printable(text).split_whitespace().map(str::to_owned).collect();
     cut(&words.join(" "), most)
 }
 
-/// At most `most` characters of the text; where it was longer, the last is an ellipsis.
+/// Truncates text to `most` characters. Truncated text ends with an ellipsis.
 pub(super) fn cut(text: &str, most: usize) -> String {
     if text.chars().nth(most).is_none() {
         return text.to_owned();

@@ -11,18 +11,18 @@ use tollgate_api::Secret;
 
 use crate::settings::Receivers;
 
-/// Text in place of a secret.
+/// Replacement for a redacted secret.
 const BLANK: &str = "(secret)";
 
 /// Minimum length of a secret URL component. Redacting shorter ones, or lower-case words such as `alertmanager`, would
 /// remove ordinary words from errors.
 const SHORTEST_PART: usize = 8;
 
-/// Every secret of the receivers, whole and in the parts in which a receiver may echo it.
+/// The receivers' secrets, including the fragments and encodings that a response might echo.
 pub(super) struct Redactor(Vec<String>);
 
 impl Redactor {
-    /// The secrets of all receivers: one may be behind the same proxy as another.
+    /// Collects the secrets of all receivers, because several may share a proxy.
     pub(super) fn new(receivers: &Receivers) -> Self {
         let mut secrets = Self(Vec::new());
         let urls = [
@@ -45,7 +45,7 @@ impl Redactor {
 
     /// Redacts and sanitizes untrusted text, and truncates it to `most` characters.
     pub(super) fn clean(&self, text: &str, most: usize) -> String {
-        // Secrets go before anything is cut, since half of one is not recognised.
+        // Redact before truncating, because a partial secret would not match.
         cut(&self.blank(&printable(&self.blank(text))), most)
     }
 
@@ -77,7 +77,7 @@ impl Redactor {
     fn add_account(&mut self, url: &Url) {
         let (user, password) = account(url);
         if password.is_none() && !user.is_empty() {
-            // A token, as some services take it.
+            // Some services accept a token as the user name.
             self.add(&user);
             self.add(url.username());
             self.add(&format!("{user}:"));
@@ -87,7 +87,7 @@ impl Redactor {
             self.add(&password);
             self.add(url.password().unwrap_or_default());
 
-            // As SMTP and HTTP send them.
+            // The formats of SMTP PLAIN and HTTP Basic authentication.
             self.add(&format!("\0{user}\0{password}"));
             self.add(&format!("{user}:{password}"));
         }
@@ -110,7 +110,7 @@ pub(super) fn account(url: &Url) -> (String, Option<String>) {
     (decoded(url.username()), url.password().map(decoded))
 }
 
-/// A text as it is without percent encoding.
+/// Decodes percent-encoded text.
 fn decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -123,7 +123,7 @@ fn decoded(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// A text as JSON holds it, without the quotes.
+/// Escapes text as a JSON string, without the quotes.
 fn json_text(text: &str) -> String {
     let quoted = serde_json::Value::from(text).to_string();
     quoted[1..quoted.len() - 1].to_owned()

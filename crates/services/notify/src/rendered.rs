@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 use tollgate_alerts::{Content, Message};
 
-/// A message to deliver, with its texts.
+/// A notification and its rendered text.
 #[derive(Clone, Debug)]
 pub(super) struct RenderedMessage {
     /// The notification ID, unique in the cluster.
@@ -15,22 +15,22 @@ pub(super) struct RenderedMessage {
     pub(super) may_be_repeat: bool,
     /// Summary, on one line that is never empty.
     pub(super) summary: String,
-    /// Details, in lines.
+    /// Multi-line details.
     pub(super) details: String,
-    /// Both as a page of HTML.
+    /// The summary and details as an HTML page.
     pub(super) page: String,
-    /// Present time.
+    /// Start time of this attempt.
     pub(super) now: Timestamp,
-    /// When the attempt must have ended.
+    /// Deadline of this attempt.
     pub(super) deadline: Instant,
     /// The Tollgate URL to link to, if any.
     pub(super) client_url: Option<String>,
-    /// Section of the runbook, as a URL or a path; `None` for a message that is no alert.
+    /// URL or path of the runbook section; `None` if the notification is not an alert.
     pub(super) runbook: Option<String>,
 }
 
 impl RenderedMessage {
-    /// The cluster's name.
+    /// Returns the cluster ID, which prefixes the notification ID.
     pub(super) fn cluster(&self) -> &str {
         self.id.rsplit_once('-').map_or(&self.id, |(cluster, _)| cluster)
     }
@@ -40,18 +40,18 @@ impl RenderedMessage {
         self.runbook.as_deref().filter(|runbook| runbook.contains("://"))
     }
 
-    /// When the message was written.
+    /// Returns the notification's creation time.
     pub(super) fn written(&self) -> Timestamp {
         timestamp(self.message.at_ms)
     }
 
-    /// Kind of the message, in a word.
+    /// Returns the name of the notification's kind.
     pub(super) fn kind(&self) -> &'static str {
         kind(&self.message.content)
     }
 }
 
-/// Kind of the message, in a word.
+/// Returns the name of a notification's kind.
 pub(super) fn kind(content: &Content) -> &'static str {
     match content {
         Content::Alerts(_) => "alerts",

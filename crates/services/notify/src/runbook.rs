@@ -5,10 +5,10 @@ use tollgate_alerts::Content;
 /// Path of the runbook in the repository, used when no URL is configured.
 const PAGE: &str = "docs/operations/runbook.md";
 
-/// Anchor of the runbook as a whole.
+/// Anchor of the runbook's title.
 const OVERVIEW: &str = "runbook";
 
-/// The section for a message in the runbook at `url`; `None` for a message that is no alert.
+/// Returns the link to a notification's runbook section, or `None` if the notification is not an alert.
 pub(super) fn section(url: Option<&str>, content: &Content) -> Option<String> {
     let Content::Alerts(alerts) = content else { return None };
     let page = url.and_then(|url| url.split('#').next()).unwrap_or(PAGE);

@@ -20,10 +20,10 @@ use crate::settings;
 
 const NAME: &str = "slack";
 
-/// Slack's limits; where they are in characters, bytes are counted, of which there are never fewer.
+/// Slack's character limits. They are applied to byte lengths, which is conservative.
 const MOST_HEADER: usize = 150;
 const MOST_SECTION: usize = 3_000;
-/// With the header and `text` beside them, sections of this number stay below 12,000 characters.
+/// Maximum number of sections. With the header and `text`, a message stays below 12,000 characters.
 const MOST_SECTIONS: usize = 3;
 /// Maximum length of a line, so that one long line cannot displace the others.
 const MOST_LINE: usize = 1_000;
@@ -42,7 +42,7 @@ const BROKEN: [&str; 9] = [
     "team_disabled",
 ];
 
-/// A channel of Slack.
+/// A Slack receiver.
 #[derive(Debug)]
 pub(super) struct Slack {
     settings: settings::Slack,
@@ -72,7 +72,7 @@ impl Slack {
 fn judge(answer: &Answer) -> Attempt {
     let said = answer.body.trim();
     match answer.status.as_u16() {
-        // Incoming webhooks answer `ok` in plain text. Anything else with status 200 came from a proxy or a login page.
+        // Incoming webhooks return `ok` in plain text. An unknown 200 response comes from a proxy or login page.
         200 if answer.is_whole && said == "ok" => Attempt::Delivered("ok".to_owned()),
         200 if !BROKEN.contains(&said) => Attempt::Retry(RetryLater {
             after: answer.retry_after,
@@ -115,7 +115,7 @@ fn plain(rendered: &RenderedMessage) -> Value {
     json!({"text": format!("{}\n{details}", text(rendered))})
 }
 
-/// Text of notifications.
+/// Returns the text that Slack shows in push notifications.
 fn text(rendered: &RenderedMessage) -> String {
     let repeat = if rendered.may_be_repeat { " (possible duplicate)" } else { "" };
     format!("{}{repeat}", escaped(&rendered.summary, MOST_TEXT))
@@ -139,7 +139,7 @@ fn sections(text: &str) -> Vec<String> {
         }
     }
 
-    // Slack refuses a section without a text.
+    // Slack rejects empty sections.
     sections.retain(|section| !section.trim().is_empty());
     sections
 }

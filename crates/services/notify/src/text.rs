@@ -22,25 +22,25 @@ const FUEL: u64 = 50_000;
 const SUMMARY: &str = "summary.txt";
 const DETAILS: &str = "details.txt";
 const PAGE: &str = "message.html";
-/// Prefix of the names of templates for rules, so that none is called as a built-in one.
+/// Name prefix of custom templates, which prevents collisions with built-in ones.
 const OF_RULE: &str = "rule/";
 
 /// Templates, ready to render.
 pub(super) struct Templates(Environment<'static>);
 
-/// Texts of a message.
+/// The rendered text of a notification.
 pub(super) struct Rendered {
-    /// One line, never empty.
+    /// A one-line summary; never empty.
     pub(super) summary: String,
-    /// Lines.
+    /// Multi-line details.
     pub(super) details: String,
-    /// A page of HTML with both.
+    /// The summary and details as an HTML page.
     pub(super) page: String,
 }
 
 impl Templates {
-    /// The built-in templates, and `summaries` by the names of their rules. One that does not parse is left out, since those of a
-    /// configuration were checked at the start.
+    /// Compiles the built-in templates and the custom `summaries`, keyed by rule name. Skips invalid templates, because
+    /// configuration validation already reports them.
     pub(super) fn new(summaries: &BTreeMap<String, String>) -> Self {
         let mut environment = environment(UndefinedBehavior::Lenient);
         for (name, source) in [
@@ -56,7 +56,7 @@ impl Templates {
         Self(environment)
     }
 
-    /// Texts of a message.
+    /// Renders a notification's summary, details and HTML page.
     pub(super) fn render(&self, delivery: &Delivery, client_url: Option<&str>, runbook: Option<&str>) -> Rendered {
         let mut context = TemplateContext::new(delivery, client_url);
         context.runbook = runbook.map(str::to_owned);

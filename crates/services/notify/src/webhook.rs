@@ -56,7 +56,7 @@ impl Webhook {
         Ok(Self { settings: settings.clone(), http: Http::new(NAME, settings.url.expose(), redactor)? })
     }
 
-    /// Makes one attempt.
+    /// Makes one delivery attempt.
     pub(super) async fn deliver(&self, rendered: &RenderedMessage) -> Attempt {
         let body = body(rendered).to_string().into_bytes();
         let headers = self.headers(rendered, &body);
@@ -99,7 +99,7 @@ fn body(rendered: &RenderedMessage) -> Value {
         body["runbook"] = json!(runbook);
     }
 
-    // The common fields come first; each kind adds its own beside them.
+    // Add the fields specific to this kind of notification.
     let rest = match &message.content {
         Content::Alerts(alerts) => of_alerts(alerts),
         Content::Undelivered { receiver, rule, reason } => {
