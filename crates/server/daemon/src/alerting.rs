@@ -17,7 +17,7 @@ use crate::unrecorded_alerts::tell_of_failed_disk;
 /// Name under which alerting subscribes to metric samples.
 const SUBSCRIBER: &str = "alerts";
 
-/// Receivers of alerts, and the counts of their messages.
+/// The alert receivers and their delivery metrics.
 pub(crate) struct Alerting {
     receivers: Receivers,
     telemetry: Arc<Telemetry>,

@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// Time in which a peer connects again and checks in.
+/// Maximum time that a peer needs to reconnect and check in.
 pub(crate) const PEERS_CALL_WITHIN: Duration = Duration::from_secs(2);
 
 /// Holds the [`origin`] that the directory had at the last start.
@@ -28,7 +28,7 @@ fn origin(data: &Path) -> Option<String> {
     Some(format!("{} {}.{:09} {boot}", file.ino(), file.ctime(), file.ctime_nsec()))
 }
 
-/// True if the files may not be those of the last start.
+/// True if the directory may have been copied or restored since the last start.
 pub(crate) fn is_copy(data: &Path) -> bool {
     fs::read_to_string(data.join(ORIGIN_FILE)).ok() != origin(data)
 }

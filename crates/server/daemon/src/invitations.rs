@@ -30,7 +30,7 @@ pub(crate) struct Invitations {
     pub(crate) entropy: Arc<dyn Entropy>,
     /// True if the key is stored in the data directory instead of `cluster.key_file`.
     pub(crate) keeps_key: bool,
-    /// Held while a cluster gets its first key.
+    /// Serializes the creation of the cluster's first key.
     pub(crate) opening: Mutex<()>,
 }
 

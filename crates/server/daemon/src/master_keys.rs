@@ -6,7 +6,7 @@ use crate::credentials::{CredentialError, read_private};
 use tollgate_auth::secrets::{MasterKeyError, MasterKeys};
 use tollgate_config::Secrets;
 
-/// Folder of the credentials that systemd passes to a service, and the name of ours in it.
+/// Environment variable with systemd's credentials directory, and the master key's file name in it.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 const CREDENTIAL: &str = "tollgate-master-key";
 

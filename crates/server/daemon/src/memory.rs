@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-/// The default of `max_memory`: a quarter, because snapshots copy the buckets and requests need room beside them.
+/// Returns the default `max_memory`: a quarter of available memory. Snapshots copy the buckets, and requests need
+/// memory too.
 pub(crate) fn default_budget() -> u64 {
     available(|path| std::fs::read_to_string(path).ok()).map_or(u64::MAX, |bytes| bytes / 4)
 }
 
-/// The least of the machine's memory and the limits of this process's cgroup and its parents, in bytes (proc(5), cgroups(7)).
+/// Returns the minimum of physical memory and the limits of all enclosing cgroups, in bytes (proc(5), cgroups(7)).
 fn available(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
         let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

@@ -102,7 +102,7 @@ pub enum PeeringError {
 pub(crate) struct Peering {
     pub(crate) identity: NodeIdentity,
     pub(crate) forming: Bootstrap,
-    /// Identity of the cluster.
+    /// The cluster ID.
     pub(crate) cluster: u128,
     /// The address that peers connect to.
     pub(crate) advertised: String,
@@ -174,7 +174,7 @@ pub(crate) async fn meet(
 async fn wait_for_callers(transport: &TcpTransport, listens_at: &Address) -> Result<(), PeeringError> {
     tracing::info!("data directory may be a copy; waiting briefly in case a peer has newer state");
     if transport.local_address().is_some() {
-        // Their check-ins wait for the node to start.
+        // Peer check-ins are queued until the node starts.
         tokio::time::sleep(copied_data::PEERS_CALL_WITHIN).await;
     } else if let Ok(listen) = listens_at.resolve().await
         && let Some(caller) = copied_data::caller(listen).await
@@ -228,7 +228,7 @@ async fn forming(
             return Ok((Bootstrap::Join { contact: identity.node, address: first.to_string() }, cluster));
         }
 
-        // Any one of them will do, and some may be down.
+        // Probe all contacts concurrently, because some may be down.
         let ask = async |contact: &Address| {
             Ok::<_, ProbeError>((probe(contact.as_str(), trust, ASK_TIMEOUT).await?, contact.to_string()))
         };
@@ -273,7 +273,7 @@ async fn until_answered<T>(ask: impl AsyncFn() -> Result<T, ProbeError>) -> Resu
     }
 }
 
-/// True if another machine that connects to this address reaches itself.
+/// True if this is a loopback or wildcard address, which other machines cannot use.
 fn is_local(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback() || address.ip().is_unspecified())
 }

@@ -40,7 +40,8 @@ pub(crate) fn follow(gateway: &Arc<Gateway>, config: &Config, now_ms: i64) -> Ab
         while !gateway.node().has_lease() {
             tokio::time::sleep(PAUSE).await;
         }
-        // A joiner's first configuration is only recorded. An existing record may be that of its number's previous holder.
+        // A joining node records its first configuration without applying it. An existing record may belong to an
+        // earlier node with the same ID.
         let joined_as = gateway.node().joined_as();
         let recorded_as = gateway.node().catalog().configured_by(me).and_then(|record| record.get(INSTANCE).copied());
         let is_joining = joined_as.is_some() && joined_as != recorded_as;
@@ -134,7 +135,8 @@ fn plan(
     Some((steps, configured))
 }
 
-/// True if some node has applied other entries from a later file. A time in the future does not count: it would make every edit look old.
+/// True if a node has applied different entries from a newer file. Ignores future timestamps, which would make every
+/// edit look stale.
 fn is_outdated(edit: &Configured, age: &RangeInclusive<i64>, before: &Configured, catalog: &Catalog) -> bool {
     let modified_ms = |configured: &Configured| i64::try_from(*configured.get(MODIFIED)?).ok();
     let is_later = |other: &&Configured| modified_ms(other).is_some_and(|ms| ms != *age.start() && age.contains(&ms));
@@ -152,7 +154,7 @@ fn entries(configured: &Configured) -> impl Iterator<Item = (&String, &u128)> {
 /// Record key for the time of the last edit. Release 0.2.0 treats it as a deleted provider.
 const MODIFIED: &str = "modification time";
 
-/// Name under which a joiner records the identity of its data.
+/// Record key for a joining node's instance ID.
 const INSTANCE: &str = "instance of the node";
 
 /// Prefixes of the record keys.
@@ -174,7 +176,7 @@ async fn until_taken(gateway: &Gateway, step: Step) -> Result<(), ProviderError>
     loop {
         match make(gateway, &step).await {
             Err(ProviderError::Change(ChangeError::UnknownProvider | ChangeError::UnknownRoute)) => return Ok(()),
-            // The cluster may have no leader, and other nodes have the same configuration, and may have come first.
+            // Retry: the cluster may have no leader, or another node may have applied the same change first.
             Err(ProviderError::Change(ChangeError::Unavailable(_) | ChangeError::Superseded)) => {}
             made => return made,
         }

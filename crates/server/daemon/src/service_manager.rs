@@ -5,7 +5,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tollgate_node::Node;
 
-/// Interval of readiness checks during the start.
+/// Interval between readiness checks during startup.
 const POLL: Duration = Duration::from_millis(50);
 
 /// Reports that the node has opened its data and waits for a quorum.
@@ -13,7 +13,7 @@ pub(crate) fn starting() {
     notify(&[NotifyState::Status("waiting for leader election")]);
 }
 
-/// Reports the end of the start once `/ready` answers 200, so that a rolling restart can go on when `systemctl restart` returns.
+/// Reports readiness once `/ready` returns 200, so that a rolling restart can continue when `systemctl restart` exits.
 pub(crate) async fn report_when_ready(node: &Node) {
     while !node.is_ready() {
         tokio::time::sleep(POLL).await;
@@ -21,7 +21,7 @@ pub(crate) async fn report_when_ready(node: &Node) {
     ready();
 }
 
-/// Reports the end of the start, or of a reload.
+/// Reports that startup or a reload is complete.
 pub(crate) fn ready() {
     notify(&[NotifyState::Ready, NotifyState::Status("running")]);
 }

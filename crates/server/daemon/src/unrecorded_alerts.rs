@@ -35,7 +35,7 @@ pub(crate) async fn tell_of_failed_disk(node: Weak<Node>, notifier: impl Notifie
         }
     };
 
-    // A step of the wall clock must not hold up a retry, or end a silence.
+    // Use monotonic time, so that a wall clock jump cannot delay a retry or end a silence.
     let (began, began_ms) = (Instant::now(), alerts.began_ms);
     let now_ms = || began_ms.saturating_add(began.elapsed().as_millis() as i64);
     while let Some(options) = node.upgrade().map(|node| node.alert_options()) {
@@ -106,7 +106,7 @@ impl UnrecordedAlerts {
         ended
     }
 
-    /// Claims the messages that are due; returns each with its number.
+    /// Claims the due messages, and returns them with their IDs.
     fn claim(&mut self, at_ms: i64) -> Vec<(u64, Delivery)> {
         let due = self.ledger.due(at_ms, &InheritedAttempts::default());
         let claim = |number| {
@@ -121,7 +121,7 @@ impl UnrecordedAlerts {
         due.into_iter().filter_map(claim).collect()
     }
 
-    /// Records the outcome of an attempt, with random bits for the pause before the next; `None` if the message was not waiting.
+    /// Records an attempt's outcome, using `drawn` for backoff jitter. Returns `None` if the message is not pending.
     fn record(&mut self, message: u64, attempt: Attempt, at_ms: i64, drawn: u128) -> Option<RecordedOutcome> {
         let waiting = self.ledger.waiting(message)?;
         let outcome = retry::recorded(waiting, attempt, at_ms, drawn);

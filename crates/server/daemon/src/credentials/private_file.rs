@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 /// Maximum size of a secret file, far above that of a private key.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Permission of users who neither own the file nor are of its group.
+/// Permission bits for users other than the file's owner and group.
 const OTHERS: u32 = 0o007;
 
 /// An unusable credential file. The error never includes the file's contents.
