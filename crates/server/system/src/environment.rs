@@ -10,7 +10,7 @@ use tollgate_peers::environment::{Clock, Entropy};
 /// The machine's clocks.
 pub struct SystemClock {
     boot: u128,
-    /// Offset of this time namespace. It is taken out, because the next process may run in another.
+    /// Offset of this time namespace. Readings exclude it, because the next process may run in another namespace.
     offset_ns: i64,
 }
 
@@ -47,7 +47,7 @@ fn boottime_offset_ns(offsets: &str) -> Option<i64> {
     }))
 }
 
-/// Nanoseconds since 1970, by a clock that may be wrong, and may be set while this runs.
+/// Returns Unix time in nanoseconds. The wall clock may be wrong and may jump.
 fn wall_ns() -> i64 {
     let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or_else(|before| -nanos(before.duration()), nanos)
@@ -63,7 +63,7 @@ pub struct OsEntropy;
 impl Entropy for OsEntropy {
     fn bits(&self) -> u128 {
         thread_local! {
-            /// Fetched ahead, because an LLM call takes several numbers. A node never forks.
+            /// Prefetched random values, because an LLM call needs several. A node never forks, so none is reused.
             static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
         }
         UNUSED.with_borrow_mut(|unused| {

@@ -1,6 +1,6 @@
 //! Converts the `log.filter` setting to `RUST_LOG` directives.
 
-/// Log targets of 0.2.0 and their present names. A filter that names the first also applies to the second.
+/// Log targets of 0.2.0 and their current names. A filter on the old name also applies to the new one.
 const RENAMED_TARGETS: [(&str, &str); 13] = [
     ("tollgate_analytics", "tollgate_telemetry::analytics"),
     ("tollgate_cluster", "tollgate_node"),
@@ -18,7 +18,7 @@ const RENAMED_TARGETS: [(&str, &str); 13] = [
     ("tollgate_workers", "tollgate_job_workers"),
 ];
 
-/// The directives of a setting.
+/// Converts a `log.filter` value to directives.
 ///
 /// A bare level applies to Tollgate's own messages, and libraries log only warnings. openraft and redis log nothing,
 /// because the node and the Redis adapter report their failures.

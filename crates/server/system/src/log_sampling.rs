@@ -16,7 +16,7 @@ pub(crate) struct LogSampling(Vec<Place>);
 
 struct Place {
     callsite: Identifier,
-    /// End of the intervals that its lines have used up (the theoretical arrival time of GCRA).
+    /// When the call site's budget is full again (GCRA's theoretical arrival time).
     used_until: Duration,
     left_out: u64,
 }

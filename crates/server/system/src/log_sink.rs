@@ -57,7 +57,7 @@ impl LogSink {
     /// Starts the thread that writes to `sink`.
     ///
     /// # Errors
-    /// A system that allows no further thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start(sink: impl Write + Send + 'static, format: LogFormat) -> io::Result<Self> {
         let (entries, received) = sync_channel(MAX_WAITING);
         let lost = Arc::new(AtomicU64::new(0));
@@ -66,7 +66,7 @@ impl LogSink {
         Ok(Self { entries, lost, sampling: Arc::default(), started: Instant::now(), format })
     }
 
-    /// Waits a moment until what was logged so far is written.
+    /// Waits until all queued lines are written, or the flush times out.
     pub(crate) fn flush(&self) {
         let (written, all_written) = channel();
         for _ in 0..FLUSH_TRIES {
@@ -74,7 +74,7 @@ impl LogSink {
                 break;
             }
 
-            // The queue is full: the thread is given time to write.
+            // The queue is full, so wait for the writer to drain it.
             thread::park_timeout(FLUSH / FLUSH_TRIES);
         }
 
@@ -110,7 +110,7 @@ fn write(sink: &mut impl Write, line: &[u8], (lost, format): (&AtomicU64, LogFor
 }
 
 impl Write for LogSink {
-    /// Takes the whole line, and never fails.
+    /// Enqueues the whole line, or drops it if the queue is full. Never fails.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.entries.try_send(Entry::Line(line.to_vec())).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -140,7 +140,7 @@ impl<'a> MakeWriter<'a> for LogSink {
         LineWriter(Some(self.clone()))
     }
 
-    /// The writer of a line: none if lines of its kind are sampled and this one is left out. Levels below `info` are never sampled.
+    /// Returns a writer that discards the line if its call site is over budget. `debug` and `trace` are exempt.
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> LineWriter {
         if *metadata.level() > Level::INFO {
             return self.make_writer();

@@ -45,7 +45,7 @@ pub fn start(config: &Config) -> io::Result<OpenLog> {
     Ok(OpenLog(sink))
 }
 
-/// A file for each day, of which the last `keep` stay.
+/// Opens a log file that rotates daily and retains the last `keep` files.
 fn daily_file(file: &Path, keep: u32) -> io::Result<RollingFileAppender> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
