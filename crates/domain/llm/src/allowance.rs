@@ -5,7 +5,7 @@
 pub struct Allowance {
     /// The limit's name in the cluster, such as `tpm`.
     pub limit: &'static str,
-    /// Units that are left.
+    /// The remaining units.
     pub remaining: u64,
     /// The limit's capacity, if reported.
     pub whole: Option<u64>,

@@ -43,7 +43,7 @@ pub struct Backoff {
     rules: RetryRules,
     /// Attempts counted toward the maximum, including the one in flight.
     attempts: u32,
-    /// Pauses so far.
+    /// Number of backoff delays so far.
     pauses: u32,
     /// The previous delay, ignoring `Retry-After`.
     last: Duration,

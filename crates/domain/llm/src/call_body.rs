@@ -17,10 +17,10 @@ const BYTES_FOR_ATTACHMENT: usize = 3_200;
 /// Maximum length of a model name, which must fit in labels and call records.
 const MAX_MODEL_BYTES: usize = 256;
 
-/// Fields that bound the output, the newest first.
+/// The fields that cap output tokens, in order of precedence.
 const MAX_OUTPUT: [&str; 3] = ["max_completion_tokens", "max_output_tokens", "max_tokens"];
 
-/// Fields that a model reads.
+/// The fields that make up the model's input.
 const INPUT: [&str; 7] = ["functions", "input", "instructions", "messages", "prompt", "system", "tools"];
 
 /// A request body that preserves the raw JSON of each field.
@@ -87,18 +87,18 @@ impl CallBody {
         self.field::<u64>("n").unwrap_or(1).max(1)
     }
 
-    /// The temperature that is asked for.
+    /// Returns the requested sampling temperature.
     pub fn temperature(&self) -> Option<f64> {
         self.field("temperature")
     }
 
-    /// All fields, in the order of their names.
+    /// Iterates over all fields in name order.
     pub(crate) fn parsed_fields(&self) -> impl Iterator<Item = (&str, Value)> {
         let parsed = |value: &RawValue| serde_json::from_str(value.get()).unwrap_or_else(|_| Value::from(value.get()));
         self.fields.iter().map(move |(name, value)| (name.as_str(), parsed(value)))
     }
 
-    /// Length of its text in bytes. A picture or a file counts as a few thousand.
+    /// Returns the length of the body's text in bytes. An image or file counts as a few thousand bytes.
     pub fn text_bytes(&self) -> usize {
         self.text_bytes
     }

@@ -35,18 +35,18 @@ pub struct CatalogFull;
 /// The providers that can serve a call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resolved {
-    /// Name of the route; the id of the provider where no route was named.
+    /// The route name, or the provider ID if the call goes directly to a provider.
     pub route: String,
-    /// Its settings.
+    /// The route's settings.
     pub settings: Route,
-    /// The model, as clients know it.
+    /// The client-facing model name.
     pub model: String,
     /// The providers that serve the model. Never empty.
     pub candidates: Vec<Candidate>,
 }
 
 impl Resolved {
-    /// True if the route or one of its providers lists the model, false if they only take any.
+    /// Returns whether the route or one of its providers lists the model explicitly, as opposed to accepting any model.
     fn lists_model(&self) -> bool {
         let is_listed = |candidate: &Candidate| candidate.provider.models.contains_key(&self.model);
         !self.settings.models.is_empty() || self.candidates.iter().any(is_listed)
@@ -64,7 +64,7 @@ pub enum ResolveError {
     Ambiguous {
         /// The model.
         model: String,
-        /// One of them.
+        /// One route or provider that serves the model.
         example: String,
     },
     /// The request names only a route, and neither the route nor its providers list a model.
@@ -76,7 +76,7 @@ pub enum ResolveError {
 }
 
 impl Catalog {
-    /// Counts the changes.
+    /// Returns the catalog's version, which increases with each change.
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -92,7 +92,7 @@ impl Catalog {
         self.version += 1;
     }
 
-    /// The entries that a node has applied of its configuration; `None` if it never did.
+    /// Returns the configuration entries that a node last applied, or `None` if it has never applied any.
     pub fn configured_by(&self, node: u64) -> Option<&Configured> {
         self.configured.get(&node)
     }
@@ -102,23 +102,23 @@ impl Catalog {
         self.configured.values()
     }
 
-    /// Notes the entries that a node has applied of its configuration.
+    /// Records the configuration entries that a node has applied.
     pub fn note_configured(&mut self, node: u64, configured: Configured) {
         self.configured.insert(node, configured);
         self.version += 1;
     }
 
-    /// All providers, by their ids.
+    /// Returns all providers, keyed by ID.
     pub fn providers(&self) -> &BTreeMap<String, Arc<Provider>> {
         &self.providers
     }
 
-    /// The provider of this id.
+    /// Returns the provider with this ID.
     pub fn provider(&self, id: &str) -> Option<&Provider> {
         self.providers.get(id).map(Arc::as_ref)
     }
 
-    /// All routes, by their names.
+    /// Returns all routes, keyed by name.
     pub fn routes(&self) -> &BTreeMap<String, Route> {
         &self.routes
     }
@@ -162,14 +162,14 @@ impl Catalog {
         Ok(self.routes.insert(name.to_owned(), route).is_none())
     }
 
-    /// Removes a route; false if there is none.
+    /// Removes a route. Returns `false` if it does not exist.
     pub fn remove_route(&mut self, name: &str) -> bool {
         let is_removed = self.routes.remove(name).is_some();
         self.version += u64::from(is_removed);
         is_removed
     }
 
-    /// Names of all models that a call can ask for, each with the route or provider that serves it.
+    /// Lists the available model names, each with the route or provider that serves it.
     pub fn models(&self) -> Vec<(String, String)> {
         let of_providers = self.public_providers().map(|id| (id.clone(), route_to(id)));
         let all = self.routes.iter().map(|(name, route)| (name.clone(), route.clone())).chain(of_providers);
@@ -253,13 +253,13 @@ impl Catalog {
         self.providers.iter().filter(|(_, provider)| !provider.is_private).map(|(id, _)| id)
     }
 
-    /// The route of this name, or to the provider of this id.
+    /// Returns the route with this name, or else an implicit route to the provider with this ID.
     fn named(&self, name: &str) -> Option<Route> {
         let route = self.routes.get(name).cloned();
         route.or_else(|| self.providers.contains_key(name).then(|| route_to(name)))
     }
 
-    /// The model of a call that names a route and no model.
+    /// Returns the default model for a call that specifies only a route.
     fn first_model(&self, route: &Route) -> Option<String> {
         let mut providers = route.providers.iter().filter_map(|provider| self.providers.get(&provider.id));
         let of_providers = || providers.find_map(|provider| provider.models.keys().next().cloned());
@@ -282,7 +282,7 @@ impl Catalog {
     }
 }
 
-/// The route of a call that names a provider and no route.
+/// Builds the implicit route for a call that goes directly to a provider.
 fn route_to(id: &str) -> Route {
     Route { providers: vec![RouteProvider { id: id.to_owned(), priority: 0, weight: 1 }], ..Route::default() }
 }

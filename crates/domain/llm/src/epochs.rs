@@ -37,7 +37,7 @@ impl CacheEpochs {
         }
     }
 
-    /// The epoch of a call of this context with these tags.
+    /// Returns the current epoch for a call with this context and these tags.
     pub fn of(&self, context: &str, tags: &[String]) -> u64 {
         let count = |scope: CacheScope| self.scopes.get(&scope).copied().unwrap_or(0);
         let tags: u64 = tags.iter().map(|tag| count(CacheScope::Tag(tag.clone()))).sum();

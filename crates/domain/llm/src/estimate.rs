@@ -27,17 +27,17 @@ const SMOOTHING: f64 = 0.1;
 /// Maximum number of tracked models.
 const MAX_MODELS: usize = 1_000;
 
-/// Tokens that a call will probably cost.
+/// The estimated token usage of a call.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Estimate {
-    /// Of the input.
+    /// Estimated input tokens.
     pub input: u64,
-    /// Of the output.
+    /// Estimated output tokens.
     pub output: u64,
 }
 
 impl Estimate {
-    /// Input and output together.
+    /// Returns the sum of input and output tokens.
     pub fn total(&self) -> u64 {
         self.input.saturating_add(self.output)
     }
@@ -71,7 +71,7 @@ struct Learned {
 }
 
 impl Estimator {
-    /// Tokens of so many bytes of text, as most models count.
+    /// Converts a text length to tokens at the default ratio.
     pub(crate) fn tokens_of(text_bytes: usize) -> u64 {
         (text_bytes as f64 / BYTES_PER_TOKEN).ceil() as u64
     }
@@ -106,7 +106,7 @@ impl Estimator {
         let (assumed_bytes, outputs) = (ASSUMED_TOKENS * BYTES_PER_TOKEN, VecDeque::new());
         let known = known.or_insert_with(|| Learned { text_bytes: assumed_bytes, tokens: ASSUMED_TOKENS, outputs });
 
-        // The first calls weigh as much as each other, and as the assumption.
+        // Start with a plain mean in which the default ratio counts as one sample.
         let share = SMOOTHING.max(1.0 / (known.outputs.len() + 2) as f64);
         let text_bytes = text_bytes.max(1) as f64;
         let tokens = (usage.input as f64).clamp(text_bytes / BELIEVED.1, text_bytes / BELIEVED.0);

@@ -11,16 +11,16 @@ use crate::{Estimator, Operation, Usage};
 /// Maximum size of a buffered event. Longer events are forwarded in parts.
 const MAX_EVENT_BYTES: usize = 8 << 20;
 
-/// Cuts a stream into its events, each with the blank line at its end.
+/// Splits a byte stream into events, each including its terminating blank line.
 #[derive(Debug, Default)]
 pub struct EventSplitter {
     buffer: BytesMut,
-    /// Bytes at the start of the buffer in which no event ends.
+    /// Number of buffered bytes already searched for an event terminator.
     searched: usize,
 }
 
 impl EventSplitter {
-    /// Takes the next part of the stream.
+    /// Appends the next chunk of the stream.
     pub fn push(&mut self, part: &[u8]) {
         self.buffer.extend_from_slice(part);
     }
@@ -43,14 +43,14 @@ impl EventSplitter {
         }
     }
 
-    /// The part after the last event.
+    /// Drains the bytes buffered after the last returned event.
     pub fn rest(&mut self) -> Bytes {
         self.searched = 0;
         self.buffer.split().freeze()
     }
 }
 
-/// True if the last line is blank, so that an event ends here.
+/// Returns whether `text` ends with a blank line, which terminates an event.
 fn is_blank_line(text: &[u8]) -> bool {
     text.ends_with(b"\n\n") || text.ends_with(b"\n\r\n")
 }
@@ -164,7 +164,7 @@ impl EventMeter {
         self.events > 0
     }
 
-    /// True if nothing more comes.
+    /// Returns whether the stream has signalled completion or failure.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }

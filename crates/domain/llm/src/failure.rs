@@ -46,7 +46,7 @@ impl Failure {
     }
 }
 
-/// The part of an error that is looked at.
+/// Returns the first 4 KiB of an error body. The rest is not inspected.
 fn beginning(body: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&body[..body.len().min(4_096)])
 }

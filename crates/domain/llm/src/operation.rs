@@ -3,9 +3,9 @@
 /// The API format of requests, responses and errors.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum WireForm {
-    /// OpenAI's, which most providers speak.
+    /// The OpenAI format, which most providers support.
     OpenAi,
-    /// Anthropic's.
+    /// The Anthropic format.
     Anthropic,
 }
 
@@ -57,7 +57,7 @@ impl WireForm {
 pub enum Operation {
     /// OpenAI's `chat/completions`.
     ChatCompletions,
-    /// OpenAI's older `completions`.
+    /// OpenAI's legacy `completions`.
     Completions,
     /// OpenAI's `responses`.
     Responses,
@@ -65,12 +65,12 @@ pub enum Operation {
     Embeddings,
     /// Anthropic's `messages`.
     Messages,
-    /// Anthropic's `messages/count_tokens`, which produces nothing.
+    /// Anthropic's `messages/count_tokens`, which generates no output.
     CountTokens,
 }
 
 impl Operation {
-    /// The form of its requests and answers.
+    /// Returns the API format of the operation's requests and responses.
     pub fn form(self) -> WireForm {
         match self {
             Self::ChatCompletions | Self::Completions | Self::Responses | Self::Embeddings => WireForm::OpenAi,
@@ -102,7 +102,7 @@ impl Operation {
         }
     }
 
-    /// True if the model writes something, which costs tokens of its own.
+    /// Returns whether the operation generates output tokens.
     pub fn produces_text(self) -> bool {
         !matches!(self, Self::Embeddings | Self::CountTokens)
     }

@@ -25,15 +25,15 @@ const PERMIT_GRACE: (Duration, Duration) = (Duration::from_secs(5), Duration::fr
 pub enum ProviderKind {
     /// OpenAI.
     OpenAi,
-    /// OpenAI's models on Azure, by its `v1` API.
+    /// Azure OpenAI, through its `v1` API.
     AzureOpenAi,
     /// Anthropic.
     Anthropic,
-    /// Google Gemini, by its API in OpenAI's form.
+    /// Google Gemini, through its OpenAI-compatible API.
     Gemini,
     /// DeepSeek.
     DeepSeek,
-    /// Any other server that speaks OpenAI's form.
+    /// Any other server with an OpenAI-compatible API.
     OpenAiCompatible,
 }
 
@@ -52,17 +52,17 @@ impl ProviderKind {
     /// Returns whether the provider supports this API format.
     pub fn speaks(self, form: WireForm) -> bool {
         match form {
-            // Anthropic has an API in this form, too.
+            // Anthropic also has an OpenAI-compatible API.
             WireForm::OpenAi => true,
             WireForm::Anthropic => self == Self::Anthropic,
         }
     }
 }
 
-/// A provider's key, which only a node with the cluster's master key can read.
+/// An encrypted API key. Decrypting it requires the cluster's master key.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct StoredKey {
-    /// The key.
+    /// The ciphertext.
     pub sealed: SealedSecret,
     /// The unique name under which the key was encrypted.
     pub name: String,
@@ -70,7 +70,7 @@ pub struct StoredKey {
     pub hint: String,
 }
 
-/// Prices of a million tokens, in millionths of a dollar.
+/// Prices per million tokens, in millionths of a dollar.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Prices {
     /// Price of input tokens.
@@ -84,24 +84,24 @@ pub struct Prices {
 /// A model of a provider.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Model {
-    /// The provider's own name for it.
+    /// The model name sent to the provider.
     pub name: String,
-    /// Tokens that a call may have, input and output together.
+    /// Maximum input plus output tokens per call.
     pub context_window: Option<u64>,
-    /// Its prices, if they are known.
+    /// Token prices, if known.
     pub prices: Option<Prices>,
 }
 
-/// Limits that a provider sets; each holds for the whole cluster.
+/// A provider's rate and concurrency limits, enforced across the cluster.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ProviderLimits {
-    /// Requests a minute.
+    /// Requests per minute.
     pub rpm: Option<u64>,
-    /// Tokens a minute, input and output together.
+    /// Input plus output tokens per minute.
     pub tpm: Option<u64>,
-    /// Tokens of the input a minute.
+    /// Input tokens per minute.
     pub itpm: Option<u64>,
-    /// Tokens of the output a minute.
+    /// Output tokens per minute.
     pub otpm: Option<u64>,
     /// Maximum concurrent calls.
     pub concurrency: Option<u64>,
@@ -112,15 +112,15 @@ pub struct ProviderLimits {
 /// An upstream LLM API.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Provider {
-    /// Its kind.
+    /// The kind of provider.
     pub kind: ProviderKind,
     /// The base URL, as the provider's SDK expects it, without a trailing slash.
     pub base_url: String,
-    /// Its key, if it needs one.
+    /// The encrypted API key, if the provider requires one.
     pub api_key: Option<StoredKey>,
     /// Models by client-facing name. If empty, any model name is forwarded unchanged.
     pub models: BTreeMap<String, Model>,
-    /// Its limits.
+    /// The configured rate and concurrency limits.
     pub limits: ProviderLimits,
     /// Capacities that the provider reported, by limit name. Holds only those below the configured value.
     pub told_limits: BTreeMap<String, u64>,
@@ -130,12 +130,12 @@ pub struct Provider {
     pub headers: BTreeMap<String, String>,
     /// Free-form user data, as JSON.
     pub config: String,
-    /// Only calls that name it reach it.
+    /// Whether the provider must be selected explicitly, by its ID or through a route.
     pub is_private: bool,
 }
 
 impl Provider {
-    /// The model that clients know by this name.
+    /// Looks up a model by its client-facing name.
     pub fn model(&self, name: &str) -> Option<Model> {
         if self.models.is_empty() {
             return Some(Model { name: name.to_owned(), ..Model::default() });

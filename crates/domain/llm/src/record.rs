@@ -75,56 +75,56 @@ impl CallFailure {
 /// The record of one call. Contains no request or response content.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct CallRecord {
-    /// When it was made, in Unix milliseconds.
+    /// When the call started, in Unix milliseconds.
     pub at_ms: i64,
-    /// Its prefix and the name of its token.
+    /// The caller's prefix and token name.
     pub tenant: String,
-    /// Its context, such as the function that makes it.
+    /// The call's context, such as the calling function.
     pub context: String,
-    /// The provider that answered, or was asked last.
+    /// The provider that responded, or the last one tried.
     pub provider: String,
-    /// The model, as the client named it.
+    /// The client-facing model name.
     pub model: String,
-    /// Time until its answer was complete, in milliseconds.
+    /// Time until the response was complete, in milliseconds.
     pub latency_ms: u64,
-    /// Tokens of the input.
+    /// Number of input tokens.
     pub input_tokens: u64,
-    /// Tokens of the output.
+    /// Number of output tokens.
     pub output_tokens: u64,
-    /// Price, in millionths of a dollar.
+    /// Cost in millionths of a dollar.
     pub cost_micros: u64,
-    /// Attempts at providers.
+    /// Number of requests sent to providers.
     pub attempts: u32,
-    /// Origin of its answer.
+    /// The source of the response.
     pub source: AnswerSource,
-    /// Its error class; `None` if it was answered.
+    /// The error class, or `None` on success.
     pub error: Option<CallFailure>,
 }
 
 /// Aggregate statistics for one provider and model.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModelStats {
-    /// Calls.
+    /// Total number of calls.
     pub calls: u64,
-    /// Calls by their error classes.
+    /// Call counts by error class.
     pub errors: BTreeMap<CallFailure, u64>,
-    /// Calls by the origin of their answers.
+    /// Call counts by response source.
     pub sources: BTreeMap<AnswerSource, u64>,
-    /// Tokens that providers have counted.
+    /// Tokens consumed at providers.
     pub tokens: u64,
     /// Tokens of cached and shared responses.
     pub tokens_saved: u64,
-    /// Price, in millionths of a dollar.
+    /// Total cost in millionths of a dollar.
     pub cost_micros: u64,
-    /// Attempts after the first.
+    /// Number of retries.
     pub retries: u64,
-    /// Calls that were answered after a retry.
+    /// Number of calls that succeeded after a retry.
     pub rescued: u64,
-    /// Latency of the calls.
+    /// Latency of successful provider calls.
     pub latency: LatencyTrend,
 }
 
-/// Trend of latencies.
+/// Short-term and long-term latency averages, with degradation detection.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LatencyTrend {
     calls: u64,
@@ -141,7 +141,7 @@ impl LatencyTrend {
             return;
         }
 
-        // The first calls weigh as much as each other, so that one that was odd is soon forgotten.
+        // Start with a plain mean, so that an early outlier fades quickly.
         let share = |usual: f64| usual.max(1.0 / self.calls as f64);
         if self.calls > MIN_CALLS {
             let rise = (latency_ms / self.slow_ms.max(1.0) - 1.0).min(MAX_RISE);
@@ -151,17 +151,17 @@ impl LatencyTrend {
         self.slow_ms += share(SLOW) * (latency_ms - self.slow_ms);
     }
 
-    /// Average of the last few calls, in milliseconds.
+    /// Returns the short-term average latency (about 10 calls), in milliseconds.
     pub fn recent_ms(&self) -> f64 {
         self.fast_ms
     }
 
-    /// Average of the last hundreds of calls, in milliseconds.
+    /// Returns the long-term average latency (about 200 calls), in milliseconds.
     pub fn usual_ms(&self) -> f64 {
         self.slow_ms
     }
 
-    /// True while calls take much longer than usual.
+    /// Returns whether latency is persistently well above the long-term average.
     pub fn is_degraded(&self) -> bool {
         self.rises >= ALARM
     }
@@ -174,7 +174,7 @@ pub struct CallStats {
 }
 
 impl CallStats {
-    /// Counts a call; returns the sums of its model.
+    /// Records a call and returns the updated statistics of its model.
     pub fn add(&mut self, record: &CallRecord) -> &ModelStats {
         let key = (record.provider.clone(), record.model.clone());
 
@@ -203,7 +203,7 @@ impl CallStats {
         stats
     }
 
-    /// The sums, by provider and model.
+    /// Returns the statistics, keyed by provider and model.
     pub fn models(&self) -> &BTreeMap<(String, String), ModelStats> {
         &self.models
     }

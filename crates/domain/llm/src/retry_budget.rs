@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Length of a window.
+/// Length of the window in which attempts are counted.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Retries in a window that are always allowed.
+/// Number of retries allowed per window regardless of traffic.
 const MIN_RETRIES: u64 = 10;
 
 /// Number of first attempts that earn one retry.
@@ -15,7 +15,7 @@ const FIRST_ATTEMPTS: u64 = 10;
 const CALLS_FOR_HEDGE: u64 = 20;
 const HEDGES_AT_ONCE: u64 = 10;
 
-/// Counts the attempts of one client at one provider.
+/// One client's budget for retries and hedged requests to one provider.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RetryBudget {
     window: u64,
@@ -33,7 +33,7 @@ impl RetryBudget {
         self.unhedged = (self.unhedged + 1).min(HEDGES_AT_ONCE * CALLS_FOR_HEDGE);
     }
 
-    /// Takes a retry; false if there are too many already.
+    /// Consumes budget for a retry. Returns `false` if the budget is exhausted.
     pub fn retry(&mut self, now: Duration) -> bool {
         self.advance(now);
         let is_allowed = self.retries < MIN_RETRIES.max(self.first_attempts / FIRST_ATTEMPTS);
@@ -48,7 +48,7 @@ impl RetryBudget {
         left.is_some()
     }
 
-    /// Returns whether nothing was counted lately.
+    /// Returns whether the budget was unused in the current and previous windows.
     pub fn is_idle(&self, now: Duration) -> bool {
         window_of(now) > self.window + 1
     }

@@ -17,14 +17,14 @@ pub enum Strategy {
     Weighted,
     /// Fewest calls in flight first.
     LeastLoaded,
-    /// The cheapest first. One whose prices are not known comes last.
+    /// Cheapest first. Providers with unknown prices come last.
     LowestCost,
 }
 
 /// The action to take when a limit is exhausted.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum OnLimit {
-    /// The call waits for its turn.
+    /// The call waits for capacity.
     #[default]
     Wait,
     /// The call falls back to the next provider.
@@ -36,7 +36,7 @@ pub enum OnLimit {
 /// A provider of a route.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct RouteProvider {
-    /// Its id.
+    /// The provider ID.
     pub id: String,
     /// Lower values are tried first.
     pub priority: u32,
@@ -47,13 +47,13 @@ pub struct RouteProvider {
 /// A set of providers and the policy for calling them.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Route {
-    /// Its providers.
+    /// The providers that serve the route.
     pub providers: Vec<RouteProvider>,
     /// The models that it serves. If empty, all models of its providers.
     pub models: Vec<String>,
-    /// Order in which they are tried.
+    /// The order in which providers are tried.
     pub strategy: Strategy,
-    /// Reaction to a limit that has no units left.
+    /// The action to take when a limit is exhausted.
     pub on_limit: OnLimit,
     /// Maximum attempts per call, or `None` for the default.
     pub attempts: Option<u32>,
@@ -74,11 +74,11 @@ pub struct Route {
 /// A provider that can serve a call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Candidate {
-    /// Its id.
+    /// The provider ID.
     pub id: String,
     /// The provider.
     pub provider: Arc<Provider>,
-    /// The model that it will be asked for.
+    /// The model to request from the provider.
     pub model: Model,
     pub(crate) priority: u32,
     pub(crate) weight: u32,

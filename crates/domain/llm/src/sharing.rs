@@ -64,7 +64,7 @@ impl CacheControl {
 
     /// Returns the TTL of this call's response, or `None` if only concurrent calls may share it.
     pub fn keeps(&self, body: &CallBody, operation: Operation) -> Option<Duration> {
-        // Providers answer at temperature 1 where none is given.
+        // Providers default to temperature 1.
         let is_steady = !operation.produces_text() || body.temperature().is_some_and(|heat| heat <= MAX_TEMPERATURE);
         let ttl = self.ttl.or(is_steady.then_some(USUAL_TTL)).map(|ttl| ttl.min(MAX_TTL));
         ttl.filter(|ttl| !self.no_store && !ttl.is_zero())
@@ -74,13 +74,13 @@ impl CacheControl {
 /// The parts of a cache key that do not come from the request body.
 #[derive(Clone, Copy, Debug)]
 pub struct Sharers<'a> {
-    /// The owner of the answer, which no other tenant is given.
+    /// The tenant that owns the response. Responses are never shared between tenants.
     pub tenant: &'a str,
     /// Route and model.
     pub served_by: (&'a str, &'a str),
     /// Headers forwarded to the provider, such as the API version.
     pub terms: &'a str,
-    /// Context of the call, such as the function that makes it.
+    /// The call's context, such as the calling function.
     pub context: &'a str,
     /// Tags of the call.
     pub tags: &'a [String],
@@ -110,7 +110,7 @@ pub fn call_identity(sharers: Sharers<'_>, control: &CacheControl, operation: Op
     u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
-/// Writes a value with the fields of its objects in the order of their names.
+/// Serializes a value for hashing, with object fields sorted by name.
 fn write_canonical(value: &Value, text: &mut Vec<u8>) {
     match value {
         Value::Object(fields) => {

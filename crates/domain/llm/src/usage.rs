@@ -12,14 +12,14 @@ const MAX_TOKENS: u64 = 100_000_000;
 pub struct Usage {
     /// Input tokens, including cached ones.
     pub input: u64,
-    /// Those of the input that came from the provider's cache.
+    /// Input tokens read from the provider's cache.
     pub cached_input: u64,
     /// Output tokens.
     pub output: u64,
 }
 
 impl Usage {
-    /// Input and output together.
+    /// Returns the sum of input and output tokens.
     pub fn total(&self) -> u64 {
         self.input.saturating_add(self.output)
     }
