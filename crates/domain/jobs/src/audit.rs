@@ -32,7 +32,7 @@ pub fn audit(store: &dyn Read) -> Result<(), StoreError> {
         expect(is_open != is_over(&progress), || format!("the open batch index contradicts the phase of {id}"))?;
         load.open_batches += u64::from(is_open);
 
-        // Of a batch that is being removed some messages are gone already.
+        // A batch that is being removed may already be missing some messages.
         if !is_over(&progress) || messages.len() as u32 == progress.messages() {
             check_counts(id, &progress, &messages)?;
         }

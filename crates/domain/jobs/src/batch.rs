@@ -12,22 +12,22 @@ pub const MAX_MESSAGES: u32 = 50_000;
 /// Maximum total size of a batch's messages, in bytes.
 pub const MAX_BATCH_BYTES: u64 = 200 << 20;
 
-/// A batch that is submitted.
+/// A batch submission.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NewBatch {
     /// The ID, chosen by the submitting node.
     pub id: BatchId,
     /// The queue.
     pub queue: QueueName,
-    /// Its tenant: a prefix, or `prefix@id` for a token with labels. Tenants of a queue are served in turns.
+    /// The tenant: a prefix, or `prefix@id` for a token with labels. A queue schedules its tenants fairly.
     pub tenant: String,
-    /// The labels that limits match its calls on.
+    /// The labels used to match the batch's calls against limits.
     pub labels: BTreeMap<String, String>,
     /// Priority of its messages, from 1, the highest, to 5.
     pub priority: u8,
     /// Milliseconds before the first message is run.
     pub delay_ms: i64,
-    /// Milliseconds after which messages that wait expire; `None` if they never do.
+    /// Milliseconds until waiting messages expire, or `None` for no expiry.
     pub expires_in_ms: Option<i64>,
     /// The completion webhook.
     pub webhook: Option<Webhook>,
@@ -37,30 +37,30 @@ pub struct NewBatch {
     pub protocol: String,
 }
 
-/// The end of an upload: all messages are there.
+/// Marks an upload as complete.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Completion {
-    /// Key by which a repeated submission is recognised.
+    /// The submission's idempotency key, if any.
     pub idempotency: Option<IdempotencyKey>,
 }
 
-/// Key by which a repeated submission is recognised.
+/// A key that identifies retries of the same submission.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct IdempotencyKey {
-    /// The key, as the client chose it.
+    /// The client-supplied key.
     pub key: String,
     /// Hash of the submission, which detects reuse of the key with a different body.
     pub digest: [u8; 32],
 }
 
-/// A batch.
+/// A stored batch.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Batch {
-    /// As it was submitted.
+    /// The original submission.
     pub submitted: NewBatch,
     /// When it was submitted, in Unix milliseconds.
     pub created_unix_ms: i64,
-    /// Position in the log of its submission: earlier batches are run first.
+    /// The log index of the submission. Earlier batches run first.
     pub order: u64,
 }
 
@@ -71,36 +71,36 @@ pub struct Progress {
     pub phase: BatchPhase,
     /// Why the batch was closed, if it was. This is also the outcome of all messages that were waiting.
     pub closed: Option<Closed>,
-    /// Time of the closing, in Unix milliseconds.
+    /// When the batch was closed, in Unix milliseconds.
     pub closed_unix_ms: Option<i64>,
-    /// Messages that wait for a worker, for their time or for another message.
+    /// Number of messages that are ready, delayed or blocked by an ordering key.
     pub waiting: u32,
-    /// Messages that workers have.
+    /// Number of messages leased to workers.
     pub leased: u32,
-    /// Messages that ended, by how they did.
+    /// Number of ended messages, by outcome.
     pub ended: Ended,
-    /// Bytes of its messages.
+    /// Total size of the messages, in bytes.
     pub bytes: u64,
-    /// Estimated tokens of those that wait.
+    /// Estimated tokens of the waiting messages.
     pub(crate) waiting_tokens: u64,
-    /// Priorities of its messages, a bit each.
+    /// A bit set of the messages' priorities.
     pub(crate) priorities: u8,
-    /// Tokens and costs of its calls.
+    /// Total token usage and cost.
     pub usage: Usage,
-    /// Messages that ended, by the provider that was called last.
+    /// Number of ended messages, by the provider of their last attempt.
     pub by_provider: BTreeMap<String, u32>,
     /// How many times the batch has ended. A redrive makes it end again.
     pub endings: u32,
-    /// When it ended last, in Unix milliseconds.
+    /// When the batch last ended, in Unix milliseconds.
     pub ended_unix_ms: Option<i64>,
-    /// By the group's clock, the time before which no message is begun; `None` once it has come.
+    /// No message starts before this time on the group's clock. `None` if the batch is not held.
     pub(crate) held_until_ms: Option<i64>,
     /// When its messages started waiting for limits, on the group's clock. Used for priority aging, and cleared by a
     /// call.
     pub(crate) lined_up_ms: Option<i64>,
-    /// Messages in a row that were postponed.
+    /// Number of consecutive postponements.
     pub(crate) postponed_in_a_row: u32,
-    /// Payloads and results are gone.
+    /// Whether the payloads and results have been deleted.
     pub is_emptied: bool,
     /// Retention of results and of counts, in milliseconds. Copied from the queue, which may be deleted first.
     pub(crate) keep_ms: (i64, i64),
@@ -115,9 +115,9 @@ pub enum BatchPhase {
     Uploading,
     /// The batch is being removed after a delete request, the end of its retention or an abandoned upload.
     Discarded,
-    /// Its messages are run.
+    /// Workers can lease the batch's messages.
     Running,
-    /// It was closed, and workers still have messages of it.
+    /// The batch was cancelled or has expired, but some messages are still leased.
     Closing,
     /// All messages have ended.
     Finalizing,
@@ -134,34 +134,34 @@ pub enum Closed {
     Expired,
 }
 
-/// Number of messages by how they ended.
+/// Message counts by outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Ended {
-    /// A provider answered.
+    /// Messages that received a successful response.
     pub succeeded: u32,
-    /// No attempt succeeded.
+    /// Messages with no successful attempt.
     pub failed: u32,
-    /// Cancelled before they were run.
+    /// Messages that were cancelled.
     pub cancelled: u32,
-    /// Not run in time.
+    /// Messages that expired.
     pub expired: u32,
 }
 
 impl Ended {
-    /// All that ended.
+    /// Returns the number of ended messages.
     pub fn total(&self) -> u32 {
         self.succeeded + self.failed + self.cancelled + self.expired
     }
 }
 
-/// Tokens and costs of calls.
+/// The token usage and cost of LLM calls.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Usage {
-    /// Tokens of the inputs.
+    /// Number of input tokens.
     pub input_tokens: u64,
-    /// Tokens of the outputs.
+    /// Number of output tokens.
     pub output_tokens: u64,
-    /// Costs in millionths of the currency of the prices.
+    /// Cost in millionths of the pricing currency.
     pub cost_micros: u64,
 }
 

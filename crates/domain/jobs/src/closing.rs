@@ -68,7 +68,7 @@ pub(crate) fn release(transaction: &mut Transaction<'_>, record: &MessageRecord)
 fn is_open(record: &MessageRecord) -> bool {
     match record.message.phase {
         MessagePhase::Leased(_) => true,
-        // Those of a closed batch have ended with it.
+        // Closing a batch implicitly ends its waiting messages.
         MessagePhase::Waiting | MessagePhase::Delayed(_) => record.of.progress.closed.is_none(),
         MessagePhase::Ended(_) => false,
     }

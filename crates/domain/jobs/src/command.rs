@@ -14,9 +14,9 @@ use crate::{Completion, NewBatch, QueueLoad};
 /// A change and the time at which it was proposed.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Command {
-    /// The time.
+    /// When the change was proposed.
     pub time: Time,
-    /// The change.
+    /// The change to apply.
     pub change: Change,
 }
 
@@ -25,23 +25,23 @@ pub struct Command {
 pub struct Time {
     /// The group's monotonic clock, in milliseconds. Changes to a leader's wall clock do not affect it.
     pub now_ms: i64,
-    /// By the leader's wall clock, in Unix milliseconds, for people to read.
+    /// The leader's wall clock, in Unix milliseconds. Used for display.
     pub unix_ms: i64,
 }
 
-/// A change of a job group.
+/// A change to a job group's state.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Change {
-    /// Makes a queue, or replaces its settings.
+    /// Creates a queue or replaces its settings.
     PutQueue {
         /// The queue.
         queue: QueueName,
-        /// All of its settings.
+        /// The complete settings.
         settings: Box<QueueSettings>,
         /// Whether the queue must already exist (`true`) or must not (`false`). `None` accepts both.
         exists: Option<bool>,
     },
-    /// Removes a queue that has nothing to run. Calls of cancelled batches may still end.
+    /// Deletes a queue that has nothing left to run. In-flight calls of cancelled batches can still finish.
     DeleteQueue(QueueName),
     /// Resumes, pauses or drains a queue.
     SetPhase(QueueName, QueuePhase),
@@ -51,7 +51,7 @@ pub enum Change {
     Submit {
         /// The batch.
         batch: Box<NewBatch>,
-        /// Messages, from the first on.
+        /// The first messages of the batch.
         messages: Vec<NewMessage>,
         /// Set on the last part of the upload, which makes the batch visible.
         completion: Option<Completion>,
@@ -62,7 +62,7 @@ pub enum Change {
         batch: BatchId,
         /// Index of the first of these messages.
         from: u32,
-        /// Messages.
+        /// The messages to append.
         messages: Vec<NewMessage>,
         /// Set on the last part of the upload, which makes the batch visible.
         completion: Option<Completion>,
@@ -71,18 +71,18 @@ pub enum Change {
     AppendPayload {
         /// The message.
         message: MessageId,
-        /// Number of the part, from 1 on.
+        /// The part number, starting at 1.
         part: u32,
-        /// Bytes.
+        /// The part's contents.
         bytes: Bytes,
     },
     /// Aborts an upload and removes its data.
     Discard(BatchId),
-    /// Gives messages to a worker.
+    /// Leases messages to a worker.
     Lease(LeaseRequest),
-    /// These workers are alive.
+    /// Renews the leases of these workers.
     Heartbeat(Vec<WorkerBeat>),
-    /// A worker has stopped: the messages that it has are given to others.
+    /// Marks a worker as stopped and reclaims its messages.
     EndWorker(WorkerId),
     /// Adds workers to a queue.
     AddWorkers(QueueName, u32),
@@ -93,26 +93,26 @@ pub enum Change {
         /// Number of nodes, used to convert a per-node worker count to a cluster total.
         nodes: u32,
     },
-    /// A part of a large answer, before the report.
+    /// Stores part of a large response ahead of the worker's report.
     AppendAnswer {
         /// The message.
         message: MessageId,
-        /// Token of the lease.
+        /// The lease's fencing token.
         lease: u64,
-        /// Number of the part, from 0 on.
+        /// The part number, starting at 0.
         part: u32,
-        /// Bytes.
+        /// The part's contents.
         bytes: Bytes,
     },
-    /// Reports of workers.
+    /// Records the results of leased messages.
     Report(Vec<Report>),
-    /// Cancels a batch: messages that wait are not run.
+    /// Cancels a batch. Its waiting messages never run.
     Cancel(BatchId),
-    /// Cancels a message, also one that a worker has.
+    /// Cancels a message, even if it is leased.
     CancelMessage(MessageId),
-    /// Runs failed messages again.
+    /// Requeues failed messages.
     Redrive(Redrive),
-    /// Removes a batch that is over, with all that it has.
+    /// Deletes an ended batch and all of its data.
     Delete(BatchId),
     /// Records a webhook delivery attempt before it is made.
     ClaimDelivery {
@@ -120,7 +120,7 @@ pub enum Change {
         batch: BatchId,
         /// Which ending of the batch the webhook reports, starting at 1.
         ending: u32,
-        /// Number of attempts that were made before.
+        /// Number of earlier attempts.
         attempts: u32,
     },
     /// Records the outcome of a webhook delivery attempt.
@@ -129,18 +129,18 @@ pub enum Change {
         batch: BatchId,
         /// Which ending of the batch the webhook reports.
         ending: u32,
-        /// Outcome.
+        /// The attempt's outcome.
         outcome: AttemptOutcome,
     },
-    /// Takes the next part of a file.
+    /// Appends a part to a file upload.
     AppendFile {
-        /// The file, which the first part makes.
+        /// The file. The first part creates it.
         file: Box<NewFile>,
-        /// Number of the part, from 0 on.
+        /// The part number, starting at 0.
         part: u32,
-        /// Bytes.
+        /// The part's contents.
         bytes: Bytes,
-        /// No others follow: the file exists from then on.
+        /// Whether this is the last part, which makes the file visible.
         is_last: bool,
     },
     /// Removes a file.
@@ -167,58 +167,58 @@ pub struct LeaseRequest {
 pub struct WorkerBeat {
     /// The worker.
     pub worker: WorkerId,
-    /// Its queue.
+    /// The worker's queue.
     pub queue: QueueName,
     /// Log lines since the last heartbeat.
     pub log: Vec<LogLine>,
 }
 
-/// The longest line of a worker's log, in characters.
+/// Maximum length of a worker log line, in characters.
 pub const MAX_LOG_LINE_CHARACTERS: usize = 200;
 
-/// Failed messages to run again.
+/// A request to requeue failed messages.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Redrive {
     /// The queue.
     pub queue: QueueName,
-    /// Which of them.
+    /// The messages to requeue.
     pub selection: Selection,
     /// The cursor to resume after. See [`Applied::Redriven`].
     pub after: Option<DeadPlace>,
 }
 
-/// Place of a failed message among those of its queue.
+/// A position in a queue's list of failed messages, used as a cursor.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct DeadPlace {
-    /// Order of its batch.
+    /// The submission order of the message's batch.
     pub order: u64,
-    /// Its index in the batch.
+    /// The message's index in the batch.
     pub index: u32,
 }
 
 /// Selection of failed messages.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Selection {
-    /// All of the queue.
+    /// All failed messages in the queue.
     All,
-    /// Those of a class of failure.
+    /// The messages with this failure class.
     Class(String),
-    /// Those of a batch.
+    /// The failed messages of this batch.
     Batch(BatchId),
-    /// These.
+    /// The messages with these IDs.
     Messages(Vec<MessageId>),
 }
 
 /// Result of a change.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Applied {
-    /// It is done, or was done before.
+    /// The change was applied, or had already been applied.
     Done,
-    /// A queue was made.
+    /// The queue was created.
     Created,
-    /// The batch that is submitted, or the one that was before with the same idempotency key.
+    /// The ID of the new batch, or of an earlier batch with the same idempotency key.
     Submitted(BatchId),
-    /// Messages that the worker has now.
+    /// The messages leased to the worker.
     Leased(Vec<LeasedMessage>),
     /// Whether each report was accepted. A report with a stale lease is ignored.
     Reported(Vec<bool>),
@@ -226,18 +226,18 @@ pub enum Applied {
     Redriven(u32, Option<DeadPlace>),
     /// The number of cancelled batches, and a cursor if there may be more.
     Cleared(u32, Option<BatchId>),
-    /// It cannot be done.
+    /// The change was rejected.
     Refused(Refusal),
 }
 
-/// A message that a worker has now.
+/// A message leased to a worker.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct LeasedMessage {
     /// The message.
     pub id: MessageId,
-    /// Token of the lease, for the report.
+    /// The lease's fencing token, which the report must include.
     pub lease: u64,
-    /// Number of this attempt, from 1 on.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
 }
 
@@ -253,21 +253,21 @@ pub enum Refusal {
     /// The queue still has messages.
     #[error("the queue has {} open batches with {} waiting messages; clear it first", load.open_batches, load.waiting)]
     QueueInUse {
-        /// Numbers of its messages.
+        /// The queue's message counts.
         load: QueueLoad,
     },
-    /// The queue takes no messages.
+    /// The queue is draining and rejects new messages.
     #[error("the queue is draining and does not accept new messages")]
     Draining,
-    /// The tenant has too many open messages, or tokens.
+    /// The submission would exceed the tenant's message or token quota.
     #[error("the tenant's quota for this queue is exceeded: {messages} messages and {tokens} tokens are pending")]
     QuotaExceeded {
-        /// Its open messages, without the refused.
+        /// The tenant's unfinished messages, excluding the rejected ones.
         messages: u64,
-        /// Their tokens.
+        /// Estimated tokens of the unfinished messages.
         tokens: u64,
     },
-    /// The batch alone has more than the tenant may have open.
+    /// The batch by itself exceeds the tenant's quota.
     #[error("the batch is larger than the tenant's quota for this queue, and will never fit")]
     AboveQuota,
     /// The idempotency key was used with another body.
@@ -282,16 +282,16 @@ pub enum Refusal {
     /// No message has this id.
     #[error("no such message")]
     UnknownMessage,
-    /// The upload is over, or its parts are out of order.
+    /// The upload has ended, or its parts are out of order.
     #[error("unexpected upload part: the upload has ended, or earlier parts are missing")]
     NotExpected,
-    /// The batch is not over yet.
+    /// The batch has not ended.
     #[error("the batch has not ended yet; cancel it first")]
     NotOver,
     /// The batch was cancelled, or has expired.
     #[error("the batch was cancelled or has expired; submit a new batch")]
     Closed,
-    /// Another claimed the delivery, or it is over.
+    /// The delivery is not due yet, is already claimed or has finished.
     #[error("the webhook delivery is not due")]
     NotDue,
     /// No file has this id.
@@ -300,7 +300,7 @@ pub enum Refusal {
     /// The file is too large.
     #[error("the file exceeds the maximum size of 200 MiB")]
     FileTooLarge,
-    /// All files together are too large.
+    /// The file storage quota is exceeded.
     #[error("the file storage quota is exceeded; delete unused files")]
     TooManyFiles,
     /// No worker has this id.
@@ -309,7 +309,7 @@ pub enum Refusal {
     /// The worker was dismissed and must stop.
     #[error("the worker was dismissed")]
     Dismissed,
-    /// The lease is over.
+    /// The lease has expired or was revoked.
     #[error("the message's lease has expired or was revoked")]
     StaleLease,
 }

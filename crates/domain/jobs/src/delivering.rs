@@ -43,7 +43,7 @@ pub(crate) fn claim(
 /// How long to wait for the outcome of the final attempt before counting it as failed.
 const LAST_OUTCOME_MS: i64 = 60_000;
 
-/// Notes the outcome of an attempt.
+/// Records the outcome of a delivery attempt.
 pub(crate) fn note(
     transaction: &mut Transaction<'_>,
     batch: BatchId,

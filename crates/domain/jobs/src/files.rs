@@ -12,14 +12,14 @@ use crate::ids::FileId;
 use crate::timer::Timer;
 use crate::transaction::Transaction;
 
-/// Files, the latest first.
+/// Files, newest first.
 const FILES: Table<FileId, File> = Table::new(25);
-/// Their contents, in parts.
+/// File contents, in parts.
 const PARTS: Table<(FileId, u32), Bytes> = Table::new(26);
-/// Bytes of all files.
+/// Total size of all files, in bytes.
 pub(crate) const TOTAL: Table<u8, u64> = Table::new(27);
 
-/// Bytes of the files of a tenant.
+/// Total file size per tenant, in bytes.
 const OF_TENANTS: Table<String, u64> = Table::new(29);
 
 /// Maximum total file size per job group and per tenant, in bytes.
@@ -29,34 +29,34 @@ const MAX_TENANT_BYTES: u64 = 2 << 30;
 /// Idle time after which an upload counts as abandoned.
 const UPLOAD_PAUSE_MS: i64 = 60 * 60 * 1_000;
 
-/// Parts of a file that one entry removes.
+/// Maximum number of file parts that one log entry removes.
 const REMOVED_AT_ONCE: usize = 100;
 
-/// A file that is uploaded.
+/// The metadata of a file upload.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NewFile {
     /// The ID, chosen by the uploading node.
     pub id: FileId,
-    /// Name that it had at the client.
+    /// The client-supplied file name.
     pub name: String,
-    /// Tenant that owns it.
+    /// The tenant that owns the file.
     pub tenant: String,
     /// The uploader's labels.
     pub labels: BTreeMap<String, String>,
-    /// Milliseconds for which it is kept, as the last part says.
+    /// Retention in milliseconds. The value sent with the last part applies.
     pub life_ms: i64,
 }
 
-/// A file.
+/// A stored file.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct File {
     /// Name, tenant and labels from its upload.
     pub uploaded: NewFile,
-    /// Time of its creation, in Unix milliseconds.
+    /// Creation time, in Unix milliseconds.
     pub created_unix_ms: i64,
-    /// Its size.
+    /// Size in bytes.
     pub bytes: u64,
-    /// Number of its parts.
+    /// Number of stored parts.
     pub parts: u32,
     /// Whether the upload is complete. Clients cannot see an incomplete file.
     pub is_complete: bool,
@@ -64,7 +64,7 @@ pub struct File {
     pub(crate) touched_ms: i64,
 }
 
-/// Takes the next part of a file.
+/// Appends a part to a file upload.
 pub(crate) fn append(
     transaction: &mut Transaction<'_>,
     new: &NewFile,
@@ -117,7 +117,7 @@ pub(crate) fn append(
     Ok(Applied::Done)
 }
 
-/// Removes a file that was cut off while it was uploaded, or that is too old.
+/// Removes a file if it has expired or its upload was abandoned.
 pub(crate) fn age(transaction: &mut Transaction<'_>, id: FileId) -> Result<(), StoreError> {
     let Some(file) = FILES.get(transaction.read(), &id)? else { return Ok(()) };
     let life_ms = if file.is_complete { file.uploaded.life_ms } else { UPLOAD_PAUSE_MS };
@@ -134,7 +134,7 @@ pub(crate) fn delete(transaction: &mut Transaction<'_>, id: FileId) -> Result<Ap
     Ok(Applied::Done)
 }
 
-/// Removes a file, whose parts go in steps.
+/// Removes a file and incrementally deletes its parts.
 pub(crate) fn remove(transaction: &mut Transaction<'_>, id: FileId) -> Result<(), StoreError> {
     if let Some(file) = FILES.get(transaction.read(), &id)? {
         FILES.remove(transaction.store, &id)?;
@@ -157,7 +157,7 @@ pub(crate) fn remove(transaction: &mut Transaction<'_>, id: FileId) -> Result<()
     if page.len() < REMOVED_AT_ONCE { Ok(()) } else { transaction.after(0, &Timer::RemoveFile(id)) }
 }
 
-/// A file. One that is still being uploaded does not exist yet.
+/// Returns a file. Incomplete uploads are hidden.
 pub(crate) fn file(store: &dyn Read, id: FileId) -> Result<Option<File>, StoreError> {
     Ok(FILES.get(store, &id)?.filter(|file| file.is_complete))
 }
@@ -173,7 +173,7 @@ pub(crate) fn part(store: &dyn Read, id: FileId, part: u32) -> Result<Option<Byt
     PARTS.get(store, &(id, part))
 }
 
-/// Bytes of all parts, for a check of their number.
+/// Sums the sizes of all stored parts, to audit the size counter.
 pub(crate) fn stored_bytes(store: &dyn Read) -> Result<u64, StoreError> {
     let mut bytes = 0;
     PARTS.scan(store, &(), None, |_, part| {

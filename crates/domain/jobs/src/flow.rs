@@ -10,25 +10,25 @@ const AGEING_MS: i64 = 60_000;
 
 const PRIORITIES: usize = LOWEST_PRIORITY as usize;
 
-/// A batch in a line.
+/// A batch's entry in a tenant's backlog for one priority.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Line {
     pub(crate) batch: BatchId,
-    /// Since when it stands there, by the group's clock.
+    /// When the batch started waiting, on the group's clock.
     pub(crate) since_ms: i64,
 }
 
-/// A tenant of a queue.
+/// A tenant's scheduling state in a queue.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Flow {
-    /// Virtual time up to which it was served.
+    /// The virtual finish time of the tenant's last scheduled message.
     pub(crate) served_until: u64,
-    /// Since when the first batch of each line stands there.
+    /// When the first batch of each priority started waiting.
     pub(crate) since_ms: [Option<i64>; PRIORITIES],
 }
 
 impl Flow {
-    /// True if none of its messages is ready.
+    /// Returns whether the tenant has no ready messages.
     pub(crate) fn is_idle(&self) -> bool {
         self.since_ms.iter().all(Option::is_none)
     }

@@ -9,32 +9,33 @@ use tollgate_kv::Key;
 /// An invalid name or ID.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum IdError {
-    /// Not the name of a queue.
+    /// An invalid queue name.
     #[error("a queue name must have 1 to 64 characters of A-Z a-z 0-9 _ . - and must not start with a dot")]
     QueueName,
-    /// Not the id of a batch.
+    /// An invalid batch ID.
     #[error("a batch ID must be `batch_` followed by 32 hexadecimal digits")]
     Batch,
-    /// Not the id of a worker.
+    /// An invalid worker ID.
     #[error("a worker ID must be `worker_` followed by a node number, `_` and 16 hexadecimal digits")]
     Worker,
-    /// Not the id of a file.
+    /// An invalid file ID.
     #[error("a file ID must be `file-` followed by 32 hexadecimal digits")]
     File,
-    /// Not the id of a message.
+    /// An invalid message ID.
     #[error("a message ID must be `msg_` followed by 32 hexadecimal digits, `_` and a number")]
     Message,
 }
 
-/// Name of a queue: 1 to 64 characters of `[A-Za-z0-9_.-]`, so that it can stand in a path and a metric.
+/// A queue name: 1 to 64 characters of `[A-Za-z0-9_.-]`, which are safe in URL paths and metric labels.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct QueueName(String);
 
 impl QueueName {
-    /// Checks and takes a name.
+    /// Validates a queue name.
     ///
     /// # Errors
-    /// A name that is empty, too long, has other characters or begins with a dot, which a path would swallow.
+    /// Fails if the name is empty, is too long or has invalid characters. A leading dot is also invalid, because URL
+    /// normalization removes dot segments.
     pub fn new(name: impl Into<String>) -> Result<Self, IdError> {
         let name = name.into();
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
@@ -71,18 +72,18 @@ impl Key for QueueName {
 pub struct BatchId(u128);
 
 impl BatchId {
-    /// The id of a batch that is made now in a job group.
+    /// Creates the ID of a new batch in a job group.
     pub fn new(unix_ms: i64, group: u8, random: u128) -> Self {
         let time = u128::from(unix_ms.max(0).cast_unsigned()) & ((1 << 48) - 1);
         Self(time << 80 | u128::from(group) << 72 | random & ((1 << 72) - 1))
     }
 
-    /// Number of the job group that has the batch.
+    /// Returns the number of the job group that stores the batch.
     pub fn group(self) -> u8 {
         (self.0 >> 72) as u8
     }
 
-    /// The batch's message of this index.
+    /// Returns the ID of the batch's message at `index`.
     pub fn message(self, index: u32) -> MessageId {
         MessageId { batch: self, index }
     }
@@ -102,7 +103,7 @@ impl FromStr for BatchId {
     }
 }
 
-/// Later batches sort before earlier ones, as lists show them.
+/// Sorts batches newest first, which is the listing order.
 impl Key for BatchId {
     fn encode(&self, bytes: &mut Vec<u8>) {
         (!self.0).encode(bytes);
@@ -113,17 +114,17 @@ impl Key for BatchId {
     }
 }
 
-/// Id of a file, made as that of a batch is.
+/// A file ID, with the same layout as a batch ID.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct FileId(BatchId);
 
 impl FileId {
-    /// The id of a file that is uploaded now to a job group.
+    /// Creates the ID of a new file in a job group.
     pub fn new(unix_ms: i64, group: u8, random: u128) -> Self {
         Self(BatchId::new(unix_ms, group, random))
     }
 
-    /// Number of the job group that has the file.
+    /// Returns the number of the job group that stores the file.
     pub fn group(self) -> u8 {
         self.0.group()
     }
@@ -144,7 +145,7 @@ impl FromStr for FileId {
     }
 }
 
-/// Later files sort before earlier ones, as lists show them.
+/// Sorts files newest first, which is the listing order.
 impl Key for FileId {
     fn encode(&self, bytes: &mut Vec<u8>) {
         self.0.encode(bytes);
@@ -155,12 +156,12 @@ impl Key for FileId {
     }
 }
 
-/// Id of a message: its batch, and its place in it.
+/// A message ID: a batch and an index in that batch.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct MessageId {
     /// The batch.
     pub batch: BatchId,
-    /// Counted from 0.
+    /// The index in the batch, starting at 0.
     pub index: u32,
 }
 
@@ -194,12 +195,12 @@ impl Key for MessageId {
     }
 }
 
-/// Id of a worker.
+/// A worker ID.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct WorkerId {
-    /// Number of its node.
+    /// The number of the node that runs the worker.
     pub node: u64,
-    /// Chosen by chance when it starts.
+    /// A random value chosen when the worker starts.
     pub random: u64,
 }
 

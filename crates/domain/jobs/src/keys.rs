@@ -20,7 +20,7 @@ pub(crate) fn name(batch: &Batch, key: &str) -> (QueueName, String) {
     (queue.clone(), format!("{}:{tenant}{key}", tenant.len()))
 }
 
-/// Returns whether a ready message may be run; else it is parked behind the others of its key.
+/// Returns whether a ready message may run. Parks the message if another one holds its ordering key.
 pub(crate) fn enter(transaction: &mut Transaction<'_>, record: &MessageRecord) -> Result<bool, StoreError> {
     if record.message.key.is_empty() || Planted::KeysRunTogether.is_made() {
         return Ok(true);
@@ -65,7 +65,7 @@ pub(crate) fn leave(transaction: &mut Transaction<'_>, id: MessageId) -> Result<
         }
     }
 
-    // The key stays with this message until the rest was passed over, too.
+    // This message holds the key until a later log entry has skipped the remaining ended messages.
     transaction.after(0, &Timer::LeaveKey(id))
 }
 

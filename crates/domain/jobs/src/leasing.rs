@@ -15,16 +15,16 @@ use crate::timer::Timer;
 use crate::transaction::{BatchRecord, MessageRecord, Transaction};
 use crate::{closing, keys, ready, workers};
 
-/// Messages that one entry looks at: some may have ended or have to wait for others of their key.
+/// Maximum number of messages that one log entry examines, including ended ones and those blocked by an ordering key.
 const EXAMINED_AT_ONCE: usize = 1_000;
 
 /// Number of consecutive postponements after which a batch is held.
 const POSTPONED_IN_A_ROW: u32 = 16;
 
-/// Longest time for which a batch is held because its messages were postponed.
+/// Maximum time to hold a batch after repeated postponements.
 const LONGEST_HOLD_MS: i64 = 1_000;
 
-/// Gives messages to a worker.
+/// Leases messages to a worker.
 pub(crate) fn lease(transaction: &mut Transaction<'_>, request: &LeaseRequest) -> Result<Applied, StoreError> {
     let LeaseRequest { queue: name, worker, most, number } = request;
     let worker = *worker;
@@ -63,7 +63,7 @@ pub(crate) fn lease(transaction: &mut Transaction<'_>, request: &LeaseRequest) -
     Ok(Applied::Leased(leased))
 }
 
-/// The messages that a worker got by an entry, as far as it still has them.
+/// Returns the messages that the worker still holds under the lease `token`.
 fn leased_by_entry(
     transaction: &Transaction<'_>,
     worker: WorkerId,
@@ -80,7 +80,7 @@ fn leased_by_entry(
     Ok(leased)
 }
 
-/// Gives a ready message to a worker, unless it has ended or has to wait for another.
+/// Leases a ready message to a worker, unless it has ended or is blocked by its ordering key.
 fn begin(
     transaction: &mut Transaction<'_>,
     id: MessageId,
@@ -123,7 +123,7 @@ fn leased(transaction: &Transaction<'_>, id: MessageId, token: u64) -> Result<Op
     Ok(record.filter(has_lease))
 }
 
-/// Keeps a part of a large answer.
+/// Stores one part of a large response.
 pub(crate) fn append_answer(
     transaction: &mut Transaction<'_>,
     id: MessageId,
@@ -138,7 +138,7 @@ pub(crate) fn append_answer(
     Ok(Applied::Done)
 }
 
-/// Takes the reports of workers. Returns for each whether it counts.
+/// Applies worker reports and returns whether each was accepted.
 pub(crate) fn report(transaction: &mut Transaction<'_>, reports: &[Report]) -> Result<Applied, StoreError> {
     let mut counts = Vec::with_capacity(reports.len());
     for report in reports {
@@ -208,7 +208,7 @@ fn hold(transaction: &mut Transaction<'_>, record: &mut BatchRecord, wait_ms: i6
     Ok(())
 }
 
-/// Keeps the last part of an answer, behind those that came before.
+/// Stores the last part of a response, after any earlier parts.
 fn keep_answer(transaction: &mut Transaction<'_>, record: &MessageRecord, answer: &Bytes) -> Result<(), StoreError> {
     ANSWERS.put(transaction.store, &(record.id, record.message.attempts, u32::MAX), answer)
 }
@@ -242,7 +242,7 @@ pub(crate) fn put_back(
     record.save(transaction)
 }
 
-/// Makes a message ready: it can be leased as soon as its batch can.
+/// Marks a message as ready, so that it can be leased once its batch is scheduled.
 fn make_ready(transaction: &mut Transaction<'_>, record: &mut MessageRecord) -> Result<(), StoreError> {
     let (priority, progress) = (ready::bit(record.message.priority), &mut record.of.progress);
     ready::stage(transaction, record.id, &record.message)?;
@@ -253,7 +253,7 @@ fn make_ready(transaction: &mut Transaction<'_>, record: &mut MessageRecord) -> 
     ready::open_lines(transaction, &record.of, priority)
 }
 
-/// A delayed message becomes ready.
+/// Makes a delayed message ready if its delay has elapsed.
 pub(crate) fn wake(transaction: &mut Transaction<'_>, id: MessageId) -> Result<(), StoreError> {
     let Some(mut record) = MessageRecord::load(transaction.read(), id)? else { return Ok(()) };
     let is_due = matches!(record.message.phase, MessagePhase::Delayed(until) if until <= transaction.time.now_ms);

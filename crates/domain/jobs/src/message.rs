@@ -9,39 +9,39 @@ use crate::ids::{MessageId, WorkerId};
 /// Maximum size of a message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// A message that is submitted.
+/// A message in a batch submission.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct NewMessage {
-    /// Id that the client knows it by; may be empty.
+    /// The client-supplied ID. May be empty.
     pub custom_id: String,
-    /// Messages of one key are run one after the other, in their order; none if empty.
+    /// The ordering key, or empty for none. Messages that share a key run sequentially, in order.
     pub key: String,
-    /// Priority, if it is another than the batch's.
+    /// Overrides the batch's priority.
     pub priority: Option<u8>,
-    /// Milliseconds before it is run.
+    /// Delay before the message can run, in milliseconds.
     pub delay_ms: i64,
-    /// Estimated tokens, by which tenants are served; at least 1.
+    /// Estimated tokens, at least 1. Used for fair scheduling between tenants.
     pub tokens: u32,
     /// The request, opaque to this crate. A large payload continues in further parts.
     pub payload: Bytes,
 }
 
-/// A message.
+/// A stored message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Message {
-    /// Id that the client knows it by; may be empty.
+    /// The client-supplied ID. May be empty.
     pub custom_id: String,
-    /// Messages of one key are run one after the other, in their order; none if empty.
+    /// The ordering key, or empty for none. Messages that share a key run sequentially, in order.
     pub key: String,
     /// Priority, from 1, the highest, to 5.
     pub priority: u8,
     /// Estimated tokens.
     pub tokens: u32,
-    /// Number of attempts that were begun.
+    /// Number of attempts started.
     pub attempts: u32,
     /// Attempts whose worker stopped before reporting. The provider may have processed them.
     pub lost_attempts: u32,
-    /// Number of times that it was put back because of a limit or a pause.
+    /// Number of times the message was requeued because of a limit or backoff.
     pub postponements: u32,
     /// The lifecycle phase. In a closed batch, a waiting message counts as ended.
     pub phase: MessagePhase,
@@ -50,31 +50,31 @@ pub struct Message {
 /// The lifecycle phase of a message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum MessagePhase {
-    /// It waits for a worker, or for another message of its key.
+    /// Waiting for a worker, or for another message with the same ordering key.
     Waiting,
-    /// It waits until a time by the group's clock, in milliseconds.
+    /// Delayed until this time, in milliseconds on the group's clock.
     Delayed(i64),
-    /// A worker has it.
+    /// Leased to a worker.
     Leased(Lease),
-    /// It has ended.
+    /// Ended with this result.
     Ended(Box<End>),
 }
 
 /// A worker's exclusive right to run a message and report its result.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Lease {
-    /// Position in the log of the entry that gave it: a fencing token, since a later lease of the message has a higher one.
+    /// The fencing token: the index of the log entry that granted the lease. A later lease has a higher token.
     pub token: u64,
     /// The worker.
     pub worker: WorkerId,
 }
 
-/// End of a message.
+/// The final result of a message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct End {
-    /// How it ended.
+    /// How the message ended.
     pub outcome: Outcome,
-    /// When, in Unix milliseconds.
+    /// When the message ended, in Unix milliseconds.
     pub unix_ms: i64,
     /// The last call, if one was made.
     pub call: CallSummary,
@@ -83,13 +83,13 @@ pub struct End {
 /// How a message ended.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum Outcome {
-    /// A provider answered.
+    /// A provider returned a successful response.
     Succeeded,
     /// No attempt succeeded.
     Failed,
-    /// It was cancelled before it was run.
+    /// The message or its batch was cancelled.
     Cancelled,
-    /// It was not run in time.
+    /// The batch expired before the message could complete.
     Expired,
 }
 
@@ -102,31 +102,31 @@ impl From<Closed> for Outcome {
     }
 }
 
-/// Summary of a call. Its answer is kept beside it.
+/// A summary of an LLM call. The response body is stored separately.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct CallSummary {
-    /// Provider that was called last; empty if none was.
+    /// The last provider called, or empty if there was none.
     pub provider: String,
     /// Model that was called.
     pub model: String,
-    /// Status of the answer; 0 without one.
+    /// The HTTP status, or 0 if there was no response.
     pub status: u16,
     /// Class of the failure; empty after a success.
     pub class: String,
-    /// Description of the failure, for people.
+    /// A human-readable description of the failure.
     pub error: String,
-    /// Tokens and costs.
+    /// Token usage and cost.
     pub usage: Usage,
     /// Duration of the call.
     pub took_ms: u64,
 }
 
-/// A worker's report on a message that it has.
+/// A worker's report on a leased message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Report {
     /// The message.
     pub message: MessageId,
-    /// Token of the lease.
+    /// The lease's fencing token.
     pub lease: u64,
     /// The result of the attempt.
     pub result: CallResult,
@@ -141,7 +141,7 @@ pub enum CallResult {
     Failed {
         /// The call.
         call: CallSummary,
-        /// Answer of the provider, if it gave one.
+        /// The provider's response, if any.
         answer: Bytes,
         /// The retry delay in milliseconds, or `None` if the failure is permanent.
         retry_in_ms: Option<i64>,

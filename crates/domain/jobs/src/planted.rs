@@ -3,11 +3,11 @@
 tollgate_planted_bugs::planted! {
     /// Reports with a stale lease are accepted.
     StaleReportsCount = "stale-reports-count",
-    /// A lease that is lost uses up no attempt.
+    /// A lost lease consumes no attempt.
     LostLeasesAreFree = "lost-leases-are-free",
     /// Waiting for a limit uses up an attempt.
     WaitsCostAttempts = "waits-cost-attempts",
-    /// Idempotency keys are not kept.
+    /// Idempotency keys are not stored.
     SubmissionsForgotten = "submissions-forgotten",
     /// Messages of an upload are run before it is complete.
     UploadsRunEarly = "uploads-run-early",
@@ -17,7 +17,7 @@ tollgate_planted_bugs::planted! {
     NewsWithoutClaim = "news-without-claim",
     /// The end of a cancelled batch sends no webhook.
     CancelledWithoutNews = "cancelled-without-news",
-    /// Messages of one key are run at the same time.
+    /// Messages that share an ordering key run concurrently.
     KeysRunTogether = "keys-run-together",
     /// A batch that is held because limits deny its messages is never released.
     HoldsNeverEnd = "holds-never-end",

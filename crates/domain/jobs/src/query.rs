@@ -51,7 +51,7 @@ pub enum Query {
     DeadLetters(QueueName, Option<DeadPlace>, usize),
     /// The submission to a queue with this idempotency key.
     Submission(QueueName, String),
-    /// Queues with messages that a worker could have now.
+    /// Queues with messages that are ready to lease.
     ReadyQueues,
     /// Workers with a recent heartbeat.
     Workers,
@@ -77,21 +77,21 @@ pub enum Query {
 /// The result of a [`Query`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Found {
-    /// Queues with the numbers of their messages.
+    /// Queues with their message counts.
     Queues(Vec<(QueueName, Queue, QueueLoad)>),
-    /// Batches and how far they are.
+    /// Batches with their progress.
     Batches(Vec<(Batch, Progress)>),
     /// Messages.
     Messages(Vec<FoundMessage>),
-    /// Failed messages with their places.
+    /// Failed messages with their cursors.
     DeadLetters(Vec<(DeadPlace, DeadLetter)>),
-    /// Queues with messages that a worker could have now.
+    /// Queues with messages that are ready to lease.
     ReadyQueues(BTreeSet<QueueName>),
-    /// Workers, and how many messages each has.
+    /// Workers with their leases and leased message counts.
     Workers(Vec<(WorkerId, WorkerLease, u32)>),
-    /// The batch that was submitted, if there was one, and the hash of its submission.
+    /// The batch ID and submission hash, if the idempotency key is known.
     Submission(Option<(BatchId, [u8; 32])>),
-    /// Lines of a worker's log, the latest last.
+    /// A worker's log lines, oldest first.
     WorkerLog(Vec<LogLine>),
     /// Files. A page may include incomplete uploads.
     Files(Vec<File>),
@@ -106,11 +106,11 @@ pub enum Found {
 /// A message with its contents.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct FoundMessage {
-    /// Its id.
+    /// The message ID.
     pub id: MessageId,
-    /// Its tenant.
+    /// The batch's tenant.
     pub tenant: String,
-    /// Labels of its batch.
+    /// The batch's labels.
     pub labels: BTreeMap<String, String>,
     /// The message.
     pub message: Message,

@@ -12,25 +12,25 @@ pub const LOWEST_PRIORITY: u8 = 5;
 /// Settings of a queue.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct QueueSettings {
-    /// Route of the calls; empty where `providers` are named.
+    /// The route for the queue's calls. Empty if `providers` is set.
     pub route: String,
-    /// Ids of the providers that are called, in their order, where there is no route.
+    /// The IDs of the providers to try, in order, if there is no route.
     pub providers: Vec<String>,
-    /// Model of messages that name none; empty if they must.
+    /// The default model. If empty, each message must specify one.
     pub model: String,
-    /// Priority of batches that name none, from [`HIGHEST_PRIORITY`] to [`LOWEST_PRIORITY`].
+    /// The default batch priority, from [`HIGHEST_PRIORITY`] to [`LOWEST_PRIORITY`].
     pub priority: u8,
     /// Maximum attempts per message, at least 1.
     pub attempts: u32,
     /// The action to take when a limit denies a message.
     pub on_limit: OnLimit,
-    /// Shares of tenants; 1 for one that is not named.
+    /// Fair scheduling weights by tenant prefix. The default is 1.
     pub weights: BTreeMap<String, u32>,
     /// Maximum unfinished messages and tokens per tenant.
     pub quota: Quota,
-    /// Milliseconds for which payloads and results are kept after the end of their batch.
+    /// Retention of payloads and results after their batch ends, in milliseconds.
     pub keep_results_ms: i64,
-    /// Milliseconds for which the counts of a batch are kept after its end.
+    /// Retention of a batch's counts after it ends, in milliseconds.
     pub keep_counts_ms: i64,
     /// Number of workers.
     pub workers: Workers,
@@ -71,54 +71,54 @@ pub enum OnLimit {
 /// A tenant's maximum unfinished work in a queue. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Quota {
-    /// Messages that have not ended.
+    /// Maximum number of unfinished messages.
     pub messages: Option<u64>,
-    /// Their estimated tokens.
+    /// Maximum estimated tokens of unfinished messages.
     pub tokens: Option<u64>,
 }
 
 /// Number of a queue's workers.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Workers {
-    /// So many on each node.
+    /// This many workers on each node.
     PerNode(u32),
-    /// So many in the cluster.
+    /// This many workers across the cluster.
     InCluster(u32),
 }
 
-/// Whether a queue takes and runs messages.
+/// Whether a queue accepts and runs messages.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum QueuePhase {
-    /// It takes messages and runs them.
+    /// Accepts and runs messages.
     Running,
-    /// It takes messages, which wait.
+    /// Accepts messages but does not run them.
     Paused,
-    /// It takes no messages, and runs those that it has.
+    /// Rejects new messages and runs the remaining ones.
     Draining,
 }
 
 /// A queue.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Queue {
-    /// Settings, as they were put last.
+    /// The current settings.
     pub settings: QueueSettings,
-    /// Whether it takes and runs messages.
+    /// Whether the queue accepts and runs messages.
     pub phase: QueuePhase,
-    /// When it was made, in Unix milliseconds.
+    /// Creation time, in Unix milliseconds.
     pub created_unix_ms: i64,
 }
 
-/// Number of messages in a queue.
+/// A queue's message and batch counts.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct QueueLoad {
-    /// Messages that wait for a worker, for their time or for another message.
+    /// Number of messages that are ready, delayed or blocked by an ordering key.
     pub waiting: u64,
-    /// Messages that workers have.
+    /// Number of messages leased to workers.
     pub leased: u64,
-    /// Messages that failed, and may be run again.
+    /// Number of failed messages (dead letters).
     pub dead: u64,
-    /// Batches that have not ended, also those that are still being uploaded.
+    /// Number of unfinished batches, including incomplete uploads.
     pub open_batches: u64,
-    /// Virtual time of the queue: how far its tenants have been served.
+    /// The queue's virtual time for fair scheduling.
     pub(crate) served_until: u64,
 }

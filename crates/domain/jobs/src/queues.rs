@@ -10,13 +10,13 @@ use crate::tables::{LOADS, OPEN_BATCHES, PROGRESS, QUEUES};
 use crate::transaction::Transaction;
 use crate::{closing, retention};
 
-/// Batches that one entry cancels.
+/// Maximum number of batches that one log entry cancels.
 const CLEARED_AT_ONCE: usize = 200;
 
-/// Open batches that the removal of a queue looks at.
+/// Maximum number of open batches to check before deleting a queue.
 const EXAMINED_AT_ONCE: usize = 1_000;
 
-/// Makes a queue, or replaces its settings.
+/// Creates a queue or replaces its settings.
 pub(crate) fn put(
     transaction: &mut Transaction<'_>,
     name: &QueueName,
@@ -37,7 +37,8 @@ pub(crate) fn put(
     Ok(if present.is_some() { Applied::Done } else { Applied::Created })
 }
 
-/// Removes a queue that has nothing to run. Its batches can still be read, and calls of those that were cancelled may end.
+/// Deletes a queue that has nothing left to run. Its batches remain readable, and in-flight calls of cancelled batches
+/// can still finish.
 pub(crate) fn delete(transaction: &mut Transaction<'_>, name: &QueueName) -> Result<Applied, StoreError> {
     if QUEUES.get(transaction.read(), name)?.is_none() {
         return Ok(Applied::Refused(Refusal::UnknownQueue));
@@ -79,7 +80,7 @@ pub(crate) fn set_phase(
     Ok(Applied::Done)
 }
 
-/// Cancels the next open batches of a queue.
+/// Cancels the next page of a queue's open batches.
 pub(crate) fn clear(
     transaction: &mut Transaction<'_>,
     name: &QueueName,

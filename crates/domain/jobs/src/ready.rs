@@ -21,10 +21,10 @@ use crate::tables::{FLOWS, LINES, LOADS, READY};
 use crate::tenant::tenant_prefix;
 use crate::transaction::{BatchRecord, Transaction};
 
-/// Virtual time that a token of a tenant of weight 1 takes.
+/// The virtual time that one token costs at weight 1.
 const UNIT: u64 = 1 << 20;
 
-/// The bit of a priority in a set of them.
+/// Returns a priority's mask in a bit set of priorities.
 pub(crate) fn bit(priority: u8) -> u8 {
     debug_assert!((HIGHEST_PRIORITY..=LOWEST_PRIORITY).contains(&priority), "priority {priority}");
     1 << (priority - HIGHEST_PRIORITY)
@@ -40,7 +40,7 @@ pub(crate) fn stage(transaction: &mut Transaction<'_>, id: MessageId, message: &
     READY.put(transaction.store, &(id.batch, message.priority, message.postponements, id.index), &message.tokens)
 }
 
-/// Puts a batch into the lines of these priorities, unless it is held: then its release does.
+/// Schedules a batch at these priorities. A held batch is scheduled on release instead.
 pub(crate) fn open_lines(
     transaction: &mut Transaction<'_>,
     record: &BatchRecord,
@@ -62,7 +62,7 @@ pub(crate) fn open_lines(
     Ok(())
 }
 
-/// Takes a batch out of all lines. Returns since when it stood there.
+/// Unschedules a batch at all priorities. Returns when it started waiting.
 pub(crate) fn close_lines(transaction: &mut Transaction<'_>, batch: &Batch) -> Result<Option<i64>, StoreError> {
     let mut since_ms = None;
     for priority in HIGHEST_PRIORITY..=LOWEST_PRIORITY {
@@ -86,20 +86,20 @@ fn note_head(transaction: &mut Transaction<'_>, batch: &Batch, priority: u8) -> 
     FLOWS.put(transaction.store, &key, &flow)
 }
 
-/// A message whose turn it is.
+/// The next message to lease.
 pub(crate) struct Next {
     pub(crate) id: MessageId,
     pub(crate) tokens: u32,
     tenant: String,
 }
 
-/// The turns of a queue's tenants.
+/// The fair scheduler for a queue's tenants.
 pub(crate) struct Turns<'a> {
     queue: &'a QueueName,
     settings: &'a QueueSettings,
     flows: BTreeMap<String, Flow>,
     changed: BTreeSet<String>,
-    /// Virtual time: where the message began that was served last.
+    /// The virtual start time of the last scheduled message.
     served_until: u64,
 }
 
@@ -118,7 +118,7 @@ impl<'a> Turns<'a> {
         Ok(Self { queue, settings, flows, changed: BTreeSet::new(), served_until })
     }
 
-    /// Takes out the next message, which need not be open any more.
+    /// Dequeues the next message, which may already have ended.
     pub(crate) fn next(&mut self, transaction: &mut Transaction<'_>) -> Result<Option<Next>, StoreError> {
         let Some((tenant, priority)) = self.first(transaction.time.now_ms) else { return Ok(None) };
         let prefix = (self.queue.clone(), tenant.clone(), priority);
@@ -127,7 +127,7 @@ impl<'a> Turns<'a> {
             return Ok(None);
         };
 
-        // The second tells whether the batch stays in the line.
+        // Read a second message to find out whether the batch stays scheduled.
         let mut ready = READY.page(transaction.read(), &(batch, priority), None, 2)?.into_iter();
         let (first, has_more) = (ready.next(), ready.next().is_some());
         if !has_more {
@@ -146,7 +146,7 @@ impl<'a> Turns<'a> {
         Ok(Some(Next { id: batch.message(key.3), tokens, tenant }))
     }
 
-    /// Counts a message as served.
+    /// Advances the tenant's virtual time by the message's weighted cost.
     pub(crate) fn charge(&mut self, served: &Next) {
         let weight = self.settings.weights.get(tenant_prefix(&served.tenant)).copied().unwrap_or(1).max(1);
         let flow = self.flows.entry(served.tenant.clone()).or_default();
@@ -156,7 +156,7 @@ impl<'a> Turns<'a> {
         self.changed.insert(served.tenant.clone());
     }
 
-    /// Keeps the turns as they are now.
+    /// Saves the scheduling state.
     pub(crate) fn save(mut self, transaction: &mut Transaction<'_>) -> Result<(), StoreError> {
         // When the queue is idle, reset all tenants to the same virtual time.
         if self.flows.values().all(Flow::is_idle) {
@@ -178,7 +178,7 @@ impl<'a> Turns<'a> {
         transaction.change_load(self.queue, |load| load.served_until = self.served_until)
     }
 
-    /// The tenant whose turn it is, and the priority of its line.
+    /// Returns the tenant and priority to serve next.
     fn first(&self, now_ms: i64) -> Option<(String, u8)> {
         let heads = self.flows.iter().filter_map(|(tenant, flow)| {
             let (raised, priority) = flow.first(now_ms)?;

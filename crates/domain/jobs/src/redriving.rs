@@ -10,7 +10,7 @@ use crate::tables::{ANSWERS, DEAD, OPEN, OPEN_BATCHES, QUEUES};
 use crate::transaction::{BatchRecord, MessageRecord, Transaction};
 use crate::{ready, retention};
 
-/// Failed messages that one entry looks at.
+/// Maximum number of failed messages that one log entry examines.
 const EXAMINED_AT_ONCE: usize = 500;
 
 /// Requeues the next page of selected failed messages.
@@ -43,7 +43,7 @@ pub(crate) fn redrive(transaction: &mut Transaction<'_>, redrive: &Redrive) -> R
     }
 }
 
-/// Goes through a page of the failed messages whose places begin with `prefix`.
+/// Requeues the selected messages in one page of the dead letters under `prefix`.
 fn page(
     transaction: &mut Transaction<'_>,
     queue: &QueueName,

@@ -12,10 +12,10 @@ use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
 use crate::webhook::DeliveryPhase;
 
-/// Records of a table that one entry removes. Those of payloads may be large.
+/// Maximum number of records that one log entry removes per table. Payload records can be large.
 const REMOVED_AT_ONCE: usize = 200;
 
-/// Removes the payloads and answers of a batch, unless it has ended again since.
+/// Removes a batch's payloads and responses, unless it was redriven since this ending.
 pub(crate) fn empty(transaction: &mut Transaction<'_>, batch: BatchId, endings: u32) -> Result<(), StoreError> {
     let Some(mut record) = over(transaction, batch, endings)? else { return Ok(()) };
     if !record.progress.is_emptied {
@@ -26,7 +26,7 @@ pub(crate) fn empty(transaction: &mut Transaction<'_>, batch: BatchId, endings: 
     if is_done { Ok(()) } else { transaction.after(0, &Timer::Empty(batch, endings)) }
 }
 
-/// Removes a batch, unless it has ended again since.
+/// Removes a batch, unless it was redriven since this ending.
 pub(crate) fn remove(transaction: &mut Transaction<'_>, batch: BatchId, endings: u32) -> Result<(), StoreError> {
     let Some(mut record) = over(transaction, batch, endings)? else { return Ok(()) };
     // Hide the batch from clients now, because removal may take several log entries.
@@ -55,7 +55,7 @@ fn over(transaction: &Transaction<'_>, batch: BatchId, endings: u32) -> Result<O
     Ok(record.filter(is_over))
 }
 
-/// Removes some records of a batch; returns whether there are no others.
+/// Removes one page of a batch's records. Returns `true` if none remain.
 fn sweep<K: Key, V: serde::Serialize + serde::de::DeserializeOwned>(
     transaction: &mut Transaction<'_>,
     table: &Table<K, V>,
@@ -106,7 +106,7 @@ pub(crate) fn delete(transaction: &mut Transaction<'_>, batch: BatchId) -> Resul
     Ok(Applied::Done)
 }
 
-/// Ends an upload as if it had never begun.
+/// Aborts an upload, releases its quota and removes its data.
 pub(crate) fn discard(transaction: &mut Transaction<'_>, batch: BatchId) -> Result<(), StoreError> {
     let record = BatchRecord::load(transaction.read(), batch)?;
     let Some(mut record) = record.filter(|record| record.progress.phase == BatchPhase::Uploading) else {

@@ -22,7 +22,7 @@ const UPLOAD_PAUSE_MS: i64 = 60 * 60 * 1_000;
 /// Retention of an idempotency key.
 const KEY_LIFE_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// Takes a new batch with its first messages.
+/// Creates a batch with its first messages.
 pub(crate) fn submit(
     transaction: &mut Transaction<'_>,
     new: &NewBatch,
@@ -67,7 +67,7 @@ pub(crate) fn submit(
     Ok(Applied::Submitted(new.id))
 }
 
-/// The batch that was submitted with the same idempotency key, if there is one.
+/// Returns the result for a submission whose idempotency key was already used.
 fn known(
     transaction: &Transaction<'_>,
     new: &NewBatch,
@@ -203,7 +203,7 @@ fn take(
     Ok(Ok(()))
 }
 
-/// Reserves places of the tenant's quota.
+/// Reserves messages and tokens from the tenant's quota.
 fn reserve(
     transaction: &mut Transaction<'_>,
     record: &BatchRecord,
@@ -259,7 +259,7 @@ pub(crate) fn release(transaction: &mut Transaction<'_>, batch: BatchId) -> Resu
     let Some(mut record) = BatchRecord::load(transaction.read(), batch)? else { return Ok(()) };
     record.progress.held_until_ms = None;
     if record.progress.phase == BatchPhase::Running {
-        // Messages may have been cancelled meanwhile, or wait for times of their own.
+        // Recompute the ready priorities, because messages may have been cancelled or may have their own delays.
         let mut priorities = 0;
         for priority in HIGHEST_PRIORITY..=LOWEST_PRIORITY {
             if READY.first(transaction.read(), &(batch, priority))?.is_some() {

@@ -14,9 +14,9 @@ use crate::webhook::Delivery;
 
 /// Queues.
 pub(crate) const QUEUES: Table<QueueName, Queue> = Table::new(1);
-/// Numbers of messages in queues.
+/// Message counts by queue.
 pub(crate) const LOADS: Table<QueueName, QueueLoad> = Table::new(2);
-/// Batches, the latest first.
+/// Batches, newest first.
 pub(crate) const BATCHES: Table<BatchId, Batch> = Table::new(3);
 /// Batch progress.
 pub(crate) const PROGRESS: Table<BatchId, Progress> = Table::new(4);
@@ -26,25 +26,26 @@ pub(crate) const OPEN_BATCHES: Table<(QueueName, BatchId), ()> = Table::new(5);
 pub(crate) const MESSAGES: Table<MessageId, Message> = Table::new(6);
 /// Message payloads, in parts.
 pub(crate) const PAYLOADS: Table<(MessageId, u32), Bytes> = Table::new(7);
-/// Answers by message, attempt and part.
+/// Responses, by message, attempt and part.
 pub(crate) const ANSWERS: Table<(MessageId, u32, u32), Bytes> = Table::new(8);
-/// Tokens of ready messages by batch, priority, number of postponements and index. Messages that have ended since may be among them.
+/// Token estimates of ready messages, by batch, priority, postponement count and index. May include messages that have
+/// since ended.
 pub(crate) const READY: Table<(BatchId, u8, u32, u32), u32> = Table::new(9);
 /// Batches with ready messages by queue, tenant, priority and the batch's order.
 pub(crate) const LINES: Table<(QueueName, String, u8, u64), Line> = Table::new(10);
-/// Tenants that have lines, or have been served ahead of others.
+/// Scheduling state of tenants that have a backlog or are ahead in virtual time.
 pub(crate) const FLOWS: Table<(QueueName, String), Flow> = Table::new(11);
 /// Open messages and tokens of tenants.
 pub(crate) const OPEN: Table<(QueueName, String), Open> = Table::new(12);
-/// The message of each key that is run, or is next.
+/// The message that holds each ordering key. It is running or runs next.
 pub(crate) const KEYS: Table<(QueueName, String), MessageId> = Table::new(13);
-/// Messages behind another of their key, by the order of their batches.
+/// Messages blocked by an ordering key, in submission order.
 pub(crate) const PARKED: Table<(QueueName, String, u64, u32), BatchId> = Table::new(14);
-/// Keys that messages hold.
+/// The ordering key that each message holds.
 pub(crate) const HELD: Table<MessageId, (QueueName, String)> = Table::new(15);
 /// Workers.
 pub(crate) const WORKERS: Table<WorkerId, WorkerLease> = Table::new(16);
-/// Messages that workers have.
+/// Leased messages, by worker.
 pub(crate) const LEASED: Table<(WorkerId, MessageId), ()> = Table::new(17);
 /// Messages that failed, by queue, order of the batch, and index.
 pub(crate) const DEAD: Table<(QueueName, u64, u32), DeadLetter> = Table::new(18);
@@ -54,10 +55,10 @@ pub(crate) const TIMERS: Table<TimerKey, Timer> = Table::new(19);
 pub(crate) const SUBMISSIONS: Table<(QueueName, String), Submission> = Table::new(20);
 /// Webhook deliveries, by batch and ending number.
 pub(crate) const DELIVERIES: Table<(BatchId, u32), Delivery> = Table::new(21);
-/// Deliveries that are due at a time.
+/// Pending webhook deliveries, by due time.
 pub(crate) const DUE_DELIVERIES: Table<(i64, BatchId, u32), ()> = Table::new(22);
 
-/// Logs of workers, the latest line last.
+/// Worker logs, oldest line first.
 pub(crate) const WORKER_LOGS: Table<WorkerId, Vec<LogLine>> = Table::new(24);
 
 /// Stopped workers, retained to reject their late requests.
@@ -70,7 +71,7 @@ pub(crate) struct Open {
     pub(crate) tokens: u64,
 }
 
-/// A worker's right to have messages.
+/// A worker's registration. If it expires, the worker loses its leased messages.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct WorkerLease {
     /// Queue of the worker.
@@ -81,7 +82,7 @@ pub struct WorkerLease {
     pub heard_unix_ms: i64,
     /// Whether the worker must stop after its calls finish.
     pub is_dismissed: bool,
-    /// Number of its last request, and the token of the leases that it got.
+    /// The sequence number of the last lease request, and the fencing token that it received.
     pub(crate) last_request: (u64, u64),
 }
 
@@ -97,7 +98,7 @@ pub struct LogLine {
 /// A message that failed.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct DeadLetter {
-    /// Its batch.
+    /// The message's batch.
     pub batch: BatchId,
     /// Class of the last failure.
     pub class: String,

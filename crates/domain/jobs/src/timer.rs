@@ -4,31 +4,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
 
-/// A timer's time, the entry that set it, and its number among those of the entry.
+/// A timer's due time, the index of the log entry that set it, and its sequence number within that entry.
 pub(crate) type TimerKey = (i64, u64, u32);
 
 /// A deferred action. Its target may have changed or been deleted by the time it fires.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum Timer {
-    /// A delayed message becomes ready.
+    /// Makes a delayed message ready.
     Wake(MessageId),
-    /// A batch is held no longer.
+    /// Releases a held batch.
     Release(BatchId),
     /// Checks whether a worker's lease has expired.
     WorkerLate(WorkerId),
-    /// An upload of a file may have been cut off, or the file be too old.
+    /// Checks whether a file has expired or its upload was abandoned.
     AgeFile(FileId),
-    /// The rest of a file's parts is removed.
+    /// Continues removing a file's parts.
     RemoveFile(FileId),
     /// Removes a stopped worker and its log.
     ForgetWorker(WorkerId),
-    /// A batch expires.
+    /// Expires a batch.
     Expire(BatchId),
-    /// All messages of a batch have ended.
+    /// Finalizes a batch whose messages have all ended.
     Finalize(BatchId),
-    /// An upload may have been cut off.
+    /// Checks whether a batch upload was abandoned.
     Abandon(BatchId),
-    /// An idempotency key is forgotten.
+    /// Removes an expired idempotency key.
     ForgetKey(QueueName, String),
     /// Continues releasing a message's ordering key.
     LeaveKey(MessageId),

@@ -58,7 +58,7 @@ fn first(store: &dyn Read) -> Result<Option<(TimerKey, Timer)>, StoreError> {
     Ok(found)
 }
 
-/// When a [`Tick`](crate::Change::Tick) has something to do next, by the group's clock.
+/// Returns when the next [`Tick`](crate::Change::Tick) is due, on the group's clock.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -73,9 +73,9 @@ pub struct DueDelivery {
     pub batch: BatchId,
     /// Which ending of the batch the webhook reports.
     pub ending: u32,
-    /// Address of the receiver, without its query.
+    /// The receiver's URL, without its query.
     pub receiver: String,
-    /// Its scheme, host and port.
+    /// The receiver's scheme, host and port.
     pub origin: String,
 }
 

@@ -10,7 +10,7 @@ use crate::queue::QueueLoad;
 use crate::tables::{BATCHES, LOADS, MESSAGES, OPEN, Open, PROGRESS, TIMERS};
 use crate::timer::Timer;
 
-/// The state, and the position in the log and the time of the entry that changes it.
+/// The context for applying one log entry: the store, and the entry's index and time.
 pub(crate) struct Transaction<'a> {
     pub(crate) store: &'a mut dyn Store,
     /// Position of the entry in the log.
@@ -59,7 +59,7 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// A batch, to be changed.
+/// A batch loaded for update.
 pub(crate) struct BatchRecord {
     pub(crate) id: BatchId,
     pub(crate) batch: Batch,
@@ -81,7 +81,7 @@ impl BatchRecord {
     }
 }
 
-/// A message with its batch, to be changed.
+/// A message and its batch, loaded for update.
 pub(crate) struct MessageRecord {
     pub(crate) id: MessageId,
     pub(crate) message: Message,

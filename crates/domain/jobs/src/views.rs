@@ -17,7 +17,7 @@ use crate::tables::{
 use crate::webhook::Delivery;
 use crate::{CallSummary, DeadPlace};
 
-/// A queue and the numbers of its messages.
+/// Returns a queue and its message counts.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -100,7 +100,7 @@ pub fn messages(
     Ok(page.into_iter().map(|(id, message)| (id, as_it_is(message, &progress))).collect())
 }
 
-/// Messages that waited when their batch was closed have ended with it, untouched.
+/// Shows a waiting message of a closed batch as ended. Closing a batch does not update its stored messages.
 fn as_it_is(message: Message, progress: &Progress) -> Message {
     let waits = matches!(message.phase, MessagePhase::Waiting | MessagePhase::Delayed(_));
     let Some(closed) = progress.closed.filter(|_| waits) else { return message };
@@ -117,7 +117,7 @@ pub fn payload(store: &dyn Read, id: MessageId) -> Result<Bytes, StoreError> {
     Ok(joined(PAYLOADS.page(store, &id, None, usize::MAX)?.into_iter().map(|(_, part)| part).collect()))
 }
 
-/// Answer to the last attempt of a message; empty if there is none, or if it is gone.
+/// Returns the response to a message's last attempt. Empty if there was none or it has been deleted.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -148,7 +148,7 @@ pub fn dead_letters(
     Ok(page.into_iter().map(|((_, order, index), letter)| (DeadPlace { order, index }, letter)).collect())
 }
 
-/// The batch that was submitted to a queue with an idempotency key, unless it was deleted, and the hash of its submission.
+/// Looks up an idempotency key in a queue. Returns the batch ID and submission hash, unless the batch was deleted.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -165,7 +165,7 @@ pub fn workers(store: &dyn Read) -> Result<Vec<(WorkerId, WorkerLease)>, StoreEr
     WORKERS.page(store, &(), None, usize::MAX)
 }
 
-/// Log of a worker, the latest line last.
+/// Returns a worker's log, oldest line first.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -181,7 +181,7 @@ pub fn is_dismissed(store: &dyn Read, worker: WorkerId) -> Result<bool, StoreErr
     Ok(WORKERS.get(store, &worker)?.is_some_and(|lease| lease.is_dismissed))
 }
 
-/// Messages that a worker has.
+/// Lists the messages leased to a worker.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -197,7 +197,7 @@ pub fn delivery(store: &dyn Read, batch: BatchId, ending: u32) -> Result<Option<
     DELIVERIES.get(store, &(batch, ending))
 }
 
-/// The queues that have messages that a worker could have now.
+/// Lists the queues with messages that are ready to lease.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -216,7 +216,7 @@ pub fn ready_queues(store: &dyn Read) -> Result<BTreeSet<QueueName>, StoreError>
     Ok(ready)
 }
 
-/// Returns whether a queue has messages that a worker could have now.
+/// Returns whether a queue has messages that are ready to lease.
 ///
 /// # Errors
 /// See [`StoreError`].

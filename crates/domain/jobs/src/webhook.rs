@@ -11,14 +11,14 @@ use crate::batch::{Closed, Progress};
 pub struct Webhook {
     /// The URL to post to.
     pub url: String,
-    /// Sealed secrets that sign it; empty for the cluster's own.
+    /// The encrypted signing secrets. Empty selects the cluster's secrets.
     pub secrets: Vec<u8>,
     /// The subscribed events. Empty means all.
     pub events: BTreeSet<BatchEvent>,
 }
 
 impl Webhook {
-    /// Scheme, host and port of the receiver, as they stand in its address.
+    /// Returns the scheme, host and port as written in the URL.
     pub fn origin(&self) -> &str {
         let end = self.url.match_indices(['/', '?', '#']).nth(2).map_or(self.url.len(), |(end, _)| end);
         &self.url[..end]
@@ -30,7 +30,8 @@ impl Webhook {
     }
 }
 
-/// Event of a batch that a webhook subscribes to: the cause of its end, or the outcome of its messages. Each end raises one of both.
+/// A batch event that a webhook can subscribe to. Each ending raises two: one for its cause, and one for the aggregate
+/// outcome of the messages.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum BatchEvent {
     /// All messages were run.
@@ -98,9 +99,9 @@ pub const SCHEDULE_MS: [i64; 10] = {
 /// A webhook event and its delivery state.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Delivery {
-    /// The batch as it ended.
+    /// The batch's progress when it ended.
     pub ended: Progress,
-    /// Number of attempts that were begun.
+    /// Number of attempts started.
     pub attempts: u32,
     /// The delivery state.
     pub phase: DeliveryPhase,
@@ -113,7 +114,7 @@ pub struct Delivery {
 pub enum DeliveryPhase {
     /// The next attempt is due at this time of the group's clock, in milliseconds.
     Due(i64),
-    /// The receiver took it.
+    /// The receiver accepted the event.
     Delivered,
     /// All attempts failed, or the receiver returned 410.
     GivenUp,
@@ -122,7 +123,7 @@ pub enum DeliveryPhase {
 /// Outcome of an attempt.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum AttemptOutcome {
-    /// The receiver took it: a status from 200 to 299.
+    /// The receiver returned a 2xx status.
     Delivered,
     /// A retryable failure, with its description.
     Failed(String),

@@ -19,10 +19,10 @@ pub const WORKER_LEASE_MS: i64 = 60_000;
 /// Maximum number of workers per queue.
 const MAX_WORKERS: u32 = 1_024;
 
-/// Messages of a worker that one entry takes back.
+/// Maximum number of a worker's messages that one log entry reclaims.
 const TAKEN_BACK_AT_ONCE: usize = 500;
 
-/// Lines of a worker's log that are kept: the latest.
+/// Number of recent log lines retained per worker.
 const LOG_LINES: usize = 100;
 
 /// Retention of a stopped worker and its log.
