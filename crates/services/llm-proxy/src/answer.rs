@@ -19,7 +19,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// True if the provider says that the call does not fit into the context window of the model.
+    /// Returns whether the provider reported that the call exceeds the model's context window.
     pub(crate) fn exceeds_context(&self) -> bool {
         matches!(&self.body, AnswerBody::Whole(body) if exceeds_context(self.status, body))
     }

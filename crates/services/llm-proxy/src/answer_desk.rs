@@ -39,11 +39,11 @@ pub(crate) struct Wishes {
     pub(crate) call: u64,
     /// Whether it accepts the response to an identical concurrent call.
     pub(crate) shares: bool,
-    /// Greatest age, in milliseconds; `None` for any.
+    /// Maximum acceptable age of a response in milliseconds, or `None` for any age.
     pub(crate) max_age_ms: Option<i64>,
     /// How long past its TTL a response is acceptable, in milliseconds.
     pub(crate) stale_ms: i64,
-    /// By the clock of the asking node, in Unix milliseconds.
+    /// The current time on the requesting node, in Unix milliseconds.
     pub(crate) now_ms: i64,
 }
 
@@ -62,10 +62,10 @@ pub(crate) enum Joined {
     Apart,
 }
 
-/// A stream that others can read while it comes.
+/// An in-flight stream that identical calls can follow.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Followed {
-    /// The node that has it.
+    /// The node that receives the stream from the provider.
     pub(crate) node: NodeId,
     /// See [`Wishes::call`].
     pub(crate) call: u64,
@@ -75,7 +75,7 @@ pub(crate) struct Followed {
 /// Progress of a call.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) enum Progress {
-    /// Its answer is a stream from this provider, which has begun.
+    /// This provider has started streaming the response.
     Streams(String),
     Answered(SharedAnswer),
     Failed,
@@ -112,10 +112,10 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// The answers and calls that a node owns.
+/// The cached responses and in-flight calls whose cache keys this node owns.
 pub(crate) struct AnswerDesk {
     kept: Mutex<FairCache<Arc<SharedAnswer>>>,
-    /// The least weight of a cached response, so that the bound on bytes also bounds their number.
+    /// The minimum weight of a cached response, so that the byte limit also bounds the number of entries.
     least_bytes: u64,
     /// The deduplication window, in milliseconds.
     window_ms: i64,
@@ -191,7 +191,7 @@ impl AnswerDesk {
         Joined::Wait
     }
 
-    /// The call of this number is still being made.
+    /// Renews the lease of an in-flight call.
     pub(crate) fn renew(&self, identity: u128, number: u64) {
         let mut flights = self.flights.lock();
         if let Some(flight) = flights.by_identity.get_mut(&identity).filter(|flight| flight.number == number) {
@@ -199,7 +199,7 @@ impl AnswerDesk {
         }
     }
 
-    /// Updates the progress of the call of this number.
+    /// Records an in-flight call's progress and notifies its waiters.
     pub(crate) fn note(&self, identity: u128, number: u64, progress: Progress) {
         let mut flights = self.flights.lock();
         let Entry::Occupied(mut flight) = flights.by_identity.entry(identity) else { return };
@@ -269,7 +269,7 @@ impl Flights {
         self.next
     }
 
-    /// Takes a call off those who wait. Returns the answer that it has waited for, if that has come.
+    /// Removes a call from the waiters. Returns the response if it has arrived.
     fn stop_waiting(&mut self, identity: u128, call: u64) -> Option<SharedAnswer> {
         let flight = self.by_identity.get_mut(&identity)?;
         flight.waiting.take(&call)?;

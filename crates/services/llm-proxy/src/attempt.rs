@@ -25,10 +25,10 @@ use crate::streamed::{IDLE, Streamed};
 use crate::trace::Trace;
 use crate::under_way::Counted;
 
-/// Largest answer that is not a stream.
+/// Maximum size of a non-streaming response.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
-/// Largest body of an error that is passed on.
+/// Maximum size of a forwarded error body.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 
 /// Response headers that are forwarded because clients and provider support rely on them.
@@ -40,12 +40,12 @@ pub(crate) struct Plan<'a> {
     pub(crate) call: &'a Call<'a>,
     pub(crate) body: &'a CallBody,
     pub(crate) route: &'a str,
-    /// The model, as the client knows it.
+    /// The client-facing model name.
     pub(crate) model: &'a str,
-    /// Earlier calls of the same function to the model.
+    /// The calling function's failure and latency history with this model.
     pub(crate) history: &'a Mutex<FunctionHistory>,
     pub(crate) on_limit: OnLimit,
-    /// Longest wait for a limit.
+    /// Maximum wait for a limit.
     pub(crate) limit_wait: Duration,
     /// Delay before a hedged request is sent, or `None` to disable hedging.
     pub(crate) hedge_after: Option<Duration>,
@@ -82,9 +82,9 @@ pub(crate) struct Sent {
 /// A failed attempt.
 pub(crate) struct Failed {
     pub(crate) failure: Failure,
-    /// Pause that the provider has asked for.
+    /// The retry delay that the provider requested.
     pub(crate) asked: Option<Duration>,
-    /// The client's answer if no other attempt follows.
+    /// The result to return to the client if the call is not retried.
     pub(crate) told: Result<Answer, CallError>,
 }
 
@@ -190,7 +190,7 @@ impl Caller {
         let request = provider_client::request(provider, key.as_str(), operation, &plan.call.headers, body);
         let request = request.ok_or_else(|| Failed::new(Failure::Passing, CallError::Unreachable(id.clone())))?;
 
-        // From here on the call counts, whatever becomes of it.
+        // From here on, the call is charged even if it is cancelled.
         reserved.sent(estimate, plan.body.is_streamed());
         plan.trace.attempt(id);
         let counted = self.under_way.count(id);
@@ -280,7 +280,7 @@ impl Caller {
         let (id, is_json) = (&candidate.id, has_type(&response, "json"));
         let body = match timeout_at(plan.deadline, read(response, MAX_ANSWER_BYTES)).await {
             Ok(Some(body)) if is_json => key.redact(body),
-            // It has done the work, so another attempt would cost the same again.
+            // Do not retry: the provider processed the request and would bill it again.
             Ok(Some(_)) => return Err(Failed::new(Failure::Request, CallError::Garbled(id.clone()))),
             Ok(None) => return Err(Failed::new(Failure::Passing, CallError::Unreachable(id.clone()))),
             Err(_) => return Err(Failed::new(Failure::Passing, CallError::Timeout(id.clone()))),
@@ -359,7 +359,7 @@ fn passed_back(response: &Response) -> Vec<(&'static str, String)> {
     passed
 }
 
-/// Reads a body to its end; `None` if it breaks off, or is larger than `most`.
+/// Reads an entire body. Returns `None` if it is interrupted or exceeds `most` bytes.
 async fn read(mut response: Response, most: usize) -> Option<Bytes> {
     let mut body = BytesMut::new();
     while let Some(part) = next_chunk(&mut response).await.ok()? {

@@ -10,7 +10,7 @@ use tollgate_llm::RetryBudget;
 /// Maximum number of budgets. While the table is full, all calls share one budget.
 const MAX_BUDGETS: usize = 10_000;
 
-/// Budgets by client and provider.
+/// Retry budgets by tenant and provider.
 pub(crate) struct Budgets {
     since: Instant,
     budgets: Mutex<BTreeMap<(String, String), RetryBudget>>,
@@ -23,12 +23,12 @@ impl Default for Budgets {
 }
 
 impl Budgets {
-    /// Counts a call.
+    /// Counts the first attempt of a call.
     pub(crate) fn begin(&self, tenant: &str, provider: &str) {
         self.with(tenant, provider, RetryBudget::begin);
     }
 
-    /// Takes a retry; false if there are too many already.
+    /// Consumes budget for a retry. Returns `false` if the budget is exhausted.
     pub(crate) fn retry(&self, tenant: &str, provider: &str) -> bool {
         self.with(tenant, provider, RetryBudget::retry)
     }

@@ -11,9 +11,9 @@ use tollgate_node::Verdict;
 /// A client's LLM call.
 #[derive(Debug)]
 pub struct Call<'a> {
-    /// Its kind.
+    /// The API operation.
     pub operation: Operation,
-    /// Its body.
+    /// The request body.
     pub body: &'a [u8],
     /// A route name for limits to match, and the provider IDs to try in order. If `None`, the model selects the route.
     pub among: Option<(&'a str, &'a [String])>,
@@ -23,23 +23,23 @@ pub struct Call<'a> {
     pub prefix: String,
     /// The labels that limits match on.
     pub labels: Labels<'static>,
-    /// The caller as records show it.
+    /// The caller's name in call records.
     pub tenant: String,
     /// Distinguishes callers of one `tenant` that must not share responses, such as two tokens with the same name.
     pub owner: String,
-    /// Context of the call, such as the function that makes it; may be empty.
+    /// The call's context, such as the calling function. May be empty.
     pub context: String,
-    /// Tags by which its answers can be invalidated.
+    /// Tags for invalidating the cached response.
     pub tags: Vec<String>,
     /// The cache directives.
     pub cache: CacheControl,
     /// Whether the client is bound to certain prefixes or labels. Such calls do not affect the cluster's mode.
     pub is_bound: bool,
-    /// 1, the highest, to 5; `None` for a call that is made in every mode of the cluster.
+    /// The priority, from 1 (highest) to 5. With `None`, every cluster mode admits the call.
     pub priority: Option<u8>,
     /// Overall timeout, or `None` for the route's.
     pub patience: Option<Duration>,
-    /// Attempts to be made.
+    /// The retry behavior.
     pub attempts: Attempts,
 }
 
@@ -54,7 +54,7 @@ impl Call<'_> {
         self.is_bound.then(|| TenantId::of((&self.tenant, &self.owner)))
     }
 
-    /// True if its caller tries again itself.
+    /// Returns whether the caller handles retries itself.
     pub(crate) fn is_single(&self) -> bool {
         matches!(self.attempts, Attempts::Single { .. })
     }
@@ -67,7 +67,7 @@ pub enum Attempts {
     OfRoute,
     /// Try each provider at most once, without backoff. For callers that retry on their own.
     Single {
-        /// Longest wait for a limit, where no other provider is left.
+        /// Maximum wait for a limit when no fallback provider remains.
         limit_wait: Duration,
     },
 }
@@ -78,13 +78,13 @@ pub enum CallError {
     /// The request body is invalid.
     #[error(transparent)]
     Body(#[from] CallBodyError),
-    /// The model leads to no provider.
+    /// The model could not be resolved to a provider.
     #[error(transparent)]
     Model(#[from] ResolveError),
     /// No provider of the route supports the client's API format.
     #[error("the providers of `{0}` support only the OpenAI API; use /openai/v1")]
     Form(String),
-    /// A limit denies it.
+    /// A limit denied the call.
     #[error("denied by a limit")]
     Denied(Box<Verdict>),
     /// The limits could not be checked.
@@ -99,10 +99,10 @@ pub enum CallError {
     /// The provider rejected the stored key.
     #[error("the provider `{0}` rejected the stored API key")]
     KeyRefused(String),
-    /// The provider was not reached, or closed the connection.
+    /// The provider was unreachable or closed the connection.
     #[error("the provider `{0}` is unreachable or closed the connection")]
     Unreachable(String),
-    /// The mode of the cluster admits no call of its priority.
+    /// The cluster's mode rejects calls of this priority.
     #[error("the cluster's current mode rejects calls of this priority; see `tollgate mode`")]
     Mode,
     /// The node is shutting down.
@@ -129,7 +129,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// True if no provider was asked.
+    /// Returns whether the call was rejected before it was sent to a provider.
     pub(crate) fn is_before_call(&self) -> bool {
         matches!(self, Self::Denied(_) | Self::NotDecided(_) | Self::Paused(..) | Self::Open(..) | Self::Mode)
     }
@@ -143,7 +143,7 @@ impl CallError {
         }
     }
 
-    /// Its class in records.
+    /// Returns the error class for call records.
     pub(crate) fn class(&self) -> CallFailure {
         match self {
             Self::Body(_) | Self::Model(_) | Self::Form(_) | Self::NotDecided(NotDecided::Invalid(_)) => {

@@ -28,7 +28,7 @@ pub(crate) struct Caller {
     pub(crate) histories: Histories,
     pub(crate) feedback: Feedback,
     pub(crate) tracker: Arc<Tracker>,
-    /// True once the node stops.
+    /// Set when the node starts shutting down.
     pub(crate) stopping: watch::Sender<bool>,
     /// Cloned by each unsettled reservation, so that shutdown can wait for settlement.
     pub(crate) unsettled: Arc<()>,
@@ -66,7 +66,7 @@ impl Caller {
         })
     }
 
-    /// Unix milliseconds.
+    /// Returns the current time in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         self.clock.wall_ms()
     }

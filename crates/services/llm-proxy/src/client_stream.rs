@@ -9,7 +9,7 @@ use tollgate_llm::{CallFailure, WireForm};
 
 use crate::trace::Trace;
 
-/// Ends a stream in an error of the client's form at the deadline, or when the node stops.
+/// Ends a stream at the deadline or on shutdown, with an error event in the client's API format.
 pub(crate) fn bounded(
     events: BoxStream<'static, Result<Bytes, Bytes>>,
     (deadline, mut stopping): (Instant, watch::Receiver<bool>),

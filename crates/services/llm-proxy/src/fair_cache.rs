@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_limiter::TenantId;
 
-/// The bits of a key that identify an entry. Those above identify its tenant, so a key tells any node whose share it uses.
+/// Number of low key bits that identify an entry. The high bits identify the tenant, so any node can attribute a key.
 const ENTRY_BITS: u32 = 96;
 
-/// Longest time for which expired entries can displace live ones.
+/// Maximum time for which expired entries can displace live ones.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The key of a tenant's entry with this hash. Unbound callers count as one tenant.
@@ -24,7 +24,7 @@ fn owner(key: u128) -> u32 {
     (key >> ENTRY_BITS) as u32
 }
 
-/// Values by [`tenant_key`]. When it is full, the tenant with the most weight loses its least recently used entry.
+/// A cache keyed by [`tenant_key`]. When full, it evicts the least recently used entry of the heaviest tenant.
 pub(crate) struct FairCache<V> {
     capacity: u64,
     weight: u64,

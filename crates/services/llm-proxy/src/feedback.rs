@@ -24,15 +24,15 @@ const PAUSES: [Duration; 3] = [Duration::from_millis(50), Duration::from_millis(
 #[derive(Clone)]
 pub(crate) struct Feedback {
     node: Arc<Node>,
-    /// Last answers by limit name, and by provider id.
+    /// The latest response per limit name and per provider ID.
     heeded: Arc<Mutex<BTreeMap<String, Heeded>>>,
 }
 
-/// The latest answer with headers about a limit, or about the limits of a provider.
+/// The latest response with rate limit headers for one limit or provider.
 struct Heeded {
-    /// When its call was sent.
+    /// When the request was sent.
     sent: Instant,
-    /// True while a change of the limits from this answer is being committed.
+    /// Whether a resulting limit change is being committed.
     is_changing: bool,
 }
 
@@ -41,7 +41,7 @@ struct Heeded {
 pub(crate) struct Lowered {
     limit: Arc<Limit>,
     remaining: u64,
-    /// When the provider was asked.
+    /// When the request was sent.
     sent: Instant,
 }
 
@@ -79,7 +79,7 @@ impl Feedback {
         }
     }
 
-    /// Changes the limits of a provider to the sizes in its headers.
+    /// Resizes a provider's limits to the capacities in its response headers.
     fn resize(&self, Candidate { id, provider: asked, .. }: &Candidate, told: &[Allowance], sent: Instant) {
         // The provider may have been replaced since the call.
         let catalog = self.node.catalog();

@@ -27,7 +27,7 @@ impl Default for Histories {
 }
 
 impl Histories {
-    /// History of the function that makes this call to a model.
+    /// Returns the calling function's history with `model`, creating it if needed.
     pub(crate) fn of(&self, call: &Call<'_>, model: &str) -> Arc<Mutex<FunctionHistory>> {
         let function =
             blake3::hash(&[&call.tenant, &call.owner, &call.context, model].map(str::as_bytes).join(&SEPARATOR));

@@ -25,7 +25,7 @@ const MAX_READ_BYTES: usize = 256 << 10;
 /// Maximum bytes buffered for slow readers.
 const MAX_KEPT_BYTES: usize = 64 << 20;
 
-/// Blank lines, by either of which an event ends.
+/// The two blank-line sequences that terminate an event.
 const ENDS_OF_EVENTS: [&[u8]; 2] = [b"\n\n", b"\n\r\n"];
 
 const LOST: &str = "the response stream shared with an identical request ended early";
@@ -36,18 +36,18 @@ pub(crate) enum Read {
     Events(Bytes),
     /// No new events yet.
     Nothing,
-    /// End of the stream, with the tokens of the input and of the output.
+    /// The stream completed, with these input and output token counts.
     End(u64, u64),
-    /// The stream broke off; the error event for the client.
+    /// The stream was interrupted. Holds the error event for the client.
     BrokenOff(Bytes),
-    /// The stream is unknown here, or the events at this offset are dropped.
+    /// This node does not have the stream, or has dropped the events at this offset.
     Lost,
 }
 
-/// A stream of events with one source and many readers, each at an offset of its own.
+/// An event stream with one source and many readers, each at its own offset.
 ///
-/// Events are buffered. The reader at the end of the buffer polls the source, so readers do not wait for slower ones. Dropping the last reader drops
-/// the source, which cancels the call to the provider.
+/// Events are buffered. The reader at the end of the buffer polls the source, so readers do not wait for slower ones.
+/// Dropping the last reader drops the source, which cancels the provider call.
 pub(crate) struct LiveStream {
     written: Mutex<Written>,
     source: AsyncMutex<Source>,
@@ -57,7 +57,7 @@ pub(crate) struct LiveStream {
 #[derive(Default)]
 struct Written {
     bytes: Vec<u8>,
-    /// Offset of the first byte in the buffer; those before it are dropped.
+    /// The stream offset of the first buffered byte. Earlier bytes have been dropped.
     forgotten: u64,
     end: Option<Read>,
 }
@@ -78,7 +78,7 @@ impl LiveStream {
         Self { written: Mutex::default(), source: AsyncMutex::new(source) }
     }
 
-    /// Reads the events after an offset in bytes, waiting for them if need be. Cancel safe.
+    /// Reads the events after a byte offset, waiting if there are none yet. Cancel safe.
     pub(crate) async fn read(self: &Arc<Self>, place: u64) -> Read {
         loop {
             if let Some(read) = self.written.lock().after(place) {
@@ -124,7 +124,7 @@ impl LiveStream {
         }
     }
 
-    /// The answer for a client that follows the call of another, with its record.
+    /// Builds the response for a client that follows this stream, and records the outcome in `trace`.
     pub(crate) fn to_answer(self: &Arc<Self>, provider: String, form: WireForm, trace: Trace) -> Answer {
         let headers = Origin::Shared.headers(&provider);
         trace.answered_by(AnswerSource::Shared, &provider, Usage::default());
@@ -164,7 +164,7 @@ impl LiveStream {
 }
 
 impl Written {
-    /// Appends events. The reader that polls the source has read the whole buffer, so with one reader the buffer is cleared first.
+    /// Appends events. With a single reader, first clears the buffer, which that reader has already consumed.
     fn add(&mut self, events: &[u8], has_one_reader: bool) {
         let forgotten = match self.bytes.len() {
             all if has_one_reader => all,
@@ -176,7 +176,7 @@ impl Written {
         self.bytes.extend_from_slice(events);
     }
 
-    /// Buffered events after an offset, or the end of the stream; `None` if neither has come.
+    /// Returns the buffered events after an offset, or the end of the stream. Returns `None` if the reader must wait.
     fn after(&self, place: u64) -> Option<Read> {
         let Some(read) = place.checked_sub(self.forgotten) else { return Some(Read::Lost) };
         let unread = self.bytes.get(usize::try_from(read).unwrap_or(usize::MAX)..).unwrap_or_default();
@@ -193,12 +193,12 @@ impl Written {
     }
 }
 
-/// The end of the last event that is whole.
+/// Returns the end offset of the last complete event.
 fn last_end(text: &[u8]) -> Option<usize> {
     ENDS_OF_EVENTS.into_iter().filter_map(|end| Some(memmem::rfind(text, end)? + end.len())).max()
 }
 
-/// The end of the first event.
+/// Returns the end offset of the first event.
 fn first_end(text: &[u8]) -> Option<usize> {
     ENDS_OF_EVENTS.into_iter().filter_map(|end| Some(memmem::find(text, end)? + end.len())).min()
 }

@@ -13,7 +13,7 @@ use crate::live_stream::{LiveStream, Read};
 /// How long a stream stays open for a remote node that has stopped reading.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Streams by the numbers of their calls.
+/// In-flight streams, by call ID.
 #[derive(Default)]
 pub(crate) struct LiveStreams(Mutex<BTreeMap<u64, Live>>);
 
@@ -28,7 +28,7 @@ impl LiveStreams {
         self.0.lock().get(&call)?.stream.upgrade()
     }
 
-    /// The stream of a call, or else the one that `make` makes.
+    /// Returns a call's stream, creating it with `make` if needed.
     pub(crate) fn find_or_add(&self, call: u64, make: impl FnOnce() -> LiveStream) -> Arc<LiveStream> {
         let mut streams = self.0.lock();
         let known = streams.get(&call).and_then(|live| live.stream.upgrade());

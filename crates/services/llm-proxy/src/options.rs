@@ -12,15 +12,15 @@ pub struct ProxyOptions {
     pub deduplication: Option<Duration>,
     /// Whether failed calls are retried.
     pub retries: bool,
-    /// Records of calls.
+    /// Storage settings for call records.
     pub records: RecordOptions,
 }
 
-/// Settings of the records on disk.
+/// Storage settings for call records.
 #[derive(Clone, Debug)]
 pub struct RecordOptions {
-    /// Folder of their files.
+    /// The directory of the record files.
     pub folder: PathBuf,
-    /// Time for which they are kept.
+    /// How long records are retained.
     pub retention: Duration,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Ends of the pauses that providers have asked for, by provider and model.
+/// The `Retry-After` deadlines, by provider and model.
 #[derive(Debug, Default)]
 pub(crate) struct Pauses(Mutex<BTreeMap<String, Instant>>);
 
@@ -20,7 +20,7 @@ impl Pauses {
         *end = (*end).max(now + pause);
     }
 
-    /// The rest of a pause.
+    /// Returns the time left in a model's pause, if it is paused.
     pub(crate) fn left(&self, model: &str) -> Option<Duration> {
         let left = self.0.lock().get(model)?.saturating_duration_since(Instant::now());
         (!left.is_zero()).then_some(left)

@@ -37,7 +37,7 @@ impl Permitted {
         tokio::spawn(asking).await.unwrap_or(Err(Duration::ZERO))
     }
 
-    /// Tells the cluster how the call has ended.
+    /// Reports the call's outcome to the lane's leader.
     pub(crate) fn end(mut self, report: CallReport) {
         self.report = Some(report);
     }

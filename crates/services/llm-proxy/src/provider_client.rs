@@ -24,10 +24,10 @@ use tower_service::Service;
 /// Connect timeout, including DNS, TCP and TLS.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// Time for which a connection without a call is kept.
+/// Idle timeout of a pooled connection.
 const IDLE_CONNECTION: Duration = Duration::from_secs(60);
 
-/// Version of Anthropic's API for clients that name none.
+/// The default `anthropic-version` header.
 const ANTHROPIC_VERSION: &str = "2023-06-01";
 
 /// A silent connection is probed at this interval, so that a long call notices a dead provider.
@@ -68,7 +68,7 @@ pub(crate) fn client() -> Result<Client, rustls::Error> {
     #[cfg(target_os = "linux")]
     tcp.set_tcp_user_timeout(Some(2 * KEEPALIVE));
 
-    // A container without the package `ca-certificates` can still call providers by HTTP.
+    // Without `ca-certificates`, a container can still call providers over plain HTTP.
     let crypto = Arc::new(aws_lc_rs::default_provider());
     let tls = match HttpsConnectorBuilder::new().with_provider_and_platform_verifier(Arc::clone(&crypto)) {
         Ok(tls) => tls,
@@ -86,13 +86,13 @@ pub(crate) fn client() -> Result<Client, rustls::Error> {
         .build(connector))
 }
 
-/// The next bytes of a response's body; `None` at its end.
+/// Reads the next chunk of a response body, or returns `None` at the end.
 pub(crate) async fn next_chunk(response: &mut Response) -> Result<Option<Bytes>, hyper::Error> {
     // The only non-data frames are trailers, which come last.
     Ok(response.body_mut().frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
 }
 
-/// The request of a call; `None` if the provider's URL is invalid. `passed_on` are the client's headers for the provider.
+/// Builds a provider request that forwards the client headers in `passed_on`. Returns `None` if the URL is invalid.
 pub(crate) fn request(
     provider: &Provider,
     key: Option<&str>,
@@ -128,7 +128,7 @@ pub(crate) fn request(
     Some(request)
 }
 
-/// Parses a URL. Only an unusual one pays for percent-encoding and international host names.
+/// Parses a URL. Simple URLs take a fast path that skips percent-encoding and internationalized host names.
 fn uri(url: String) -> Option<Uri> {
     let is_plain = url.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-'..=b':' | b'_'))
         && !url.contains("/.");
@@ -144,7 +144,7 @@ fn credential(kind: ProviderKind, form: WireForm, key: &str) -> Option<(&'static
     Some((name, value.ok()?))
 }
 
-/// Anthropic's own client takes an address without the version, unlike OpenAI's.
+/// Builds an operation's URL. Unlike OpenAI's base URL, Anthropic's omits the API version.
 fn url(provider: &Provider, operation: Operation) -> String {
     let needs_version = provider.kind == ProviderKind::Anthropic && operation.form() == WireForm::OpenAi;
     let version = if needs_version { "v1/" } else { "" };

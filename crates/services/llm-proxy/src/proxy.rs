@@ -38,7 +38,7 @@ const STALE_IN_EMERGENCY: Duration = Duration::from_secs(86_400);
 const STOP_DEADLINE: Duration = Duration::from_secs(2);
 const STOP_PAUSE: Duration = Duration::from_millis(10);
 
-/// Calls providers for clients.
+/// Calls LLM providers on behalf of clients.
 pub struct LlmProxy {
     caller: Caller,
     options: ProxyOptions,
@@ -213,7 +213,7 @@ impl LlmProxy {
         Ok(made)
     }
 
-    /// Calls the providers of a route until one has answered. Returns that one, too.
+    /// Calls a route's providers with retries and fallback. Returns the response and the provider's ID.
     async fn make(
         &self,
         plan: &Plan<'_>,
@@ -290,7 +290,7 @@ impl LlmProxy {
         self.caller.sharing.join(identity, wishes, plan.deadline).await
     }
 
-    /// Charges the client a request for an answer that costs its provider nothing.
+    /// Charges the client one request for a cached or shared response. Provider limits are not charged.
     async fn charge_request(&self, plan: &Plan<'_>) -> Result<(), CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
         let request = AcquireRequest { wait_ms, ..plan.request() };
@@ -318,7 +318,7 @@ impl LlmProxy {
         }
     }
 
-    /// Reads the sums over the calls since the start of the node.
+    /// Reads the call statistics accumulated since the node started.
     pub fn stats<T>(&self, read: impl FnOnce(&CallStats) -> T) -> T {
         self.caller.tracker.stats(read)
     }
@@ -331,7 +331,7 @@ impl LlmProxy {
         self.caller.tracker.clean_up(self.caller.now_ms())
     }
 
-    /// Models that clients of this form can call, each with the route or provider that serves it.
+    /// Lists the models available in this API format, each with the route or provider that serves it.
     pub fn models(&self, form: WireForm) -> Vec<(String, String)> {
         let catalog = self.caller.gateway.node().catalog();
         let mut models = catalog.models();
@@ -343,13 +343,13 @@ impl LlmProxy {
     }
 }
 
-/// The candidates that speak a form.
+/// Returns the candidates that support an API format.
 fn speaking(mut candidates: Vec<Candidate>, form: WireForm) -> Vec<Candidate> {
     candidates.retain(|candidate| candidate.provider.kind.speaks(form));
     candidates
 }
 
-/// Error class of a provider's answer.
+/// Maps a provider's HTTP error status to an error class.
 fn class_of(status: u16) -> CallFailure {
     match status {
         429 => CallFailure::Limited,

@@ -10,7 +10,7 @@ const IN_ITS_PLACE: &[u8] = b"(secret)";
 /// also occur in normal output.
 const SHORTEST_KEY: usize = 12;
 
-/// The key of a call, if its provider needs one.
+/// A call's decrypted API key, if its provider requires one.
 #[derive(Clone)]
 pub(crate) struct CallKey(pub(crate) Option<Zeroizing<String>>);
 
@@ -19,7 +19,7 @@ impl CallKey {
         self.0.as_ref().map(|key| key.as_str())
     }
 
-    /// A part of an answer without the key.
+    /// Redacts the key from a response chunk.
     pub(crate) fn redact(&self, text: Bytes) -> Bytes {
         let Some(key) = self.as_str().map(str::as_bytes).filter(|key| key.len() >= SHORTEST_KEY) else { return text };
         let (mut redacted, mut copied) = (Vec::new(), 0);

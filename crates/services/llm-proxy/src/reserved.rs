@@ -32,16 +32,16 @@ pub(crate) struct Reserved {
     node: Arc<Node>,
     /// `None` if no limit matched.
     reservation: Option<Reservation>,
-    /// Costs that were reserved.
+    /// The reserved cost in each unit.
     costs: Vec<UnitCost>,
-    /// Limits of the provider, each with the units that were left of it.
+    /// The provider's limits, each with its remaining units after the reservation.
     left: Vec<(Arc<Limit>, u64)>,
-    /// Limits to lower once it is settled.
+    /// Limits to lower after settlement.
     lowered: Vec<(Feedback, Lowered)>,
-    /// Held until all is settled.
+    /// Held until settlement, so that shutdown can wait for it.
     unsettled: Arc<()>,
     prices: Option<Prices>,
-    /// Cost of the call so far; `None` while nothing has left for the provider.
+    /// The usage so far, or `None` if no request has been sent.
     spent: Option<Usage>,
     /// The task that renews the permits.
     renewal: Option<AbortHandle>,
@@ -58,7 +58,7 @@ impl Reserved {
         Self { node, reservation, costs, left, lowered: Vec::new(), unsettled, prices, spent: None, renewal: None }
     }
 
-    /// Renews the permits, of which the first expires after `ttl`, until the call ends.
+    /// Renews the permits until the call ends. `ttl` is the shortest permit lifetime.
     pub(crate) fn keep_permits(&mut self, ttl: Duration) {
         let Some(reservation) = self.reservation.clone() else { return };
         let (node, interval) = (Arc::clone(&self.node), (ttl / RENEWALS_PER_TTL).max(SHORTEST_RENEWAL_INTERVAL));
@@ -74,12 +74,12 @@ impl Reserved {
         self.renewal = Some(renewal.abort_handle());
     }
 
-    /// A limit of the provider, with the units that were left of it; `None` if there is no such limit.
+    /// Looks up a provider limit and its remaining units after the reservation.
     pub(crate) fn left_of(&self, name: &LimitName) -> Option<&(Arc<Limit>, u64)> {
         self.left.iter().find(|(limit, _)| limit.name == *name)
     }
 
-    /// Notes a limit that the settlement must not raise above what its provider has.
+    /// Lowers a bucket again after settlement, so that the refund does not exceed the provider's remaining units.
     pub(crate) fn lower_again(&mut self, feedback: &Feedback, lowered: Lowered) {
         self.lowered.push((feedback.clone(), lowered));
     }
@@ -95,12 +95,12 @@ impl Reserved {
         self.spent = Some(usage);
     }
 
-    /// The provider has not taken the call: it costs a request there, and no tokens.
+    /// Records that the provider rejected the call, which costs one request and no tokens.
     pub(crate) fn refused(&mut self) {
         self.spent = Some(Usage::default());
     }
 
-    /// The provider was not reached: the call costs nothing.
+    /// Records that the request was never sent, which costs nothing.
     pub(crate) fn never_left(&mut self) {
         self.spent = None;
     }
@@ -110,7 +110,7 @@ impl Drop for Reserved {
     fn drop(&mut self) {
         self.renewal.iter().for_each(AbortHandle::abort);
 
-        // Without a runtime the node is gone, and the units count in full.
+        // Without a runtime, the node has stopped and the reservation is charged in full.
         let Some((reservation, runtime)) = self.reservation.take().zip(Handle::try_current().ok()) else { return };
         let (requests, usage) = (u64::from(self.spent.is_some()), self.spent.unwrap_or_default());
         let (reserved, costs) = (std::mem::take(&mut self.costs), costs(usage, self.prices));
@@ -131,13 +131,13 @@ pub(crate) async fn release(node: &Node, reservation: &Reservation) {
     settle(node, reservation, (&[], Vec::new()), 1).await;
 }
 
-/// Costs of so many tokens, in the order of [`UNITS`].
+/// Converts token usage to unit costs, in the order of [`UNITS`].
 pub(crate) fn costs(usage: Usage, prices: Option<Prices>) -> Vec<UnitCost> {
     let figures = [price(usage, prices.unwrap_or_default()), usage.input, usage.output, usage.total()];
     UNITS.into_iter().map(Cow::Borrowed).zip(figures).collect()
 }
 
-/// Millionths of a dollar, rounded up.
+/// Returns the price of `usage` in millionths of a dollar, rounded up.
 pub(crate) fn price(usage: Usage, prices: Prices) -> u64 {
     let cached_price = prices.cached_input.unwrap_or(prices.input);
     let fresh = usage.input - usage.cached_input.min(usage.input);
@@ -146,7 +146,7 @@ pub(crate) fn price(usage: Usage, prices: Prices) -> u64 {
     u64::try_from(sum.div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// Settles a reservation at `costs`, or as near as its limits allow.
+/// Settles a reservation at `costs`, capped by the maximum debt of its limits.
 async fn settle(
     node: &Node,
     reservation: &Reservation,

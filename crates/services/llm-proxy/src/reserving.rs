@@ -15,14 +15,14 @@ use crate::caller::Caller;
 use crate::reserved::{Reserved, costs};
 use crate::tokenizer::count_tokens;
 
-/// A reservation outlives its call by this, so that it can be settled when a shard is slow.
+/// How long a reservation outlives its call's deadline, so that a slow shard can still settle it.
 const SETTLE_GRACE: Duration = Duration::from_secs(60);
 
 /// Extra input tokens to reserve. A refund is free, but exceeding the reservation requires another grant.
 const MARGIN: u64 = 8;
 
 impl Caller {
-    /// Tokens that a call will probably cost.
+    /// Estimates a call's token usage.
     pub(crate) async fn estimate(&self, plan: &Plan<'_>, Candidate { provider, model, .. }: &Candidate) -> Estimate {
         let Plan { body, call, .. } = plan;
         if call.operation == Operation::CountTokens {

@@ -7,7 +7,7 @@ use tollgate_llm::{AnswerSource, Usage};
 
 use crate::answer::{Answer, AnswerBody};
 
-/// The largest answer that is shared, in bytes. It goes from node to node in one message.
+/// Maximum size of a shared response, in bytes. It must fit in one peer message.
 pub(crate) const MAX_SHARED_BYTES: usize = 1 << 20;
 
 /// A complete response.
@@ -17,9 +17,9 @@ pub(crate) struct SharedAnswer {
     pub(crate) is_stream: bool,
     pub(crate) body: Bytes,
     pub(crate) provider: String,
-    /// Tokens of its input and output.
+    /// The input and output token counts.
     pub(crate) tokens: (u64, u64),
-    /// When it came, in Unix milliseconds.
+    /// When the response was received, in Unix milliseconds.
     pub(crate) made_ms: i64,
     /// Its TTL in milliseconds. Zero if only concurrent calls may share it.
     pub(crate) fresh_ms: i64,
@@ -28,7 +28,7 @@ pub(crate) struct SharedAnswer {
 /// The source of a reused response.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum Origin {
-    /// It was made for another call at the same time.
+    /// An identical concurrent call.
     Shared,
     /// A fresh cache entry.
     Hit,
@@ -37,7 +37,7 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// The same in records.
+    /// Converts to the source used in call records.
     pub(crate) fn source(self) -> AnswerSource {
         match self {
             Self::Shared => AnswerSource::Shared,
@@ -46,7 +46,7 @@ impl Origin {
         }
     }
 
-    /// Headers that tell the client of it.
+    /// Builds the response headers for cache status, provider and attempt count.
     pub(crate) fn headers(self, provider: &str) -> Vec<(&'static str, String)> {
         let cache = match self {
             Self::Shared => "shared",
@@ -62,12 +62,12 @@ impl Origin {
 }
 
 impl SharedAnswer {
-    /// Tokens that it has cost once.
+    /// Returns the token usage of the original call.
     pub(crate) fn usage(&self) -> Usage {
         Usage { input: self.tokens.0, cached_input: 0, output: self.tokens.1 }
     }
 
-    /// The answer for another client.
+    /// Builds a client response from the stored one.
     pub(crate) fn to_answer(&self, origin: Origin) -> Answer {
         let body = self.body.clone();
         let (content_type, body) = if self.is_stream {

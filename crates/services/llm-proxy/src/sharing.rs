@@ -26,7 +26,7 @@ use crate::pauses::Pauses;
 use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
 use crate::trace::Trace;
 
-/// Deadline of a progress message to the owner of a call, and the number of attempts.
+/// Timeout and maximum attempts for sending a progress message to a cache key's owner.
 const NOTE_DEADLINE: Duration = Duration::from_secs(5);
 const NOTE_ATTEMPTS: u32 = 3;
 
@@ -54,14 +54,14 @@ enum Reply {
     Noted,
 }
 
-/// The answers that the nodes share.
+/// This node's part in cluster-wide deduplication and caching.
 pub(crate) struct Sharing {
     node: Arc<Node>,
     calls: Arc<PeerCalls<Question, Reply>>,
     desk: Arc<AnswerDesk>,
-    /// Owners of calls that are made here for all, by identity and number.
+    /// The owner node of each shared call that this node makes, by cache key and call number.
     leading: Mutex<BTreeMap<(u128, u64), NodeId>>,
-    /// Number of times that each other node has said that it has started.
+    /// Number of start announcements received from each peer.
     starts: Mutex<BTreeMap<NodeId, u64>>,
     live: Arc<LiveStreams>,
     pauses: Arc<Pauses>,
@@ -74,13 +74,13 @@ pub(crate) struct Lead {
     owner: NodeId,
     /// See [`Wishes::call`].
     call: u64,
-    /// `None` once its end is told.
+    /// The call number that the owner assigned. `None` once the outcome is reported.
     number: Option<u64>,
 }
 
 /// A call's role in deduplication.
 pub(crate) enum Part {
-    /// The answer to an identical call.
+    /// It reuses the response to an identical call.
     Answered(SharedAnswer, Origin),
     /// It follows an identical call's stream from this provider.
     Follows(Arc<LiveStream>, String),
@@ -91,7 +91,7 @@ pub(crate) enum Part {
 }
 
 impl Sharing {
-    /// Begins to share with other nodes. Called once for a node.
+    /// Starts sharing responses with other nodes. Call once per node.
     pub(crate) fn start(node: Arc<Node>, entropy: &dyn Entropy, options: &ProxyOptions) -> Arc<Self> {
         let calls = Arc::new(PeerCalls::new(PeerPart::Llm, entropy.bits() as u64));
         let sharing = Arc::new(Self {
@@ -162,7 +162,7 @@ impl Sharing {
         *self.starts.lock().entry(node).or_default() += 1;
     }
 
-    /// Tells the owners of calls that these are still being made.
+    /// Renews this node's in-flight calls with their owners, and drops expired state.
     async fn renew(&self) {
         let mut by_owner: BTreeMap<NodeId, Vec<(u128, u64)>> = BTreeMap::new();
         for (call, owner) in &*self.leading.lock() {
@@ -180,12 +180,12 @@ impl Sharing {
         self.live.sweep();
     }
 
-    /// Takes part in a call until the deadline.
+    /// Determines a call's role in deduplication, waiting for an identical call until `deadline` at most.
     pub(crate) async fn join(self: &Arc<Self>, identity: u128, wishes: Wishes, deadline: Instant) -> Part {
         let (mut owner, me, mut pause) = (self.owner(identity), self.node.number(), PAUSE);
         let is_alive = |node| self.node.alive_nodes().contains(&node);
         while Instant::now() < deadline {
-            // The call stays with its owner while that lives: a node that has come since knows nothing of it.
+            // Keep the same owner while it is alive, because a newly joined node has no state for the call.
             if owner != me && !is_alive(owner) {
                 owner = self.owner(identity);
             }
@@ -209,7 +209,7 @@ impl Sharing {
                         return Part::Follows(stream, followed.provider);
                     }
 
-                    // Its owner may not know yet that it has ended.
+                    // Back off, because the owner may not know yet that the stream has ended.
                     if pause > MAX_PAUSE {
                         break;
                     }
@@ -231,7 +231,7 @@ impl Sharing {
         match self.calls.ask(&self.node, owner, question, left.min(2 * ROUND), &is_running).await {
             Some(Reply::Joined(joined)) => Some(joined),
             _ if !is_running() => Some(Joined::Wait),
-            // The call's own time is over.
+            // The call's own deadline has passed.
             _ if left < 2 * ROUND => None,
             _ => {
                 tracing::warn!(owner, "owner of LLM cache key did not respond; deduplicating on this node only");
@@ -240,7 +240,7 @@ impl Sharing {
         }
     }
 
-    /// The stream of a call, here or at another node; `None` if it is gone.
+    /// Opens a call's stream on this or another node. Returns `None` if a local stream has been dropped.
     fn follow(self: &Arc<Self>, Followed { node, call, .. }: &Followed) -> Option<Arc<LiveStream>> {
         if *node == self.node.number() {
             return self.live.find(*call);
@@ -248,7 +248,7 @@ impl Sharing {
         Some(self.live.find_or_add(*call, || LiveStream::new(self.read_from(*node, *call), None)))
     }
 
-    /// A stream as another node has it.
+    /// Reads a call's stream from another node.
     fn read_from(self: &Arc<Self>, node: NodeId, call: u64) -> BoxStream<'static, Read> {
         let reads = stream::unfold((Arc::clone(self), 0), move |(sharing, place)| async move {
             let read = sharing.read_at(node, Question::Read(call, place)).await;
@@ -283,7 +283,7 @@ impl Sharing {
     }
 }
 
-/// The node with the greatest hash of itself and the identity.
+/// Selects a cache key's owner by rendezvous hashing.
 fn owner_among(nodes: impl IntoIterator<Item = NodeId>, identity: u128) -> Option<NodeId> {
     let rank =
         |node: &NodeId| blake3::Hasher::new().update(&identity.to_le_bytes()).update(&node.to_le_bytes()).finalize();
@@ -323,7 +323,7 @@ impl Lead {
         made
     }
 
-    /// Tells of the end of the call.
+    /// Reports the call's outcome to the cache key's owner.
     pub(crate) fn end(mut self, progress: Progress) {
         self.tell_end(progress);
     }
@@ -352,7 +352,7 @@ impl Drop for Lead {
     }
 }
 
-/// Answers other nodes.
+/// Handles sharing messages from peers.
 struct PeerSharing(Weak<Sharing>);
 
 impl PeerService for PeerSharing {

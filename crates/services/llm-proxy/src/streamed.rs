@@ -19,7 +19,7 @@ const BROKEN_OFF: &str = "the provider closed the stream before the response was
 /// Idle timeout before the first chunk and between chunks.
 pub(crate) const IDLE: Duration = Duration::from_secs(120);
 
-/// The rest of a stream, with what it has cost.
+/// A provider's in-flight stream and its usage so far.
 pub(crate) struct Streamed {
     pub(crate) response: Response,
     pub(crate) splitter: EventSplitter,
@@ -28,18 +28,18 @@ pub(crate) struct Streamed {
     pub(crate) sent: Sent,
     pub(crate) key: CallKey,
     pub(crate) deadline: Instant,
-    /// True once the node stops.
+    /// Set when the node starts shutting down.
     pub(crate) stopping: watch::Receiver<bool>,
-    /// Record of the call, and prices of the model.
+    /// The call's record and the model's prices.
     pub(crate) trace: (Trace, Option<Prices>),
     pub(crate) on_usage: Box<dyn FnOnce(Usage) + Send>,
 }
 
 impl Streamed {
-    /// The next events that are for the client; `None` at the end of the stream.
+    /// Returns the next events to forward to the client, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// It broke off.
+    /// Fails if the stream is interrupted or times out, or the node shuts down.
     pub(crate) async fn events(&mut self) -> Result<Option<Bytes>, String> {
         loop {
             let until = self.deadline.min(Instant::now() + IDLE);
@@ -50,7 +50,7 @@ impl Streamed {
             let part = match part {
                 Ok(Ok(Some(part))) => part,
                 Ok(Ok(None)) => {
-                    // The last event may come without the line that ends it.
+                    // The last event may lack its terminating blank line.
                     let rest = self.splitter.rest();
                     let is_shown = !rest.is_empty() && self.meter.read(&rest);
                     if !self.meter.has_ended() {
@@ -86,7 +86,8 @@ impl Streamed {
         self.trace.0.cost(usage, self.trace.1);
     }
 
-    /// The stream for the client, of which `first` was read already. One that breaks off ends in an error of the client's form.
+    /// Returns the client's stream, starting with the already read bytes in `first`. An interrupted stream ends with an
+    /// error event in the client's API format.
     pub(crate) fn into_body(self, first: Bytes) -> BoxStream<'static, Result<Bytes, Bytes>> {
         let rest = stream::unfold(Some(self), |streamed| async move {
             let mut streamed = streamed?;

@@ -16,7 +16,7 @@ pub(crate) struct Trace(Arc<Inner>);
 struct Inner {
     tracker: Arc<Tracker>,
     started: Instant,
-    /// When a provider was asked last.
+    /// When the latest attempt was sent.
     sent: Mutex<Option<Instant>>,
     record: Mutex<CallRecord>,
 }
@@ -40,7 +40,7 @@ impl Trace {
         self.provider(provider);
     }
 
-    /// When a provider was asked last; `None` while none was.
+    /// Returns when the latest attempt was sent, or `None` before the first.
     pub(crate) fn sent(&self) -> Option<Instant> {
         *self.0.sent.lock()
     }
@@ -70,7 +70,7 @@ impl Trace {
         self.0.record.lock().error = error;
     }
 
-    /// Tokens until now.
+    /// Returns the token usage so far.
     pub(crate) fn usage(&self) -> Usage {
         let record = self.0.record.lock();
         Usage { input: record.input_tokens, cached_input: 0, output: record.output_tokens }

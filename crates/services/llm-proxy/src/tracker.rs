@@ -18,14 +18,14 @@ use crate::options::RecordOptions;
 /// Maximum number of buffered records. Further records are counted but not written.
 const MAX_WAITING: usize = 10_000;
 
-/// Interval at which records are written, and at which files are removed whose time is over.
+/// The intervals for writing records and for deleting expired files.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
 const HOUR_MS: i64 = 3_600_000;
 const EXTENSION: &str = "jsonl";
 
-/// Keeps the records of a node.
+/// Aggregates and stores a node's call records.
 pub(crate) struct Tracker {
     /// Counts the calls for `/metrics`.
     gateway: Option<Arc<Gateway>>,
@@ -55,12 +55,12 @@ impl Tracker {
         }
     }
 
-    /// Reads the sums over the calls since the start of the node.
+    /// Reads the call statistics accumulated since the node started.
     pub(crate) fn stats<T>(&self, read: impl FnOnce(&CallStats) -> T) -> T {
         read(&self.stats.lock())
     }
 
-    /// Removes the files whose time is over by `now_ms`; returns how many.
+    /// Deletes the files that have expired by `now_ms`, and returns their number.
     pub(crate) fn clean_up(&self, now_ms: i64) -> io::Result<usize> {
         let retention_ms = millis(self.options.retention);
         let oldest = now_ms.saturating_sub(retention_ms).div_euclid(HOUR_MS);
@@ -89,7 +89,7 @@ impl Tracker {
     }
 }
 
-/// The call as the metrics know it.
+/// Converts a call record to its metrics.
 fn counted(record: &CallRecord) -> LlmCall<'_> {
     let is_made = record.source == AnswerSource::Provider;
     let of_call = |figure| if is_made { figure } else { 0 };
@@ -106,7 +106,7 @@ fn counted(record: &CallRecord) -> LlmCall<'_> {
     }
 }
 
-/// Writes records and removes old ones, as long as there is a tracker.
+/// Writes records and deletes expired files until the tracker is dropped.
 #[expect(clippy::disallowed_methods, reason = "a slow disk must not hold up calls")]
 async fn write_on(tracker: Weak<Tracker>, clock: Arc<dyn Clock>) {
     let mut cleanup = tokio::time::interval(CLEANUP_INTERVAL);
@@ -125,7 +125,7 @@ async fn write_on(tracker: Weak<Tracker>, clock: Arc<dyn Clock>) {
     }
 }
 
-/// The files of a folder, with their hours since 1970.
+/// Lists the record files in a directory, each with its hour since the Unix epoch.
 fn files(folder: &Path) -> io::Result<Vec<(i64, PathBuf)>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnderWay(Arc<Mutex<BTreeMap<String, u64>>>);
 
-/// A call that counts until this is dropped.
+/// A guard that counts a call as in flight until dropped.
 #[derive(Debug)]
 pub(crate) struct Counted {
     provider: String,
