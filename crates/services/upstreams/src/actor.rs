@@ -11,10 +11,10 @@ use crate::modes::Modes;
 /// Poll interval of the queues while requests are waiting.
 const TURNS_EVERY: Duration = Duration::from_millis(10);
 
-/// Interval at which lanes and the mode are looked at.
+/// Interval for expiring lane state and checking the cluster's mode.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Lives as long as the decider.
+/// The background task for lanes. Runs until the decider is dropped.
 pub(crate) struct BatchActor {
     decider: Weak<Decider>,
     modes: Arc<Modes>,

@@ -7,14 +7,14 @@ use tollgate_node::{BreakerRecord, MAX_BREAKERS};
 
 use crate::tenant::owner_of;
 
-/// The size from which a new breaker evicts others. The rest of the table absorbs concurrent proposals.
+/// The table size at which a new breaker evicts others. The remaining capacity absorbs concurrent proposals.
 const EVICT_FROM: usize = MAX_BREAKERS * 9 / 10;
 
 /// A breaker is abandoned if no request has probed it this long after its timeout, in milliseconds.
 const ABANDONED_AFTER_MS: i64 = 600_000;
 
-/// Returns the breaker to close before that of `lane` is stored: an abandoned one, or else the one that times out first
-/// among those of the largest owner.
+/// Selects a breaker to evict for `lane`, if the table is nearly full. Prefers abandoned breakers, then the owner with
+/// the most breakers, then the earliest timeout.
 pub(crate) fn victim(breakers: &BTreeMap<String, BreakerRecord>, lane: &str, now_ms: i64) -> Option<String> {
     if breakers.len() < EVICT_FROM || breakers.contains_key(lane) {
         return None;

@@ -16,7 +16,7 @@ use crate::table::LaneTable;
 /// Backoff after a failed commit, before a breaker may try to half-open again.
 const UNWRITTEN: Duration = Duration::from_secs(1);
 
-/// The most breakers that a new one evicts. Two shrink a table that concurrent proposals have overfilled.
+/// Maximum evictions per new breaker. Evicting two shrinks a table that concurrent proposals have overfilled.
 const MAX_EVICTIONS: usize = 2;
 
 /// Checks breakers and commits their changes.

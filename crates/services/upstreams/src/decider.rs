@@ -17,13 +17,13 @@ use crate::table::{LaneTable, key_of};
 use crate::taking::{Items, Pass};
 use crate::turns::{Turn, TurnRequest, Turns};
 
-/// The label by which turns in a queue are fair.
+/// The label used as the fair queuing key.
 const USER: &str = "user";
 
-/// The label whose value has a weight in a queue.
+/// The label that selects a request's queue weight.
 const TIER: &str = "tier";
 
-/// Largest call in an emergency, in items.
+/// Maximum items per call in emergency mode.
 const EMERGENCY_SIZE: u32 = 10;
 
 /// Decides for the lanes whose shards this node leads.
@@ -34,7 +34,7 @@ pub(crate) struct Decider {
     modes: Arc<Modes>,
 }
 
-/// Result of a request, but for the items.
+/// The decision on a request, excluding the list of granted items.
 struct Decided {
     pass: Pass,
     kind: CallKind,
@@ -53,7 +53,7 @@ impl Decider {
         let mut items = Items::new(request);
         let Decided { pass, kind } = self.take_in_turn(request, &lane_name, &user, &mut items).await?;
 
-        // Items of a key that was held up may have been granted later than others behind them.
+        // Items with a blocked key may have been granted out of order.
         items.granted.sort_unstable();
         let granted_ms = self.table.wall_ms();
         let permits = std::mem::take(&mut items.permits);
@@ -122,7 +122,7 @@ impl Decider {
                 }
             };
 
-            // A probe is one call.
+            // A probe is granted only enough items for one call.
             let most = if kind == CallKind::Usual { usize::MAX } else { self.size(lane) };
             let granted = items.granted.len();
             let taken = items.take(&self.table.node, most).await;
@@ -191,7 +191,7 @@ impl Decider {
             self.breakers.changed(&id.lane).await;
         }
 
-        // Permits come back when all calls of the batch have ended.
+        // Permits are released once all calls of the batch have ended.
         for permit in &reported.permits {
             self.table.node.settle(permit, Costs::new(None, &[])).await.ok();
         }
@@ -202,12 +202,12 @@ impl Decider {
         Ok(capped(size, self.table.node.mode()))
     }
 
-    /// Asks the lane's circuit breaker for a call that is granted elsewhere.
+    /// Checks the lane's circuit breaker for a call whose units are granted elsewhere.
     pub(crate) async fn permit(&self, lane: &LaneName) -> Result<CallKind, Duration> {
         self.breakers.permission(lane).await
     }
 
-    /// Learns how such a call ended.
+    /// Records the outcome of a call whose units were granted elsewhere.
     pub(crate) async fn observe(&self, lane: &LaneName, kind: CallKind, report: Option<&CallReport>) {
         let chance = self.table.chance();
         let Some(report) = report else {
@@ -262,7 +262,7 @@ fn user_of(request: &BatchRequest) -> Cow<'_, str> {
     }
 }
 
-/// Returns whether a mode admits requests of this priority; those that name none are always admitted.
+/// Returns whether a mode admits requests of this priority. Requests without a priority are always admitted.
 pub fn admits(mode: Mode, priority: Option<u8>) -> bool {
     let lowest = match mode {
         Mode::Normal => LOWEST_PRIORITY,
@@ -272,7 +272,7 @@ pub fn admits(mode: Mode, priority: Option<u8>) -> bool {
     priority.is_none_or(|priority| priority <= lowest)
 }
 
-/// The size of a call that a mode allows.
+/// Reduces a call size or concurrency according to the mode.
 fn capped(size: u32, mode: Mode) -> u32 {
     match mode {
         Mode::Normal => size,

@@ -13,7 +13,7 @@ use tollgate_node::BreakerRecord;
 
 use crate::request::{BatchCounts, CallReport, LaneName, ReportError};
 
-/// Time in which the calls of a batch can be reported.
+/// How long after its grant a batch accepts reports.
 pub(crate) const REPORT_WITHIN: Duration = Duration::from_secs(600);
 
 /// Maximum number of open batches per lane. Beyond it, the oldest counts as unreported.
@@ -28,7 +28,7 @@ pub struct LaneOptions {
     pub initial_size: u32,
     /// Maximum number of items in a call.
     pub max_size: u32,
-    /// Latency up to which an item counts as done in time.
+    /// The latency target. Items in slower calls count as late.
     pub latency: Duration,
     /// Maximum number of queued requests per lane.
     pub max_queued: usize,
@@ -66,30 +66,30 @@ impl LaneOptions {
     }
 }
 
-/// Identity of a batch that was granted, in the hands of the caller as a token.
+/// The ID of a granted batch. The caller receives it as a signed token.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct BatchId {
     pub(crate) lane: LaneName,
     /// Distinguishes this lane state from that of an earlier leader.
     pub(crate) instance: u64,
     pub(crate) number: u64,
-    /// Items that were granted.
+    /// Number of granted items.
     pub(crate) items: u32,
     /// When it was granted, in Unix milliseconds.
     pub(crate) granted_ms: i64,
-    /// Kind of its calls, for the instance that granted it.
+    /// Whether the batch's calls are breaker probes. Valid only for the instance that granted it.
     pub(crate) kind: CallKind,
 }
 
-/// Consequences of a report.
+/// The result of processing a report.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Reported {
     pub(crate) has_failed: bool,
-    /// Reservations of permits that the batch needs no more.
+    /// The permit reservations to release.
     pub(crate) permits: Vec<String>,
 }
 
-/// A batch of which not all items have an outcome.
+/// A granted batch with unreported items.
 #[derive(Debug)]
 struct OpenBatch {
     left: u32,
@@ -102,10 +102,10 @@ pub(crate) struct Lane<W> {
     options: Arc<LaneOptions>,
     controller: Box<dyn Controller + Send>,
     advice: Advice,
-    /// The last advice that was no experiment, which holds while sizes are frozen.
+    /// The last non-exploratory advice, used while sizes are frozen.
     settled: Advice,
     concurrency: Concurrency,
-    /// Calls do not change the advice.
+    /// Whether sizes are frozen, so that reports do not change the advice.
     pub(crate) has_frozen_size: bool,
     pub(crate) breaker: Breaker,
     /// The last known committed state of the breaker, or `None` if it was closed.
@@ -125,9 +125,9 @@ pub(crate) struct Lane<W> {
     uses_permits: bool,
     instance: u64,
     next_number: u64,
-    /// Batches of lower numbers that are not open were reported, or given up.
+    /// Batches below this number were either reported or evicted.
     given_up_below: u64,
-    /// By instance and number; those of other instances were granted by another node.
+    /// Open batches by instance and number. Another node granted those with a different instance.
     open: BTreeMap<(u64, u64), OpenBatch>,
 }
 
@@ -178,17 +178,17 @@ impl<W> Lane<W> {
         !self.queue.is_empty() || self.is_unwritten || (self.uses_permits && !self.open.is_empty())
     }
 
-    /// The size of the next call.
+    /// Returns the advised size of the next call.
     pub(crate) fn advice(&self) -> Advice {
         if self.has_frozen_size { self.settled } else { self.advice }
     }
 
-    /// The number of calls to make at once, by all callers together.
+    /// Returns the advised number of concurrent calls across all callers.
     pub(crate) fn calls_at_once(&self) -> u32 {
         self.concurrency.advised()
     }
 
-    /// Counts a request for units, of so many items.
+    /// Counts a request as fully granted, partially granted or denied.
     pub(crate) fn count(&mut self, granted: usize, items: usize) {
         debug_assert!(granted <= items, "{granted} of {items} items");
         let count = match granted {
@@ -199,7 +199,7 @@ impl<W> Lane<W> {
         *count += 1;
     }
 
-    /// Notes that a batch of so many items was granted, whose calls are of this kind, with reservations of the permits that it holds.
+    /// Records a granted batch with its item count, call kind and permit reservations. Returns its ID.
     pub(crate) fn grant(
         &mut self,
         lane: &LaneName,
@@ -226,7 +226,7 @@ impl<W> Lane<W> {
         self.open.insert(key, batch);
     }
 
-    /// Learns how a call ended.
+    /// Validates and records the outcome of one of a batch's calls.
     pub(crate) fn report(
         &mut self,
         id: &BatchId,
@@ -307,7 +307,7 @@ impl<W> Lane<W> {
         debug_assert!((1..=self.options.max_size.max(1)).contains(&self.advice.size), "{:?}", self.advice);
     }
 
-    /// Gives up the batches whose time is over.
+    /// Drops the batches whose reporting deadline has passed.
     pub(crate) fn expire(&mut self, now: Duration) {
         let before = self.open.len();
         let mut finished = 0;

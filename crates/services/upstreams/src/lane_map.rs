@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::request::LaneName;
 
-/// The most lanes of one owner. A further lane evicts one of the same owner.
+/// Maximum lanes per owner. Adding another evicts one of that owner's lanes.
 const MAX_OWNED: usize = 1_000;
 
-/// The most lanes of a node. A further lane evicts one of the owner that has the most.
+/// Maximum lanes per node. Adding another evicts a lane of the largest owner.
 const MAX_LANES: usize = 4 * MAX_OWNED;
 
 /// Lanes by owner and name.
@@ -28,7 +28,7 @@ impl<L> LaneMap<L> {
         self.owners.get_mut(name.owner())?.get_mut(name)
     }
 
-    /// Adds a new lane. Returns the lane that it evicted, which had the least `worth` among those of its owner.
+    /// Adds a lane and returns the evicted one, if any. Eviction selects an owner's lane with the lowest `worth`.
     pub(crate) fn insert<W: Ord>(&mut self, name: LaneName, lane: L, worth: impl Fn(&L) -> W) -> Option<L> {
         let evicted = self.victim(name.owner(), worth).and_then(|victim| self.remove(&victim));
         self.owners.entry(name.owner().to_owned()).or_default().insert(name, lane);

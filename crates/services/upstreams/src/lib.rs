@@ -45,20 +45,20 @@ pub use request::{
 };
 pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 
-/// First characters of a batch's identity.
+/// The prefix of a batch ID.
 const ID_PREFIX: &str = "ab_";
 
 /// Timeout of a forwarded request, in addition to the request's maximum wait.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Attempts to find a node that decides for a lane, and the pause between them.
+/// Maximum attempts to find a lane's leader, and the delay between them.
 const ATTEMPTS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The most requests of one owner that wait for other nodes: a quarter of the table of peer calls. More are rejected.
+/// Maximum forwarded requests in flight per owner: a quarter of the peer call table. Further requests are rejected.
 const MAX_FORWARDED: usize = 16_384;
 
-/// The lanes of a cluster, as one node sees them.
+/// A node's handle to the cluster's lanes.
 pub struct Lanes {
     node: Arc<Node>,
     calls: Arc<PeerCalls>,
@@ -216,7 +216,7 @@ impl Lanes {
         self.table.fullest_queue()
     }
 
-    /// The worst state of the circuit breakers for which this node decides, and how often any of them has opened.
+    /// Returns the worst state and the total trip count of this node's circuit breakers.
     pub fn breakers(&self) -> (BreakerState, u64) {
         self.table.breakers()
     }
@@ -241,7 +241,7 @@ impl Lanes {
         Ok(())
     }
 
-    /// State of the lanes for which this node decides.
+    /// Returns the state of each lane that this node leads.
     pub fn statuses(&self) -> Vec<(LaneName, LaneStatus)> {
         let status = |lane: LaneName| self.decider.status(&lane).map(|status| (lane, status));
         self.table.names().into_iter().filter_map(status).collect()
@@ -270,7 +270,7 @@ impl Lanes {
     }
 }
 
-/// Answers other nodes.
+/// Handles lane messages from peers.
 struct PeerLanes(Weak<Lanes>);
 
 impl PeerService for PeerLanes {

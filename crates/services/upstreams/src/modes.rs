@@ -20,7 +20,7 @@ const TELL_DEADLINE: Duration = Duration::from_secs(5);
 /// Time after which a node's load report expires.
 const LOAD_HOLDS: Duration = Duration::from_secs(5);
 
-/// Time over which a failed call counts.
+/// The window in which a failed call affects the mode.
 const REMEMBERED: Duration = Duration::from_secs(900);
 
 /// Applies the mode rules to the last 15 minutes of calls on all nodes.

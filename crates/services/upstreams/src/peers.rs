@@ -14,9 +14,9 @@ pub(crate) enum Question {
     Acquire(BatchRequest),
     Report(BatchId, CallReport),
     Status(LaneName),
-    /// May a call be made that was granted elsewhere?
+    /// Checks the circuit breaker for a call whose units are granted elsewhere.
     Permit(LaneName),
-    /// Outcome of such a call.
+    /// Reports the outcome of a call allowed by `Permit`.
     Observe(LaneName, CallKind, Option<CallReport>),
     /// To the metadata leader: the sender's call counts, rebased to [`SHOWN`], and its scale factor for adaptive
     /// limits, in thousandths.
@@ -36,8 +36,8 @@ pub(crate) enum Reply {
 /// The reference time to which call windows are rebased in transit, because the nodes' clocks differ.
 pub(crate) const SHOWN: Duration = Duration::from_secs(3_600);
 
-/// Message of a node to another.
+/// A lane request or reply between nodes.
 pub(crate) type Message = PeerMessage<Question, Reply>;
 
-/// Questions to other nodes, and those of others.
+/// The in-flight lane requests to and from peers.
 pub(crate) type PeerCalls = tollgate_node::PeerCalls<Question, Reply>;

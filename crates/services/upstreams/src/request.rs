@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{BreakerState, Mode, Reason};
 
-/// A lane: the calls to one upstream, all of one kind of work.
+/// Identifies a lane: the calls of one kind to one upstream.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LaneName {
     /// Namespace of the requests.
@@ -26,30 +26,30 @@ impl std::fmt::Display for LaneName {
 pub struct BatchRequest {
     /// The lane that the items are for.
     pub lane: LaneName,
-    /// Labels of each item, which limits match and count by.
+    /// The labels shared by all items, used to match limits and select buckets.
     pub labels: Vec<(String, String)>,
     /// Cost of each item, in requests.
     pub costs: ItemCosts,
     /// Cost of each item in other units.
     pub unit_costs: Vec<(String, u64)>,
-    /// The key of each item. Items of one key are granted in their order; without keys, all are.
+    /// The ordering key of each item. Items that share a key are granted in order. If empty, all items are ordered.
     pub keys: Vec<String>,
-    /// Longest time to wait for units.
+    /// Maximum wait for units.
     pub patience: Duration,
-    /// Number of times that units are asked for, at least 1.
+    /// Maximum attempts to acquire units, at least 1.
     pub attempts: u32,
-    /// 1, the highest, to 5; `None` for a request that names none.
+    /// The priority, from 1 (highest) to 5, or `None` if unspecified.
     pub priority: Option<u8>,
-    /// Sizes of calls are multiples of it, at least 1.
+    /// The advised call size is a multiple of this value. At least 1.
     pub tile: u32,
 }
 
 /// Costs of items in requests.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum ItemCosts {
-    /// So many items, of the same cost.
+    /// The number of items, and the cost that they all have.
     Same(usize, u64),
-    /// One for each item.
+    /// The cost of each item.
     Each(Vec<u64>),
 }
 
@@ -62,7 +62,7 @@ impl ItemCosts {
         }
     }
 
-    /// Cost of the item at this place.
+    /// Returns the cost of the item at this index.
     pub fn of(&self, place: usize) -> u64 {
         match self {
             Self::Same(_, cost) => *cost,
@@ -71,24 +71,24 @@ impl ItemCosts {
     }
 }
 
-/// The answer to a [`BatchRequest`].
+/// The response to a [`BatchRequest`].
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct BatchGrant {
     /// Indexes of the granted items, in ascending order.
     pub granted: Vec<usize>,
-    /// Identity of the granted batch, for reports; `None` if nothing is granted.
+    /// The batch ID to use in reports, or `None` if no items were granted.
     pub id: Option<String>,
-    /// Advised number of items of one call.
+    /// Advised number of items per call.
     pub size: u32,
     /// The reason for the advised size.
     pub size_reason: Option<Reason>,
     /// Advised number of concurrent calls across all callers.
     pub calls_at_once: u32,
-    /// Why not all are granted.
+    /// Why some items were not granted.
     pub hold: Option<Hold>,
     /// When to retry the remaining items. `None` if none remain or waiting does not help.
     pub retry_after: Option<Duration>,
-    /// Requests that wait in the lane.
+    /// Number of requests queued in the lane.
     pub queued: u64,
     /// Whether it was decided without a quorum. Not sent between nodes: the node that forwards a request derives it.
     #[serde(skip)]
@@ -98,29 +98,29 @@ pub struct BatchGrant {
 /// Why items of a batch are not granted.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Hold {
-    /// The limits have no units left for them.
+    /// A limit has too few units left.
     Limited,
-    /// An item costs more than a limit ever holds.
+    /// An item's cost exceeds a limit's capacity.
     NeverFits,
     /// Earlier requests of the same user are queued.
     Queued,
     /// The circuit breaker of the lane is open.
     BreakerOpen,
-    /// The mode of the cluster admits no request of this priority.
+    /// The cluster's mode rejects requests of this priority.
     Mode,
     /// The user is temporarily blocked after too many denials.
     Penalty,
 }
 
-/// Why a batch was not decided.
+/// Why a batch request failed.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum BatchError {
     /// The lane's queue is full.
     #[error("the queue of this endpoint is full: {queued} requests are waiting")]
     QueueFull {
-        /// Requests that wait.
+        /// Number of queued requests.
         queued: u64,
-        /// When to ask again.
+        /// The delay before retrying.
         retry_after: Duration,
     },
     /// The lane has no leader, or the leader did not respond.
@@ -128,18 +128,18 @@ pub enum BatchError {
     Unavailable,
 }
 
-/// Outcome of one call with items of a batch.
+/// The outcome of one upstream call for a granted batch.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct CallReport {
-    /// Items that were done.
+    /// Number of items that succeeded.
     pub succeeded: u32,
-    /// Items that failed.
+    /// Number of items that failed.
     pub failed: u32,
-    /// Items that the upstream refused for a limit of its own, as with a 429.
+    /// Number of items that the upstream rate limited, for example with a 429.
     pub throttled: u32,
     /// Latency of the call.
     pub latency: Duration,
-    /// Pause that the upstream asked for.
+    /// The retry delay that the upstream requested.
     pub retry_after: Duration,
     /// Whether the client is bound to certain prefixes or labels. Such reports affect the lane, but not the cluster's
     /// mode.
@@ -147,7 +147,7 @@ pub struct CallReport {
 }
 
 impl CallReport {
-    /// Items of the call.
+    /// Returns the number of items in the call.
     pub fn items(&self) -> u32 {
         self.succeeded.saturating_add(self.failed).saturating_add(self.throttled)
     }
@@ -170,10 +170,10 @@ pub enum ReportError {
     /// More items are reported than the batch has left.
     #[error("the batch has only {left} items left to report")]
     TooMany {
-        /// Items without an outcome.
+        /// Number of unreported items.
         left: u32,
     },
-    /// It came too late.
+    /// The batch expired before the report arrived.
     #[error("the batch has expired: it was granted more than ten minutes ago")]
     Expired,
     /// The lane has no leader, or the leader did not respond.
@@ -184,7 +184,7 @@ pub enum ReportError {
 /// State of a lane.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct LaneStatus {
-    /// Advised number of items of one call.
+    /// Advised number of items per call.
     pub size: u32,
     /// The reason for the advised size.
     pub size_reason: Option<Reason>,
@@ -192,31 +192,31 @@ pub struct LaneStatus {
     pub calls_at_once: u32,
     /// State of the circuit breaker.
     pub breaker: BreakerState,
-    /// Times that it has opened on the node that decides for the lane.
+    /// Number of times the breaker has opened on the lane's current leader.
     pub trips: u64,
-    /// Requests that wait.
+    /// Number of queued requests.
     pub queued: u64,
-    /// Requests that may wait.
+    /// Maximum number of queued requests.
     pub queue_limit: u64,
     /// Mode of the cluster.
     pub mode: Mode,
-    /// Batches by how much of them was granted.
+    /// Counts of fully granted, partially granted and denied batches.
     pub batches: BatchCounts,
-    /// Calls that were reported, and those that failed.
+    /// Number of reported calls.
     pub calls: u64,
-    /// See `calls`.
+    /// Number of reported calls that failed.
     pub failed_calls: u64,
-    /// Batches of which no outcome was reported in time.
+    /// Number of batches that were not fully reported in time.
     pub unreported: u64,
 }
 
-/// Batches by how much of them was granted.
+/// Counts of batch requests by outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct BatchCounts {
-    /// All of it.
+    /// Batches with all items granted.
     pub successful: u64,
-    /// Some of it.
+    /// Batches with some items granted.
     pub partial: u64,
-    /// Nothing of it.
+    /// Batches with no items granted.
     pub failed: u64,
 }

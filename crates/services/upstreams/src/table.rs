@@ -14,7 +14,7 @@ use crate::lane::{Lane, LaneOptions};
 use crate::lane_map::LaneMap;
 use crate::request::LaneName;
 
-/// A lane, in whose queue requests wait by channels.
+/// A lane that wakes its queued requests through oneshot channels.
 pub(crate) type OwnLane = Lane<oneshot::Sender<()>>;
 
 /// A node's lanes, with their clock and random source.
@@ -28,13 +28,14 @@ pub(crate) struct LaneTable {
     past_trips: AtomicU64,
 }
 
-/// The node that decides for a lane: the leader of its shard, or this node if the quorum is lost. `None` during an election.
+/// Returns the node that serves a lane: its shard's leader, or this node if the quorum is lost. Returns `None` during
+/// an election.
 pub(crate) fn home_of(node: &Node, lane: &LaneName) -> Option<NodeId> {
     let key = key_of(lane);
     if node.lacks_quorum_for(key) { Some(node.number()) } else { node.leader_of(key) }
 }
 
-/// The key that places a lane. It omits the tenant, so that nodes of all versions route a request alike.
+/// Returns the key that maps a lane to a shard. It omits the tenant, so that all node versions route identically.
 pub(crate) fn key_of(lane: &LaneName) -> Key {
     let name = LimitName::new("lane").expect("a valid name");
     Key::of_bucket(&lane.prefix, &name, [Some(lane.plain_endpoint())])
@@ -56,7 +57,7 @@ impl LaneTable {
         }
     }
 
-    /// Time since the machine's monotonic clock began.
+    /// Returns the current time on the monotonic clock.
     pub(crate) fn now(&self) -> Duration {
         Duration::from_nanos(self.clock.mono_ns().unsigned_abs())
     }
@@ -66,7 +67,7 @@ impl LaneTable {
         self.clock.wall_ms()
     }
 
-    /// A number from 0 to 1.
+    /// Returns a random number from 0 to 1.
     pub(crate) fn chance(&self) -> f64 {
         self.entropy.chance()
     }
@@ -81,7 +82,7 @@ impl LaneTable {
         self.lanes.lock().keys().cloned().collect()
     }
 
-    /// Changes or reads the state of a lane.
+    /// Runs `act` on a lane's state, creating the lane if needed.
     pub(crate) fn with<T>(&self, name: &LaneName, act: impl FnOnce(&mut OwnLane, Duration) -> T) -> T {
         let now = self.now();
         let mut lanes = self.lanes.lock();
@@ -138,7 +139,7 @@ impl LaneTable {
         (longest.unwrap_or(0) as u64, self.options.max_queued as u64)
     }
 
-    /// The worst state of the breakers here, and how often any has opened.
+    /// Returns the worst state and the total trip count of this node's circuit breakers.
     pub(crate) fn breakers(&self) -> (BreakerState, u64) {
         let lanes = self.lanes.lock();
         let worst = lanes.values().map(|lane| lane.breaker.state()).max_by_key(|state| *state as u8);

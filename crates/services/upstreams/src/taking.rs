@@ -11,25 +11,25 @@ use crate::request::{BatchRequest, Hold};
 /// Maximum denials in one pass over the items. Each denial blocks a different key.
 const MAX_DENIALS: usize = 1_000;
 
-/// When to ask for the rest of the items where only a probe was let through.
+/// Retry delay for the remaining items when the breaker admitted only a probe.
 const NEXT_PROBE: Duration = Duration::from_millis(100);
 
-/// Items of a request that have units, and those that wait for them.
+/// A request's granted and pending items.
 pub(crate) struct Items<'a> {
     request: &'a BatchRequest,
-    /// Places of the items without units, in their order.
+    /// Indexes of the pending items, in ascending order.
     waiting: Vec<usize>,
     pub(crate) granted: Vec<usize>,
-    /// Reservations of the permits that they hold.
+    /// The permit reservations of the granted items.
     pub(crate) permits: Vec<String>,
-    /// Whether a limit decided by its `on_unavailable`.
+    /// Whether any limit fell back to its `on_unavailable` policy.
     pub(crate) is_degraded: bool,
 }
 
 /// An upper bound on the remaining capacity.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Room {
-    /// In requests.
+    /// The remaining capacity in the `requests` unit.
     cost: u64,
     items: usize,
 }
@@ -37,9 +37,9 @@ struct Room {
 /// Result of one pass over the items.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Pass {
-    /// Why items are left; `None` if none is.
+    /// Why items are still pending, or `None` if all were granted.
     pub(crate) hold: Option<Hold>,
-    /// When the next one would fit; `None` if waiting does not help.
+    /// Time until the next item fits, or `None` if waiting does not help.
     pub(crate) retry_after: Option<Duration>,
 }
 
@@ -54,15 +54,15 @@ impl<'a> Items<'a> {
         }
     }
 
-    /// Number of items without units.
+    /// Returns the number of pending items.
     pub(crate) fn left(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Takes units for as many of the waiting items as fit now, at most for so many.
+    /// Acquires units for as many pending items as fit now, up to `most`.
     ///
     /// # Errors
-    /// The limits could not decide, and no item has units.
+    /// Fails if the limits could not be checked and no item has been granted.
     pub(crate) async fn take(&mut self, node: &Node, most: usize) -> Result<Pass, AcquireError> {
         let most = self.granted.len().saturating_add(most);
         let labels: Vec<Label<'_>> =
@@ -125,7 +125,7 @@ impl<'a> Items<'a> {
         Ok(pass)
     }
 
-    /// The next items that may fit together, at least one if one is left.
+    /// Selects the next items to acquire together. Includes at least one if any unblocked item is pending.
     fn group(&self, room: Room, blocked: &BTreeSet<&str>) -> Vec<usize> {
         let is_blocked = |place: usize| self.request.keys.get(place).is_some_and(|key| blocked.contains(key.as_str()));
         let mut cost: u64 = 0;
@@ -141,7 +141,7 @@ impl<'a> Items<'a> {
     }
 
     fn grant(&mut self, group: &[usize]) {
-        // Both are in ascending order.
+        // `group` and `waiting` are both in ascending order.
         let mut group = group.iter().copied().peekable();
         let granted = &mut self.granted;
         self.waiting.retain(|place| {
@@ -158,7 +158,7 @@ impl<'a> Items<'a> {
 impl Room {
     const UNKNOWN: Self = Self { cost: u64::MAX, items: usize::MAX };
 
-    /// Units that the limits of a verdict have left.
+    /// Computes the remaining capacity from a verdict's limits.
     fn of(verdict: &Verdict, request: &BatchRequest) -> Self {
         let mut room = Self::UNKNOWN;
         for limit in verdict.limits.iter().filter(|limit| !limit.limit.shadow) {
@@ -221,7 +221,7 @@ async fn acquire(
     node.acquire(&request).await
 }
 
-/// When a denied request would be admitted; `None` under a ban.
+/// Returns the retry delay of a denied request, or `None` if it is banned.
 fn retry_after(verdict: &Verdict) -> Option<Duration> {
     let wait_ns = verdict.denying().map(|limit| limit.status.retry_after_ns).max()?;
     (wait_ns != BucketStatus::NEVER).then(|| Duration::from_nanos(wait_ns.unsigned_abs()))

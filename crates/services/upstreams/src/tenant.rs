@@ -86,7 +86,7 @@ pub fn owner_of(lane: &str) -> &str {
     suffix(lane).unwrap_or_else(|| lane.split_once(':').map_or(lane, |(prefix, _)| prefix))
 }
 
-/// The tenant's ID with its `@`, so that it equals no prefix.
+/// Returns the tenant's ID with its leading `@`, so that it cannot collide with a prefix.
 fn suffix(name: &str) -> Option<&str> {
     split(name).map(|(plain, _)| &name[plain.len()..])
 }

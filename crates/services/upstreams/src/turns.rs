@@ -17,7 +17,7 @@ const SOONEST_RETRY: Duration = Duration::from_millis(100);
 pub(crate) struct Turns {
     table: Arc<LaneTable>,
     tickets: AtomicU64,
-    /// Told of each request that joins a queue, and of each turn that ends.
+    /// Notified when a request joins a queue or a turn ends.
     changes: Notify,
 }
 
@@ -28,12 +28,12 @@ pub(crate) struct TurnRequest<'a> {
     /// The fair queuing key. Each user has one turn at a time.
     pub(crate) user: &'a str,
     pub(crate) priority: Option<u8>,
-    /// Share of the user, see [`LaneOptions::weights`](crate::LaneOptions).
+    /// The user's queue weight. See [`LaneOptions::weights`](crate::LaneOptions).
     pub(crate) weight: u64,
     pub(crate) until: Duration,
 }
 
-/// A request that waits for its turn. Dropped before that, it leaves the queue at once.
+/// A queued request. Dropping it removes the request from the queue immediately.
 struct Seat<'a> {
     turns: &'a Turns,
     request: TurnRequest<'a>,
@@ -44,7 +44,7 @@ struct Seat<'a> {
 impl Drop for Seat<'_> {
     fn drop(&mut self) {
         self.turns.table.with(self.request.lane, |lane, _| {
-            // Its turn may have come in the same moment.
+            // The request may have been given its turn concurrently.
             if lane.queue.remove(self.ticket).is_none() && self.turn.try_recv().is_ok() {
                 lane.queue.end_turn(self.request.user);
             }
@@ -53,7 +53,7 @@ impl Drop for Seat<'_> {
     }
 }
 
-/// The turn of a request. Dropped, it is over.
+/// A request's turn to acquire units. Ends on drop.
 pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     request: TurnRequest<'a>,
