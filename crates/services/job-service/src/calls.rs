@@ -35,23 +35,23 @@ const OFTEN_POSTPONED: u32 = 3;
 /// Maximum postponement, so that a message notices a changed limit.
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
-/// Part of a provider's description of an error that is kept beside its answer.
+/// Maximum length of the provider error message stored with a response.
 const MAX_ERROR_CHARACTERS: usize = 1_000;
 
 /// The label that holds a call's queue name.
 const QUEUE_LABEL: &str = "queue";
 
-/// Makes the calls of messages.
+/// Runs batch messages through the LLM proxy.
 pub(crate) struct MessageCalls {
     pub(crate) proxy: Arc<LlmProxy>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
-    /// The right to [`LONG_LIMIT_WAIT`].
+    /// Allows one message at a time to wait for [`LONG_LIMIT_WAIT`].
     pub(crate) long_wait: Semaphore,
 }
 
 impl MessageCalls {
-    /// Makes the call of a message, once.
+    /// Makes one attempt at a message's provider call.
     pub(crate) async fn make(&self, task: &Task) -> CallResult {
         let Task { queue, settings, message: found, attempt } = task;
         let began = self.clock.mono_ns();
@@ -102,7 +102,7 @@ impl MessageCalls {
             tags: Vec::new(),
             cache: CacheControl::default(),
             is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
-            // A call that asked for no priority is made in every mode of the cluster.
+            // Every cluster mode admits a call without an explicit priority.
             priority: message.priority,
             patience: None,
             attempts: Attempts::Single { limit_wait },

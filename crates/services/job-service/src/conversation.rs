@@ -12,10 +12,10 @@ pub(crate) struct ProviderRequest {
     pub(crate) body: Value,
 }
 
-/// The kind of call that a path stands for.
+/// Maps an API path to its operation. The default is chat completions.
 ///
 /// # Errors
-/// A path that no provider has.
+/// Fails if the path is not supported.
 pub(crate) fn operation_of(url: Option<&str>) -> Result<Operation, FieldError> {
     match url.unwrap_or("/v1/chat/completions") {
         "/v1/chat/completions" => Ok(Operation::ChatCompletions),
@@ -30,10 +30,10 @@ pub(crate) fn operation_of(url: Option<&str>) -> Result<Operation, FieldError> {
     }
 }
 
-/// The model that a message is for, of the queue's route if it has one.
+/// Returns a message's model name, prefixed with the queue's route if it has one.
 ///
 /// # Errors
-/// A message that names no model, in a queue that has none either.
+/// Fails if the message has no model, and the queue has neither a model nor a route.
 pub(crate) fn model_of(message: &JobMessage, settings: &QueueSettings) -> Result<String, FieldError> {
     let of_body = message.body.as_ref().and_then(|body| body.get("model")?.as_str());
     match (settings.route.as_str(), of_body.or(message.model.as_deref()).unwrap_or(&settings.model)) {
@@ -44,7 +44,7 @@ pub(crate) fn model_of(message: &JobMessage, settings: &QueueSettings) -> Result
     }
 }
 
-/// The request of a message.
+/// Builds the provider request for a message.
 ///
 /// # Errors
 /// See [`operation_of`] and [`model_of`].
@@ -65,7 +65,7 @@ pub(crate) fn request(message: &JobMessage, settings: &QueueSettings) -> Result<
     Ok(ProviderRequest { operation, body: Value::Object(body) })
 }
 
-/// The text of a provider's answer, in whichever form it is; `None` if it has none.
+/// Extracts the generated text, if any, from a response in any supported API format.
 pub(crate) fn text_of(answer: &Value) -> Option<String> {
     let choice = &answer["choices"][0];
     let text = choice["message"]["content"].as_str().or(choice["text"].as_str());
@@ -81,7 +81,7 @@ pub(crate) fn text_of(answer: &Value) -> Option<String> {
     (!texts.is_empty()).then(|| texts.concat())
 }
 
-/// The message in a provider's error.
+/// Extracts the message from a provider's error response.
 pub(crate) fn error_of(answer: &[u8]) -> Option<String> {
     let answer: Value = serde_json::from_slice(answer).ok()?;
     let message = answer["error"]["message"].as_str().or(answer["detail"].as_str())?;

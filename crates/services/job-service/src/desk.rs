@@ -34,7 +34,7 @@ const MAX_LISTED: usize = 1_000;
 pub struct JobDesk {
     gateway: Arc<Gateway>,
     notifier: BatchNotifier,
-    /// For uploads that are too large for memory.
+    /// The directory that buffers uploads too large for memory.
     folder: Arc<Path>,
     /// The caller's permissions. Other tenants' batches are invisible.
     grant: Grant,

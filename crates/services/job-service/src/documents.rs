@@ -100,7 +100,7 @@ pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<Q
     Ok(settings)
 }
 
-/// A queue.
+/// Converts a queue to its API type.
 pub(crate) fn queue(name: &QueueName, queue: &Queue, load: &QueueLoad) -> QueueAnswer {
     let QueueSettings {
         route,
@@ -150,7 +150,7 @@ pub(crate) fn queue(name: &QueueName, queue: &Queue, load: &QueueLoad) -> QueueA
     }
 }
 
-/// A worker.
+/// Converts a worker to its API type.
 pub(crate) fn worker(id: WorkerId, lease: &WorkerLease, messages: u32) -> WorkerAnswer {
     WorkerAnswer {
         id: id.to_string(),
@@ -161,7 +161,7 @@ pub(crate) fn worker(id: WorkerId, lease: &WorkerLease, messages: u32) -> Worker
     }
 }
 
-/// A batch and how far it is.
+/// Converts a batch and its progress to the API type.
 pub(crate) fn batch(batch: &Batch, progress: &Progress) -> BatchAnswer {
     let status = match (progress.phase, progress.closed) {
         (BatchPhase::Uploading | BatchPhase::Discarded | BatchPhase::Running, _) => "in_progress",
@@ -197,7 +197,7 @@ pub(crate) fn batch(batch: &Batch, progress: &Progress) -> BatchAnswer {
     }
 }
 
-/// A message and its result.
+/// Converts a message and its result to the API type.
 pub(crate) fn message(found: &FoundMessage) -> MessageAnswer {
     let (status, call) = match &found.message.phase {
         MessagePhase::Waiting | MessagePhase::Delayed(_) => ("waiting", None),

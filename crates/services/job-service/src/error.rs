@@ -9,7 +9,7 @@ use tollgate_storage::StorageHealth;
 /// Why a request to the batch service failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum JobRequestError {
-    /// A field is not allowed.
+    /// A request field is invalid.
     #[error(transparent)]
     Invalid(#[from] FieldError),
     /// An upload contains invalid lines.
@@ -20,7 +20,7 @@ pub enum JobRequestError {
         /// The total number of invalid lines.
         count: u64,
     },
-    /// A secret cannot be stored.
+    /// The webhook secret could not be encrypted.
     #[error("webhook.secret: {0}")]
     NoMasterKey(SecretError),
     /// The caller's token does not permit the request.
@@ -41,7 +41,7 @@ pub enum JobRequestError {
 }
 
 impl JobRequestError {
-    /// Why a change was not made by this node.
+    /// Converts the error of a failed write. Reports a full disk on this node in preference to an unavailable group.
     pub(crate) fn of_change(node: &Node, error: JobError) -> Self {
         match (node.storage_health(), error) {
             (StorageHealth::Full { reason }, JobError::Unavailable(_)) => Self::DiskFull(reason),

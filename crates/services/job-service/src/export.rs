@@ -13,21 +13,21 @@ use tollgate_node::Node;
 use crate::documents;
 use crate::error::JobRequestError;
 
-/// Parts of the results, one after the other. An error ends them.
+/// A stream of result chunks. An error ends the stream.
 pub type ResultStream = BoxStream<'static, Result<Bytes, JobRequestError>>;
 
-/// Form of results.
+/// The export format of batch results.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ResultFormat {
-    /// An object with a list of this name.
+    /// A JSON object with the results in an array under this key.
     Json(&'static str),
-    /// An object a line.
+    /// One JSON object per line.
     JsonLines,
-    /// RFC 4180, with a header.
+    /// CSV (RFC 4180) with a header row.
     Csv,
 }
 
-/// Columns of the results as CSV.
+/// The CSV column names.
 const COLUMNS: [&str; 12] = [
     "message_id",
     "custom_id",
@@ -108,10 +108,10 @@ fn row(cells: &[String]) -> Vec<u8> {
     writer.into_inner().expect("writing to a Vec cannot fail")
 }
 
-/// Encodes a message with its result, or leaves it out.
+/// Encodes a message and its result, or returns `None` to skip it.
 pub type MessageEncoder = fn(&FoundMessage) -> Option<Vec<u8>>;
 
-/// The results of a batch in its order, as far as there are any.
+/// Streams a batch's results so far, in message order.
 pub(crate) fn results(node: Arc<Node>, batch: BatchId, format: ResultFormat) -> ResultStream {
     let head = stream::once(async move { Ok(Bytes::from(format.head())) });
     let encode = move |found: &FoundMessage| Some(format.encode(&documents::message(found), found.id.index == 0));
@@ -119,7 +119,7 @@ pub(crate) fn results(node: Arc<Node>, batch: BatchId, format: ResultFormat) -> 
     head.chain(encoded(node, batch, encode)).chain(tail).boxed()
 }
 
-/// The messages of a batch, each encoded by itself.
+/// Streams a batch's messages through `encode`.
 pub(crate) fn encoded(
     node: Arc<Node>,
     batch: BatchId,

@@ -10,7 +10,7 @@ use tollgate_notify::{BatchNews, BatchNotifier, NewsOutcome, WebhookSecret};
 
 use crate::documents;
 
-/// Purpose of the cluster's own secret for webhooks.
+/// The key derivation context of the cluster's default webhook secret.
 const CLUSTER_SECRET: &str = "tollgate secret of webhooks 1";
 
 /// The cluster's default webhook signing secret.
@@ -37,7 +37,7 @@ pub(crate) async fn tell(gateway: &Gateway, notifier: &BatchNotifier, news: &New
     }
 }
 
-/// The secrets of a webhook; `None` if it has none of its own.
+/// Decrypts a webhook's signing secrets. Returns `None` if it uses the cluster's default.
 fn secrets_of(store: &SecretStore, webhook: &Webhook) -> Result<Option<Vec<WebhookSecret>>, String> {
     if webhook.secrets.is_empty() {
         return Ok(None);

@@ -17,10 +17,10 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Weight of the latest interval in the rate.
 const LATEST: f64 = 0.2;
 
-/// The states in which a batch is over.
+/// The terminal batch statuses.
 const OVER: [&str; 3] = ["completed", "cancelled", "expired"];
 
-/// Messages a second, as a moving average.
+/// A moving average of messages ended per second.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
     ended: u32,
@@ -42,7 +42,7 @@ struct Watch {
     desk: JobDesk,
     pace: Pace,
     looked: Instant,
-    /// The batch when it was looked at last.
+    /// The batch as of the last poll.
     batch: BatchAnswer,
     is_told: bool,
 }
@@ -62,7 +62,7 @@ impl Watch {
         Some((BatchProgress { batch: self.batch.clone(), rate: (rate * 10.0).round() / 10.0, eta_s }, self))
     }
 
-    /// Looks at the batch again; `None` if it is gone.
+    /// Polls the batch after the poll interval. Returns `None` if it was deleted.
     async fn look(&mut self) -> Option<()> {
         loop {
             sleep(LOOK).await;
@@ -74,14 +74,14 @@ impl Watch {
                     return Some(());
                 }
                 Err(JobRequestError::Refused(Refusal::UnknownBatch)) => return None,
-                // Its group has no leader for a while.
+                // Retry, because the job group may be temporarily without a leader.
                 Err(_) => {}
             }
         }
     }
 }
 
-/// Progress of a batch, each second until it is over.
+/// Streams a batch's progress every second until it ends.
 pub(crate) fn watch(desk: JobDesk, batch: BatchAnswer) -> BoxStream<'static, BatchProgress> {
     let pace = Pace { ended: batch.response_count, rate: None };
     let watch = Watch { desk, pace, looked: Instant::now(), batch, is_told: false };

@@ -19,7 +19,7 @@ use crate::error::JobRequestError;
 /// Message bytes per log entry. A larger message is split into parts.
 const BYTES_AT_ONCE: usize = 384 << 10;
 
-/// Messages in one entry: each takes its time to apply, however small it is.
+/// Maximum messages per log entry. Even a small message takes time to apply.
 const MESSAGES_AT_ONCE: usize = 2_000;
 
 /// Maximum number of invalid lines that are reported individually.
@@ -28,46 +28,46 @@ const INVALID_LINES_TOLD: usize = 100;
 /// Maximum length of the error message for one line.
 const MAX_ERROR_CHARACTERS: usize = 300;
 
-/// About the bytes of a token.
+/// Approximate number of bytes per token.
 const BYTES_PER_TOKEN: usize = 4;
 
 /// A line of an upload.
 #[derive(Clone, Copy, Debug)]
 pub struct UploadLine<'a> {
-    /// Its number, from 1 on.
+    /// The line number, starting at 1.
     pub number: u64,
-    /// Its text.
+    /// The line's contents.
     pub text: &'a [u8],
 }
 
-/// Lines of an upload that were left out.
+/// The invalid lines that an upload skipped.
 #[derive(Debug, Default)]
 pub struct SkippedLines {
-    /// The first hundred.
+    /// The first 100 skipped lines.
     pub lines: Vec<InvalidLine>,
-    /// Number of all.
+    /// The total number of skipped lines.
     pub count: u64,
 }
 
-/// Key by which a repeated submission is known.
+/// An upload's idempotency key.
 pub(crate) struct UploadKey {
     /// The key, scoped to its tenant.
     pub(crate) key: String,
-    /// The batch that was submitted with it, and the hash of its submission. Nothing is uploaded then.
+    /// The batch ID and hash of an earlier submission with this key. If set, nothing is uploaded.
     pub(crate) known: Option<(BatchId, [u8; 32])>,
 }
 
 /// Validation rules of an upload, and defaults for its messages.
 pub(crate) struct UploadRules {
-    /// Of the queue.
+    /// The queue's settings.
     pub(crate) settings: QueueSettings,
     /// Whether invalid lines are skipped.
     pub(crate) skips_invalid: bool,
     /// If set, every message must use this API path and have a unique `custom_id`.
     pub(crate) endpoint: Option<String>,
-    /// Priority that the batch asks for.
+    /// The batch's explicit priority, if any.
     pub(crate) priority: Option<u8>,
-    /// Time before which none is run, in Unix milliseconds.
+    /// The batch's earliest start time, in Unix milliseconds.
     pub(crate) not_before_ms: i64,
 }
 
@@ -78,7 +78,7 @@ pub struct Upload {
     key: Option<UploadKey>,
     has_begun: bool,
     sent: u32,
-    /// Messages for the next entry, each with the time before which it is not run.
+    /// Messages buffered for the next log entry, each with its earliest start time.
     waiting: Vec<(NewMessage, i64)>,
     waiting_bytes: usize,
     custom_ids: BTreeSet<String>,
@@ -216,7 +216,7 @@ impl Upload {
             std::mem::replace(&mut last.payload, first)
         });
         let rest = rest.unwrap_or_default();
-        // Delays begin with the entry, however long the upload took.
+        // Delays are relative to the log entry, so compute them just before sending it.
         let now_ms = self.node.wall_ms();
         let delay_ms = |not_before_ms: i64| not_before_ms.saturating_sub(now_ms).max(0);
         let messages = std::mem::take(&mut self.waiting).into_iter();
@@ -258,7 +258,7 @@ impl Upload {
     async fn change(&mut self, change: Change) -> Result<(), JobRequestError> {
         let changed = self.node.change_jobs(self.batch.id.group(), change).await;
         match changed.map_err(|error| JobRequestError::of_change(&self.node, error))? {
-            // The same submission as an earlier one.
+            // If the idempotency key was already used, this is the earlier batch's ID.
             Applied::Submitted(id) => {
                 self.batch.id = id;
                 Ok(())
@@ -305,7 +305,7 @@ impl Upload {
         Ok(self.batch.id)
     }
 
-    /// Gives the upload up.
+    /// Aborts the upload and releases its quota.
     pub async fn discard(mut self) {
         if std::mem::take(&mut self.has_begun) {
             drop(self.node.change_jobs(self.batch.id.group(), Change::Discard(self.batch.id)).await);

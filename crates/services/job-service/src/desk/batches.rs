@@ -27,14 +27,14 @@ const FIRST_LOOK: Duration = Duration::from_millis(20);
 /// Maximum poll interval.
 const LONGEST_LOOK: Duration = Duration::from_millis(500);
 
-/// A batch that was submitted.
+/// The parameters of a batch submission.
 #[derive(Clone, Debug, Default)]
 pub struct Submitted {
-    /// Its queue.
+    /// The queue name.
     pub queue: String,
-    /// All but the messages.
+    /// The request, without its messages.
     pub request: BatchRequest,
-    /// Key by which a repeated submission is recognised, as the client chose it.
+    /// The client-supplied idempotency key.
     pub key: Option<String>,
     /// Whether invalid lines are skipped.
     pub skips_invalid: bool,
@@ -45,7 +45,7 @@ pub struct Submitted {
 }
 
 impl JobDesk {
-    /// A webhook with its secret sealed.
+    /// Validates a webhook and encrypts its secret.
     fn webhook(&self, webhook: &BatchWebhook) -> Result<Webhook, JobRequestError> {
         self.notifier.check(&webhook.url).map_err(|problem| FieldError::new("webhook.url", problem))?;
         let sealed = webhook.secret.as_ref().map(|secret| {
@@ -159,7 +159,7 @@ impl JobDesk {
         found.ok_or_else(|| Refusal::UnknownBatch.into())
     }
 
-    /// A batch that was just submitted, with the lines that were left out.
+    /// Builds the response to a submission: the batch and its skipped lines.
     ///
     /// # Errors
     /// See [`JobDesk::batch`].
@@ -324,7 +324,7 @@ impl JobDesk {
         found.ok_or_else(|| Refusal::UnknownMessage.into())
     }
 
-    /// The first message of a batch, once it has ended or this time is over.
+    /// Waits up to `wait` for a batch's first message to end, then returns its current state.
     ///
     /// # Errors
     /// See [`JobDesk::message`].

@@ -15,10 +15,10 @@ use super::{JobDesk, MAX_LISTED};
 use crate::error::JobRequestError;
 use crate::export::ResultStream;
 
-/// Bytes of a file in one entry.
+/// Maximum file bytes per log entry.
 const BYTES_AT_ONCE: usize = 384 << 10;
 
-/// The longest name of a file, in characters.
+/// Maximum length of a file name, in characters.
 const MAX_NAME_CHARACTERS: usize = 256;
 
 /// A file upload in progress. The file becomes visible when the upload finishes.
@@ -55,7 +55,7 @@ impl FileUpload {
         Ok(())
     }
 
-    /// Completes the upload of a file that is kept for `life`. Returns its id.
+    /// Completes the upload and returns the file's ID. The file expires after `life`.
     ///
     /// # Errors
     /// See [`FileUpload::push`].
@@ -79,10 +79,10 @@ impl FileUpload {
 }
 
 impl JobDesk {
-    /// Begins the upload of a file of this name.
+    /// Starts a file upload.
     ///
     /// # Errors
-    /// A cluster without the batch service.
+    /// Fails if the batch service is disabled.
     pub fn upload_file(&self, name: &str) -> Result<FileUpload, JobRequestError> {
         let file = NewFile {
             id: self.node().new_file_id()?,
@@ -136,7 +136,7 @@ impl JobDesk {
         Ok(files)
     }
 
-    /// The contents of a file, in parts.
+    /// Streams a file's contents.
     pub fn file_contents(&self, file: &File) -> ResultStream {
         let (node, id, parts) = (Arc::clone(self.node()), file.uploaded.id, file.parts);
         let part = move |part| {
@@ -181,7 +181,7 @@ impl JobDesk {
     }
 }
 
-/// Parses the id of a file. An invalid one is that of an unknown file.
+/// Parses a file ID. A malformed ID is reported as an unknown file.
 fn file_id(id: &str) -> Result<FileId, JobRequestError> {
     id.parse().map_err(|_| Refusal::UnknownFile.into())
 }
