@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use tollgate_adaptive::Concurrency;
 use tollgate_jobs::CallResult;
 
-/// Latency above which a call counts as late: far above any useful answer, since no client waits for one.
+/// Latency above which a call counts as late. It is generous because no client waits for a batch call.
 const LATENCY: Duration = Duration::from_secs(600);
 
 /// Calls that a queue may have in flight per free slot, so that a queue with hanging calls leaves slots for others (A.
@@ -19,13 +19,13 @@ const CALLS_FOR_FREE_PLACE: usize = 2;
 /// The same ratio for a queue with quick calls, which release their slots soon.
 const QUICK_CALLS_FOR_FREE_PLACE: usize = 8;
 
-/// Latency of a quick call.
+/// Maximum latency of a quick call.
 const QUICK: Duration = Duration::from_secs(1);
 
 /// Interval at which a queue that has reached its share checks for more capacity.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Calls of one queue, by all of its workers on this node.
+/// One queue's in-flight calls, across all of its workers on this node.
 pub(crate) struct CallsInFlight {
     calls: Mutex<Calls>,
     has_room: Notify,
@@ -36,7 +36,7 @@ pub(crate) struct CallsInFlight {
 
 struct Calls {
     count: u32,
-    /// The last one that succeeded took no longer than [`QUICK`].
+    /// Whether the last successful call finished within [`QUICK`].
     are_quick: bool,
     concurrency: Concurrency,
 }
@@ -45,9 +45,9 @@ struct Calls {
 pub(crate) struct CallInFlight {
     calls: Arc<CallsInFlight>,
     began: Option<Instant>,
-    /// Success of the call; `None` if it says nothing about the best concurrency.
+    /// Whether the call succeeded, or `None` if its result must not affect the concurrency.
     is_done: Option<bool>,
-    /// `Some` until it ends.
+    /// The semaphore permit. `Some` until dropped.
     place: Option<OwnedSemaphorePermit>,
 }
 
@@ -58,12 +58,12 @@ impl CallsInFlight {
         Self { calls: Mutex::new(calls), has_room: Notify::new(), places, since: Instant::now() }
     }
 
-    /// A place for a call, if there is one.
+    /// Acquires a call slot if one is available immediately.
     pub(crate) fn try_enter(self: &Arc<Self>) -> Option<CallInFlight> {
         self.enter_with(Arc::clone(&self.places).try_acquire_owned().ok()?)
     }
 
-    /// Takes the place for a call, unless the queue has its share.
+    /// Assigns a slot to a call, unless the queue has reached its share or its concurrency limit.
     fn enter_with(self: &Arc<Self>, place: OwnedSemaphorePermit) -> Option<CallInFlight> {
         let free = self.places.available_permits();
         let mut calls = self.calls.lock();
@@ -90,12 +90,12 @@ impl CallsInFlight {
 }
 
 impl CallInFlight {
-    /// The provider is called.
+    /// Marks the start of the provider call.
     pub(crate) fn begin(&mut self) {
         self.began = Some(Instant::now());
     }
 
-    /// The call has ended like this.
+    /// Records the call's result, to adapt the concurrency.
     pub(crate) fn end(&mut self, result: &CallResult) {
         self.is_done = match result {
             CallResult::Succeeded(..) => Some(true),

@@ -49,7 +49,7 @@ impl Courier {
             }
         }
 
-        // The oldest batch first, whichever group it is in.
+        // Serve the oldest batch first, across all groups.
         let mut receivers: Vec<_> = by_receiver.into_iter().collect();
         receivers.sort_by_key(|(_, due)| due[0].batch);
         for (receiver, due) in receivers {

@@ -9,13 +9,13 @@ use tollgate_jobs::{AttemptOutcome, Batch, CallResult, Progress, Queue, QueueLoa
 /// A leased message to run.
 #[derive(Clone, Debug)]
 pub struct Task {
-    /// Its queue.
+    /// The message's queue.
     pub queue: QueueName,
     /// Settings of the queue.
     pub settings: QueueSettings,
     /// The message and its payload.
     pub message: FoundMessage,
-    /// Number of this attempt, from 1 on.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
 }
 
@@ -24,24 +24,24 @@ pub struct Task {
 pub struct News {
     /// The batch.
     pub batch: Batch,
-    /// Its final counts and state.
+    /// The batch's final counts and state.
     pub ended: Progress,
-    /// Number of the ending, from 1 on: a batch whose failed messages are run again ends once more.
+    /// Which ending of the batch this event reports, starting at 1. A redriven batch ends again.
     pub ending: u32,
-    /// Receiver of the event.
+    /// The webhook to call.
     pub webhook: Webhook,
 }
 
-/// A queue as the leader of its group sees it.
+/// A snapshot of a queue, taken on its job group's leader.
 #[derive(Clone, Debug)]
 pub struct ObservedQueue {
     /// The queue.
     pub queue: Queue,
-    /// Numbers of its messages.
+    /// The queue's message counts.
     pub load: QueueLoad,
     /// Whether any message can be leased now.
     pub is_ready: bool,
-    /// Number of workers that were alive some seconds ago.
+    /// Number of live workers. May be a few seconds stale.
     pub workers: u32,
 }
 

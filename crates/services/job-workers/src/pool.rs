@@ -45,25 +45,25 @@ pub struct WorkerPool {
     entropy: Arc<dyn Entropy>,
     crew: Mutex<Crew>,
     courier: Arc<Courier>,
-    /// Places for calls in flight.
+    /// The node's call slots, shared by all queues.
     places: Arc<Semaphore>,
     max_in_flight: u32,
-    /// Workers of all nodes by queue, as their groups knew them last.
+    /// Cluster-wide worker counts by queue, as last reported by the job groups.
     alive: Mutex<BTreeMap<QueueName, u32>>,
 }
 
-/// All workers that run.
+/// This node's running workers.
 #[derive(Default)]
 struct Crew {
-    /// Those that take messages, by their queue and number.
+    /// Workers that are leasing messages, by queue and worker number.
     working: BTreeMap<(QueueName, u32), Running>,
     /// Draining workers. Their numbers are free for replacements.
     leaving: Vec<(QueueName, Running)>,
-    /// Calls of queues that have workers.
+    /// The in-flight calls of each queue that has workers.
     calls: BTreeMap<QueueName, Arc<CallsInFlight>>,
 }
 
-/// A worker that runs.
+/// A handle to a running worker.
 struct Running {
     id: WorkerId,
     group: u8,
@@ -142,7 +142,7 @@ impl WorkerPool {
         true
     }
 
-    /// Notes the workers of a group, each by its queue.
+    /// Updates a group's worker counts. `queues` yields the queue of each worker.
     fn count_alive<'a>(&self, group: u8, queues: impl Iterator<Item = &'a QueueName>) {
         let mut alive = self.alive.lock();
         alive.retain(|queue, _| self.context.node.job_group_of(queue) != Ok(group));
@@ -183,7 +183,7 @@ impl WorkerPool {
         }
     }
 
-    /// The queues of a group; `None` if it does not answer.
+    /// Lists a group's queues, or returns `None` if the group is unavailable.
     async fn queues(&self, group: u8) -> Option<BTreeMap<QueueName, (Queue, QueueLoad)>> {
         let mut queues = BTreeMap::new();
         loop {
@@ -198,7 +198,7 @@ impl WorkerPool {
         }
     }
 
-    /// Starts workers that are missing, and stops those that are too many.
+    /// Starts missing workers and stops surplus ones.
     fn adjust(&self, group: u8, queues: &BTreeMap<QueueName, (Queue, QueueLoad)>) {
         let (me, alive) = (self.context.node.number(), self.context.node.alive_nodes());
         let mut crew = self.crew.lock();

@@ -11,7 +11,7 @@ use tollgate_node::Node;
 
 use crate::calls_in_flight::CallInFlight;
 
-/// Reports in one entry.
+/// Maximum reports per log entry.
 const REPORTS_AT_ONCE: usize = 200;
 
 /// Maximum response bytes per log entry. A larger response is sent ahead in parts.
@@ -61,7 +61,7 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
     sender
 }
 
-/// Reports for the next entry.
+/// Reports buffered for the next log entry.
 #[derive(Default)]
 struct Pending {
     reports: Vec<Report>,
@@ -86,7 +86,7 @@ fn answer_of(report: &mut Report) -> Option<&mut Bytes> {
     }
 }
 
-/// Sends the parts of a large answer but for the last.
+/// Commits all but the last part of a large response.
 async fn send_ahead(node: &Node, group: u8, report: &mut Report) {
     let (message, lease) = (report.message, report.lease);
     let Some(answer) = answer_of(report) else { return };

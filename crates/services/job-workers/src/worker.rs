@@ -30,7 +30,7 @@ const LEASED_AT_ONCE: usize = 32;
 /// Long-poll timeout while waiting for messages.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The pause after a request for messages that failed.
+/// Retry delay after a failed poll for messages.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Drain timeout for calls, within the node's ten-second shutdown.
@@ -44,9 +44,9 @@ pub(crate) struct WorkerContext {
     pub(crate) node: Arc<Node>,
     pub(crate) outside: Arc<dyn Outside>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// By group.
+    /// The report channels, indexed by job group.
     pub(crate) reporters: Vec<mpsc::UnboundedSender<FromWorker>>,
-    /// The node stops.
+    /// Set when the node starts shutting down.
     pub(crate) stopping: watch::Sender<bool>,
 }
 
@@ -61,13 +61,13 @@ pub(crate) struct Worker {
     pub(crate) log: Arc<WorkerLog>,
     /// Calls in flight of the queue on this node, shared by its workers.
     pub(crate) calls: Arc<CallsInFlight>,
-    /// Number of requests for messages so far.
+    /// The sequence number of the last lease request.
     pub(crate) requests: u64,
-    /// Set when it takes no more messages, though its calls may last.
+    /// Set when the worker stops leasing messages. Its calls may still be in flight.
     pub(crate) is_leaving: Arc<AtomicBool>,
 }
 
-/// A message that a worker has, with a place for its call.
+/// A leased message and its call slot.
 struct Taken {
     leased: LeasedMessage,
     found: FoundMessage,
@@ -78,7 +78,7 @@ struct Taken {
 struct Over;
 
 impl Worker {
-    /// Runs messages until it is told to stop. Ends when its calls have.
+    /// Runs messages until the worker is stopped, then drains its in-flight calls.
     pub(crate) async fn run(mut self) {
         // Register now, so that an idle worker is visible. If this fails, the next heartbeat registers it.
         self.log.note(self.context.clock.wall_ms(), "started");
@@ -154,7 +154,7 @@ impl Worker {
         }
     }
 
-    /// Leases as many messages as there are places.
+    /// Leases up to one message per available call slot.
     async fn lease(&mut self, first: CallInFlight) -> Result<Vec<Taken>, Over> {
         self.requests += 1;
         let node = &self.context.node;
@@ -188,7 +188,7 @@ impl Worker {
 }
 
 impl WorkerContext {
-    /// Reports on a message. The reporter ends with the process.
+    /// Queues a message's result for commit. The reporter runs until the process exits.
     fn report(&self, group: u8, leased: LeasedMessage, result: CallResult, place: CallInFlight) {
         let report = Box::new(Report { message: leased.id, lease: leased.lease, result });
         drop(self.reporters[usize::from(group)].send(FromWorker::Report(report, place)));
