@@ -171,7 +171,7 @@ impl AlertState {
             (state.alerts().latest_ms(), state.alerts().advances(), standing)
         });
 
-        // A leadership that goes on keeps its clock and what it has inherited.
+        // Within one leadership, keep the clock and the inherited attempts.
         let begin = || LedgerClock::begin(Arc::clone(&self.args.environment.clock), latest_ms);
         let clock = before.as_ref().map_or_else(begin, |before| before.clock.clone());
         let inherit = || {
@@ -228,7 +228,7 @@ impl AlertState {
         }
     }
 
-    /// Writes the digest of a day that is due; `false` if none is.
+    /// Commits the daily digest. Returns `false` if none is due.
     fn write_digest(&mut self) -> bool {
         let Some(evaluation) = &self.evaluation else { return false };
         let Some(schedule) = &evaluation.options.digest else { return false };
@@ -237,7 +237,7 @@ impl AlertState {
             let ledger = state.alerts();
             let day = schedule.due(at_ms, ledger.digested())?;
 
-            // A cluster that never wrote one begins with the next day.
+            // A cluster's first entry only records the day. Digests start the day after.
             let content = ledger.digested().map(|_| Content::Digest(ledger.digest(&day)));
             let message = content.map(|content| Message { receiver: schedule.to.clone(), at_ms, content });
             Some(Entry::Digest { day, messages: message.into_iter().collect() })
@@ -254,7 +254,7 @@ impl AlertState {
         let (at_ms, is_all) = (evaluation.clock.now_ms(), evaluation.changes.is_empty());
         let AlertOptions { rules, policy, .. } = &evaluation.options;
 
-        // Messages follow from the ledger as it is with all changes, so they are planned once none is left.
+        // Messages depend on the final ledger state, so plan them only with the last batch of transitions.
         let (after, messages) = self.args.group.state().read(|state| {
             let ledger = state.alerts();
             let after = ledger.advances();

@@ -22,9 +22,9 @@ pub(crate) struct Attempts {
 pub(crate) type Guard = watch::Receiver<()>;
 
 impl Attempts {
-    /// Begins an attempt; `None` during a pause.
+    /// Starts an attempt. Returns `None` while deliveries are paused.
     pub(crate) fn begin(&self) -> Option<Guard> {
-        // Counted first, so that a pause that begins meanwhile waits for it.
+        // Count the attempt before the check, so that a concurrent pause waits for it.
         let attempt = self.under_way.subscribe();
         self.pauses.is_closed().then_some(attempt)
     }

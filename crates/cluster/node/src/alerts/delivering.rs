@@ -66,7 +66,7 @@ impl Delivering {
         let may_be_on_its_way = matches!(attempt, Attempt::Retry(RetryLater { may_have_arrived: true, .. }));
         let outcome = self.recorded(attempt);
         if may_be_on_its_way && matches!(outcome, RecordedOutcome::GivenUp(_)) {
-            // The next message about the episode must not overtake it.
+            // The message may still be in flight. The episode's next message must not overtake it.
             sleep(NETWORK_LIFETIME).await;
         }
 
@@ -111,7 +111,7 @@ impl Delivering {
         async move { write(&group, leadership, entry).await }
     }
 
-    /// The outcome of an attempt, as it is recorded.
+    /// Converts an attempt's result into its ledger outcome, and logs failures.
     fn recorded(&self, attempt: Attempt) -> RecordedOutcome {
         let Message { receiver, .. } = &self.waiting.message;
         if let Attempt::Retry(RetryLater { reason, .. }) = &attempt {

@@ -20,20 +20,20 @@ pub(crate) struct LedgerClock {
 }
 
 impl LedgerClock {
-    /// Begins now, just after the latest entry if that is ahead.
+    /// Starts the clock at the current time, or just after `latest_ms` if that is later.
     pub(crate) fn begin(clock: Arc<dyn Clock>, latest_ms: i64) -> Self {
         let reading = clock.read();
         let began_ms = (reading.wall_ns / 1_000_000).max(latest_ms.saturating_add(1));
         Self { clock, began: Instant::now(), began_mono_ns: reading.mono_ns, began_ms }
     }
 
-    /// Present time, in Unix milliseconds.
+    /// Returns the current time, in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         let since_ns = self.clock.mono_ns().saturating_sub(self.began_mono_ns);
         self.began_ms.saturating_add(since_ns / 1_000_000)
     }
 
-    /// Milliseconds from its beginning to a moment.
+    /// Returns the milliseconds from the clock's start to `at`.
     pub(crate) fn mono_ms(&self, at: Instant) -> i64 {
         at.saturating_duration_since(self.began).as_millis().try_into().unwrap_or(i64::MAX)
     }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tollgate_alerts::{Attempt, Content, Delivery, Message, RetryLater};
 use tollgate_peers::environment::Notifier;
 
-/// Pause between two tests of one receiver.
+/// Minimum interval between tests of one receiver.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A test of this receiver is in progress, or finished within the last second.
@@ -26,7 +26,7 @@ impl ReceiverTests {
     /// Sends `receiver` a message that is marked as a test, with this id and time.
     ///
     /// # Errors
-    /// A test of the same receiver within the last second.
+    /// Fails if the receiver was tested within the last second.
     pub(crate) async fn send(
         &self,
         receiver: &str,
@@ -40,7 +40,7 @@ impl ReceiverTests {
         let message = Message { receiver: receiver.to_owned(), at_ms, content: Content::Test };
         let delivery = notifier.deliver(Delivery { id, message, may_be_repeat: false });
 
-        // In a task of its own: a client that disconnects must not leave the receiver marked for ever.
+        // A separate task, so that a client disconnect does not leave the receiver marked busy.
         let (tested, receiver) = (Arc::clone(&self.0), receiver.to_owned());
         let (report, reported) = oneshot::channel();
         tokio::spawn(async move {

@@ -20,7 +20,7 @@ pub(crate) struct JobArgs {
     /// Number of the group.
     pub(crate) number: ShardId,
     pub(crate) group: Arc<JobGroup>,
-    /// The leadership that this actor looks after. It ends with it.
+    /// The leadership that this actor serves. The actor exits when it ends.
     pub(crate) leadership: LeaderId,
     pub(crate) clock: Arc<dyn Clock>,
     /// The registry through which requests find the leader.
@@ -75,7 +75,7 @@ impl Actor for JobActor {
 }
 
 impl JobActorState {
-    /// Ends the leadership. The state is in the group, so nothing is lost with it.
+    /// Steps down. No state is lost, because the Raft group stores all of it.
     fn hand_over(&self, to: Option<NodeId>, done: oneshot::Sender<()>) {
         self.leaders.end(self.number, &self.leader);
         let leader = Arc::clone(&self.leader);

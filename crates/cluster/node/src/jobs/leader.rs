@@ -21,17 +21,17 @@ const MAX_LEASE_WAIT: Duration = Duration::from_secs(10);
 
 const NS_PER_MS: i64 = 1_000_000;
 
-/// Groups of jobs that this node leads.
+/// The job groups that this node leads.
 #[derive(Default)]
 pub(crate) struct JobLeaders(Mutex<BTreeMap<ShardId, Arc<JobLeader>>>);
 
 impl JobLeaders {
-    /// A leadership begins.
+    /// Registers the group's leader.
     pub(crate) fn begin(&self, group: ShardId, leader: Arc<JobLeader>) {
         self.0.lock().insert(group, leader);
     }
 
-    /// A leadership ends, unless another has taken its place.
+    /// Unregisters `leader`, unless a newer one has replaced it.
     pub(crate) fn end(&self, group: ShardId, leader: &Arc<JobLeader>) {
         let mut leaders = self.0.lock();
         if leaders.get(&group).is_some_and(|present| Arc::ptr_eq(present, leader)) {
@@ -53,7 +53,7 @@ impl JobLeaders {
     }
 }
 
-/// The leadership of a group of jobs.
+/// Serves a job group for the duration of one leadership.
 pub(crate) struct JobLeader {
     group: Arc<JobGroup>,
     leadership: LeaderId,
@@ -107,7 +107,7 @@ impl JobLeader {
         self.group.state().view().map_err(unreadable)
     }
 
-    /// Makes a change; returns when it is committed.
+    /// Proposes a change and waits for its commit.
     pub(crate) async fn propose(&self, change: Change) -> Result<Applied, JobFailure> {
         let time = self.time().await?;
         let proposed = self.group.propose(self.leadership, &Command { time, change }).await;
@@ -124,7 +124,7 @@ impl JobLeader {
         query::answer(&*self.view()?, query, now_ms).map_err(unreadable)
     }
 
-    /// Gives messages to a worker; with `most` 0 it waits until there are some.
+    /// Leases messages to a worker. If `most` is 0, only waits up to `wait` for a message to become ready.
     async fn lease(&self, request: &LeaseRequest, wait: Duration) -> Result<Applied, JobFailure> {
         // Propose even if nothing is ready: the state machine recognizes a retried request.
         if request.most > 0 {
@@ -172,7 +172,7 @@ impl JobLeader {
         Ok(())
     }
 
-    /// Ends the leadership in favour of a node.
+    /// Transfers leadership to the given node.
     pub(crate) async fn transfer(&self, to: NodeId) {
         self.group.transfer(to).await;
     }

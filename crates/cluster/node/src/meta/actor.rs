@@ -78,7 +78,7 @@ pub(crate) struct LimitPublisher {
     pub(crate) view: Arc<ArcSwap<View>>,
     /// API tokens.
     pub(crate) tokens: Arc<ArcSwap<Tokens>>,
-    /// The providers of AI models, and the routes to them.
+    /// LLM providers and routes.
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct MetaState {
     /// The enforced version of the limits and tokens, and whether a newer one is being published.
     in_force: u64,
     publishing: bool,
-    /// The leases given by this node.
+    /// The leases granted by this node.
     given: Arc<GivenLeases>,
     suspends: SuspendWatch,
     /// The time of the last lease renewal, and whether a lease request is in flight.
@@ -105,7 +105,7 @@ pub(crate) struct MetaState {
     /// Whether a change is in progress. Others queue behind it, so they take effect in arrival order.
     changing: bool,
     waiting: VecDeque<(u128, Change, ChangeReply)>,
-    /// A shard is being moved.
+    /// Whether a rebalancing step is in progress.
     moving: bool,
     steps: StepRotation,
     ticks: u64,
@@ -285,7 +285,7 @@ impl MetaState {
             let (done, heeded) = oneshot::channel();
             drop(supervisor.cast(SupervisorMsg::Reshape(done)));
 
-            // A supervisor that has ended leads nothing. A shard that cannot commit decides nothing either.
+            // Failure is safe: a stopped supervisor leads no shards, and a shard that cannot commit stops deciding.
             drop(tokio::time::timeout(RESHAPE_DEADLINE, heeded).await);
             publisher.router.store(limits);
             if !Planted::DenialsOutliveChange.is_made() {
@@ -306,7 +306,7 @@ impl MetaState {
     }
 }
 
-/// Changes.
+/// Committing metadata changes.
 impl MetaState {
     fn change(&mut self, id: u128, change: Change, reply: ChangeReply) {
         let Some(leadership) = self.group.leadership() else {

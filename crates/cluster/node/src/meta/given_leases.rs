@@ -23,7 +23,7 @@ impl GivenLeases {
         let mut changes = self.changed.subscribe();
         loop {
             changes.mark_unchanged();
-            // A node that has left is a member of the group until its lease has ended.
+            // A removed node stays in the Raft group until its lease expires.
             let mut nodes = group.members();
             group.state().read(|state| nodes.extend(state.nodes().keys()));
             let Some(until) = self.given().outdated_until(&nodes, version, Instant::now()) else { return };

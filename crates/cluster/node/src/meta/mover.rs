@@ -19,7 +19,7 @@ use crate::alerts::attempts::Attempts;
 use crate::meta::propose::propose;
 use crate::node::msg::SupervisorMsg;
 
-/// Deadline of a step: a new replica of a large shard has to be sent its state.
+/// Timeout of a step. It allows for sending a large shard's state to a new replica.
 const STEP_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Timeout for the shard leader's response, which may be lost. The step is then planned again. A retry during a move
@@ -45,7 +45,7 @@ pub(crate) fn due_steps(view: &View, group: &MetaGroup, routes: &Routes, peers: 
     moves::due_steps(view, &meta, &shards, &peers.alive(view.nodes.keys().copied()))
 }
 
-/// Why a step was not taken.
+/// An error from a rebalancing step.
 #[derive(Debug, thiserror::Error)]
 enum StepFailure {
     #[error(transparent)]
@@ -60,7 +60,7 @@ enum StepFailure {
     LeaderDown(NodeId),
 }
 
-/// Takes a step; `false` if it fails.
+/// Runs a rebalancing step. Returns `false` if it fails.
 pub(crate) async fn take(
     step: Step,
     group: &MetaGroup,
@@ -84,7 +84,7 @@ pub(crate) async fn take(
         Ok::<(), StepFailure>(())
     });
 
-    // Whatever was not done is planned again.
+    // A failed step is planned again later.
     match taken.await {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::warn!(%error, "rebalancing step failed"),
@@ -100,7 +100,7 @@ async fn move_shard(
     peers: &Peers,
     supervisor: &ActorRef<SupervisorMsg>,
 ) -> Result<(), StepFailure> {
-    // A shard that is led here needs no message.
+    // A locally led shard needs no peer request.
     if leader == peers.me() {
         let (reply, moved) = tokio::sync::oneshot::channel();
         drop(supervisor.cast(SupervisorMsg::Move(shard, replicas, reply)));

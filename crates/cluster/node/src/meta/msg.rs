@@ -14,7 +14,7 @@ pub(crate) type ChangeReply = oneshot::Sender<Result<Applied, ChangeFailure>>;
 pub(crate) enum MetaMsg {
     /// From any node to the metadata leader: apply the change with this ID. Replies once it is in effect on every node.
     Change(u128, Box<Change>, ChangeReply),
-    /// From a task of this actor: the change is over, one way or the other.
+    /// From a task of this actor: the current change has succeeded or failed.
     Changed,
     /// From a task of this actor: the local metadata replica has changed.
     Applied,
@@ -26,9 +26,9 @@ pub(crate) enum MetaMsg {
     Lease(NodeId, u64, oneshot::Sender<Option<LeaseGrant>>),
     /// From a task of this actor: a request is waiting for a lease.
     LeaseWanted,
-    /// From a task of this actor: the lease was granted or not.
+    /// From a task of this actor: the lease request has succeeded or failed.
     LeaseAsked,
-    /// From a task of this actor: a step of a move is over.
+    /// From a task of this actor: a rebalancing step has finished.
     Moved { failed: Option<Step> },
     /// From a timer of this actor.
     Tick,

@@ -7,7 +7,7 @@ use tollgate_metadata::state::{Applied, Command};
 use tollgate_peers::groups::MetaGroup;
 use tollgate_raft::{LeaderId, ProposeError};
 
-/// Deadline for a change to be committed and to hold on every node: as long as the leases of two failovers.
+/// Timeout for a change to commit and take effect on every node. It covers the leases of two failovers.
 pub(crate) const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Proposes a command. Fails unless this node is the metadata leader.

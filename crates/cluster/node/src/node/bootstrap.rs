@@ -25,14 +25,14 @@ use crate::node::options::{NodeOptions, START_DEADLINE, StartError};
 /// Timeout of a peer request during bootstrap.
 const ANSWER: Duration = Duration::from_millis(200);
 
-/// Timeout of an introduction. It is then retried, possibly with a new leader.
+/// Timeout of a registration attempt. It is then retried, possibly with a new leader.
 const INTRODUCTION: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Time for a removed node's number to become free: its shards move, and peers stay connected for five more seconds.
 const NUMBER_FREED: Duration = Duration::from_secs(20);
 
-/// Interval of the log lines that say what the node waits for.
+/// Interval between log messages while startup is blocked.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// Determines how to open the metadata group. A founder first waits for a quorum.
@@ -70,7 +70,7 @@ async fn wait_for_quorum(
         let refusals: BTreeMap<NodeId, String> =
             others.iter().filter_map(|node| Some((*node, peers.refusal(*node)?.to_string()))).collect();
 
-        // What the answers mean is decided without I/O: see `founding`.
+        // The decision logic is in `founding`, which does no I/O.
         match founding::next_step(me, &all, &answers, &refusals.keys().copied().collect()) {
             FoundingStep::Open(Founding::LateFounder) if meta_voters(&all).contains(&me) => {
                 let formed = answers.iter().filter(|(_, pong)| pong.formed).map(|(node, _)| *node);
@@ -117,7 +117,7 @@ pub(crate) async fn open_meta(options: &NodeOptions, hosting: &GroupHost) -> Res
     let meta = hosting.open_meta(Founding::Joined).await?;
     connect_known(&meta, peers);
 
-    // Configured addresses outrank stored ones: all nodes may have moved.
+    // Configured addresses override stored ones, because all nodes may have moved.
     options.addresses.iter().for_each(|(node, address)| connect(peers, *node, address));
     Ok(meta)
 }
@@ -153,7 +153,7 @@ impl Joiner<'_> {
             return Err(StartError::OtherShards { asked: *shards, created: identity.shards });
         }
 
-        // From here on the data belongs to this cluster.
+        // Bind the data directory to this cluster.
         let storage = &*self.hosting.environment.storage;
         NodeIdentity { cluster: Some(identity.cluster), ..*known }.save(storage).await?;
         if !self.is_introduced() {
@@ -172,7 +172,7 @@ impl Joiner<'_> {
                 return Ok(identity);
             }
 
-            // The leader among the founders names the cluster.
+            // The founder that wins the election creates the cluster's identity.
             if let Some(founders) = founders(self.options)
                 && self.meta.leadership().is_some()
                 && let Err(failure) = propose(self.meta, Command::Found(self.new_identity(founders))).await

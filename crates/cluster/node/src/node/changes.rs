@@ -78,7 +78,7 @@ impl ChangeClient {
 
                 match made {
                     Ok(applied) => {
-                        // The caller reads its own write: this node answers once it has applied the change too.
+                        // Wait until the change is applied locally, so that the caller can read its own write.
                         self.await_local_apply(id).await;
                         return checked(applied);
                     }

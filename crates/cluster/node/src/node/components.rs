@@ -50,7 +50,7 @@ pub(crate) struct Components {
     pub(crate) samples: Arc<Samples>,
     pub(crate) attempts: Attempts,
     pub(crate) unreturned: Arc<Unreturned>,
-    /// Groups of jobs that are led here.
+    /// The job groups that this node leads.
     pub(crate) jobs: Arc<JobLeaders>,
 }
 
@@ -105,7 +105,7 @@ impl Components {
         }
     }
 
-    /// Dependencies of the actors of the shards that are led here.
+    /// Dependencies of the actors of locally led groups.
     pub(crate) fn leaderships(&self, hosting: &GroupHost, open: &OpenGroups) -> LeadershipArgs {
         LeadershipArgs {
             hosting: hosting.clone(),

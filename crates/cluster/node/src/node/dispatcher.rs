@@ -290,7 +290,7 @@ impl Handler for RpcHandler {
             Ok(Notice::Status { status, quorums, invalidations }) => {
                 self.0.status(from.0, status, &quorums);
 
-                // Invalidations are numbered, so a gap shows one that was lost.
+                // Invalidations are numbered, so a gap reveals a lost message.
                 self.0.count_invalidations(from.0, &invalidations);
             }
             Ok(Notice::InvalidateDenial { shard, number, bucket }) => {

@@ -277,7 +277,7 @@ impl Node {
     /// Restarts the lifetime of each permit of a reservation, and returns the time until the first one expires.
     ///
     /// # Errors
-    /// An unknown token, a permit that is no longer held, or a shard that cannot commit.
+    /// Fails if the token is unknown, a permit has expired or been released, or a shard cannot commit.
     pub async fn renew(&self, token: &str) -> Result<Duration, RenewError> {
         self.router.renew(&self.verify(token).ok_or(RenewError::Unknown)?).await
     }
@@ -409,7 +409,7 @@ impl Node {
         self.budget.bytes()
     }
 
-    /// True from when `max_buckets` or `max_memory` is reached until an eighth is free again.
+    /// Returns whether the node has reached `max_buckets` or `max_memory`. Stays true until an eighth is free again.
     pub fn is_full(&self) -> bool {
         self.budget.is_full() || self.census.fill().is_full
     }

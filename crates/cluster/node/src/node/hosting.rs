@@ -148,7 +148,8 @@ pub(crate) async fn open_groups(
     let may_found = !matches!(options.forming, Bootstrap::Join { .. }) && !meta.has_joined();
     let mut foundings = plan_foundings(identity, &first_members(identity), hosting.me, may_found);
 
-    // A migrated cluster names the founders of its job groups with their data, so a node that reuses a number founds nothing.
+    // A migrated cluster identifies its job groups' founders by data directory, so a node that reuses a founder's
+    // number is not a founder.
     let late_founders = job_founders(identity);
     if let Some(founders) = &late_founders {
         let may_found = founders.get(&hosting.me) == Some(&options.identity.instance);
@@ -157,8 +158,8 @@ pub(crate) async fn open_groups(
         foundings.extend(jobs.into_iter().skip(identity.shards as usize));
     }
 
-    // A shard that has data here is opened even if it is kept elsewhere now: it may be needed to move it. So is a job group that
-    // this node has to found after a migration.
+    // Open a shard that has local data even if it was reassigned: the move may need this replica. Also open the job
+    // groups that this node must found after a migration.
     let view = meta.state().read(|state| View::of(state));
     let is_ours = |(shard, founding): &(ShardId, Founding)| {
         let has_data = hosting.environment.storage.log_bounds(group_of(*shard)).is_some();
@@ -174,7 +175,7 @@ pub(crate) async fn open_groups(
     Ok(opened.into_iter().collect())
 }
 
-/// Returns how node `me` begins each group of which it has no data, if `founders` found them all.
+/// Returns how node `me` initializes each group for which it has no data, given the groups' `founders`.
 fn plan_foundings(identity: &Identity, founders: &BTreeSet<NodeId>, me: NodeId, may_found: bool) -> Vec<Founding> {
     let first = Placement::new(founders, identity.shards + identity.job_groups, identity.replication as usize);
     let plan = |(group, leader): (ShardId, Option<NodeId>)| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Since when a condition has held of each key, or since it was last reported.
+/// For each key, the time when a condition became true or was last reported.
 #[derive(Debug)]
 pub(crate) struct Lasting<K> {
     since: BTreeMap<K, Instant>,

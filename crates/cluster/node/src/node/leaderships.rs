@@ -40,7 +40,7 @@ pub(crate) struct LeadershipArgs {
     pub(crate) lease: Arc<Lease>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) view: Arc<ArcSwap<View>>,
-    /// Groups of jobs that are led here.
+    /// The job groups that this node leads.
     pub(crate) jobs: Arc<JobLeaders>,
 }
 
@@ -98,11 +98,11 @@ pub(crate) struct Leaderships {
     is_stopping: bool,
 }
 
-/// A group that is led here.
+/// A group that this node leads.
 struct Leading {
     actor: LeaderActor,
     leadership: LeaderId,
-    /// It is being handed over.
+    /// Whether a handover is in progress.
     leaves: bool,
 }
 
@@ -168,7 +168,7 @@ impl Leaderships {
         let LeadershipArgs { hosting, inboxes, limits, settings, lease, view, .. } = &self.args;
         let Some(inbox) = inboxes.get(shard as usize) else { return Ok(None) };
 
-        // An actor that led the shard in the same term may have denied buckets that this one knows nothing of.
+        // Invalidate cached denials: an earlier actor in this term may have issued some that this one cannot track.
         inbox.invalidate();
         let args = BucketArgs {
             shard,
@@ -226,7 +226,7 @@ impl Leaderships {
             return Ok(());
         }
 
-        // An actor that failed leaves a leadership behind.
+        // A Raft leadership outlives a failed actor.
         let open = self.args.open.load_full();
         let running = open.iter().filter(|(_, group)| group.is_running());
         for (shard, leadership) in running.filter_map(|(shard, group)| Some((*shard, group.leadership()?))) {
@@ -257,7 +257,7 @@ impl Leaderships {
             self.handed_over.insert(shard, (leadership, Instant::now()));
         }
 
-        // After a failure the same leadership goes on, from committed state, unless it has ended meanwhile.
+        // Restart a failed actor from committed state, if this node still holds the same leadership.
         let held = self.group(shard).and_then(|group| group.leadership());
         let same = held.filter(|held| failed && *held == leadership);
         match self.next.remove(&shard).or(same) {
@@ -285,7 +285,7 @@ impl Leaderships {
 
         let leads: Vec<LeadershipInfo> = self.actors.iter().filter_map(info).collect();
 
-        // Numbers of invalidations, by which others notice one that was lost.
+        // Invalidation counts let peers detect lost messages.
         let sent = |led: &LeadershipInfo| {
             let inbox = self.args.inboxes.get(led.shard as usize)?;
             Some(Invalidations { shard: led.shard, term: led.term, sent: inbox.invalidations() })

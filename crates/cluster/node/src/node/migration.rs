@@ -15,13 +15,13 @@ use crate::node::identity::{IdentityError, NodeIdentity};
 /// The delay between two checks of the metadata group.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The timeout of a proposal, and the interval of the log lines that say what the node waits for.
+/// Timeout of a proposal, and the interval between log messages while the migration is blocked.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns whether the data is in encoding 3 and belongs to a cluster of several nodes.
 ///
 /// # Errors
-/// The data cannot be read.
+/// Fails if the data cannot be read.
 pub async fn is_unmigrated_cluster(storage: &dyn Storage) -> io::Result<bool> {
     Ok(NodeIdentity::is_in_encoding_3(storage) && encoding_3::stored_members(storage, GroupId(0)).await?.len() > 1)
 }

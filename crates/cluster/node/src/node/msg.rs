@@ -20,7 +20,7 @@ pub(crate) enum SupervisorMsg {
     PlacementChanged,
     /// From a task of this actor: the result of opening a newly assigned group.
     Opened(ShardId, Result<KeptGroup, GroupStartError>),
-    /// From a task of this actor: the group of a shard that is kept elsewhere is closed.
+    /// From a task of this actor: the replica of a reassigned shard has closed.
     Closed(ShardId),
     /// From any node's meta actor: move a locally led shard to these replicas. Replies when done.
     Move(ShardId, BTreeSet<NodeId>, oneshot::Sender<Result<(), MoveFailure>>),

@@ -51,7 +51,7 @@ pub struct NodeOptions {
     pub cluster: u128,
     /// The address advertised to peers.
     pub peer: String,
-    /// Configured addresses of nodes. A node that restarts tries them instead of those that it has stored.
+    /// Configured peer addresses. On a restart, they override the stored ones.
     pub addresses: BTreeMap<NodeId, String>,
     /// The address of the HTTP API.
     pub http: String,

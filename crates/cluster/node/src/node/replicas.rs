@@ -18,7 +18,7 @@ use crate::node::hosting::GroupHost;
 use crate::node::msg::SupervisorMsg;
 use crate::node::replica::{ReplicaActor, ReplicaArgs, ReplicaMsg};
 
-/// Pause before a group that failed to open is tried again.
+/// Delay before retrying a group that failed to open.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
 
 /// The hosted replicas, each with its group and actor.
@@ -28,7 +28,7 @@ pub(crate) struct Replicas {
     /// The open groups, shared with readers. This type is the only writer.
     open: OpenGroups,
     actors: BTreeMap<ActorId, (ShardId, ActorRef<ReplicaMsg>)>,
-    /// Groups that are being opened, and those that are being closed: one is not opened before it is closed.
+    /// Groups that are opening or closing. A group must finish closing before it reopens.
     opening: BTreeSet<ShardId>,
     closing: BTreeSet<ShardId>,
 }
@@ -90,7 +90,7 @@ impl Replicas {
                 self.change(|open| drop(open.insert(shard, group)));
                 self.start_actor(shard).await
             }
-            // The node serves its other shards; the cluster keeps this one on the other replicas.
+            // Retry. Meanwhile the node serves its other shards, and the other replicas serve this one.
             Err(_) => {
                 self.open_new(view);
                 Ok(())
@@ -108,7 +108,7 @@ impl Replicas {
     pub(crate) fn close_moved(&mut self, view: &View, routes: &Routes) {
         let me = self.hosting.me;
 
-        // Only the leader of a shard knows that all its members are settled elsewhere.
+        // Only the shard's leader knows when the membership change is complete.
         let has_moved = |shard: &ShardId| {
             let is_ours = view.placement.replicas(*shard).contains(&me);
             let told = routes.led(*shard);
@@ -137,7 +137,7 @@ impl Replicas {
         }
     }
 
-    /// A group is closed. It may be kept here again by now.
+    /// Records that a group has closed. It may have been assigned to this node again in the meantime.
     pub(crate) fn closed(&mut self, shard: ShardId) {
         debug_assert!(!self.open.load().contains_key(&shard), "shard {shard} was opened while it was closed");
         let was_closing = self.closing.remove(&shard);
@@ -156,7 +156,7 @@ impl Replicas {
             self.hosting.environment.events.on(Event::ActorRestarted { shard });
         }
 
-        // The state is in the group, not in the actor, so a new actor goes on where the old one ended.
+        // The group holds the state, so a new actor resumes where the old one stopped.
         if !is_stopping {
             self.start_actor(shard).await?;
         }
@@ -164,7 +164,7 @@ impl Replicas {
         Ok(true)
     }
 
-    /// Changes the members of a shard that is led here.
+    /// Changes the members of a locally led shard.
     pub(crate) fn move_shard(
         &self,
         shard: ShardId,

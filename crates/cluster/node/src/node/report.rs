@@ -72,7 +72,7 @@ impl Reporter {
         ClusterStatus { nodes, shards, leader, term, has_lease: self.has_lease(), ready: is_ready }
     }
 
-    /// True if this node and another have heard of each other lately; itself it always has.
+    /// Returns whether `node` is this node, or has recently exchanged messages with it in both directions.
     fn is_connected(&self, node: NodeId) -> bool {
         let me = self.peers.me();
         node == me || self.peers.is_alive(node) && self.routes.is_heard_by(node, me)
@@ -94,7 +94,7 @@ impl Reporter {
         };
         add(0, self.meta.state().fingerprint(|index| is_wanted(0, index)));
 
-        // All of each state is read, which takes a while.
+        // This is slow, because it reads each state in full.
         for (shard, kept) in self.open.load_full().iter() {
             let group = group_of(*shard).0;
             add(group, kept.fingerprint(|index| is_wanted(group, index)));
@@ -102,7 +102,7 @@ impl Reporter {
         fingerprints
     }
 
-    /// Checks the groups of jobs that are kept here.
+    /// Checks the consistency of the hosted job groups.
     pub(crate) fn audit_jobs(&self) -> Result<(), String> {
         for (number, group) in self.open.load_full().iter().filter_map(|(number, kept)| Some((number, kept.jobs()?))) {
             let view = group.state().view().map_err(|error| error.to_string())?;

@@ -26,9 +26,9 @@ pub struct ClusterStatus {
 pub struct Fingerprint {
     /// The group ID: 0 is the metadata group, and shard `n` is group `n + 1`.
     pub group: u32,
-    /// The index of the last entry that is applied.
+    /// The index of the last applied entry.
     pub index: u64,
-    /// Hash of the state, with the leadership of that entry.
+    /// A hash of the state and of that entry's leader ID.
     pub bits: u128,
 }
 
@@ -41,7 +41,7 @@ pub struct NodeStatus {
     pub http: Option<String>,
     /// The peer address.
     pub peer: String,
-    /// The node is connected in both directions: each has heard from the other within the last second.
+    /// Whether the node and the reporting node have each received a message from the other within the last second.
     pub alive: bool,
     /// The number of shards that the node leads.
     pub leads: usize,
@@ -52,7 +52,7 @@ pub struct NodeStatus {
 /// State of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShardStatus {
-    /// The shard.
+    /// The shard ID.
     pub id: ShardId,
     /// The shard's leader, if known.
     pub leader: Option<NodeId>,
@@ -60,7 +60,7 @@ pub struct ShardStatus {
     pub leads: bool,
     /// The shard's replicas, as reported by its leader.
     pub replicas: Vec<NodeId>,
-    /// Its Raft term.
+    /// The shard's Raft term.
     pub term: u64,
     /// False if the local replica has stopped, for example after a disk failure. True if there is no local replica.
     pub running: bool,

@@ -38,7 +38,7 @@ const MIN_UPTIME: Duration = Duration::from_secs(2);
 /// Time without traffic in one direction after which a peer is reconnected.
 const SILENT: Duration = Duration::from_secs(2);
 
-/// Time without a leader after which a shard is reported: several times what an election takes.
+/// Time without a leader after which a shard is logged. It spans several elections.
 const LEADERLESS: Duration = Duration::from_secs(5);
 
 /// How long a removed node stays connected, so that it learns of its removal.
@@ -150,7 +150,7 @@ impl Actor for SupervisorActor {
                 state.replicas.opened(shard, opened, &state.args.view.load_full()).await?
             }
 
-            // A shard that was closed may be kept here again by now.
+            // The shard may have been assigned to this node again while it was closing.
             SupervisorMsg::Closed(shard) => {
                 state.replicas.closed(shard);
                 state.follow_placement().await?;
@@ -285,7 +285,7 @@ impl SupervisorState {
     fn note_room(&self) {
         let (budget, census) = (&self.args.settings.leader.budget, &self.args.hosting.census);
 
-        // A node that leads more while another is down or drained had the replicas of those shards already.
+        // Taking over from a failed or drained node adds no replicas: this node already hosted those shards.
         let hosted = self.args.open.load().values().filter_map(KeptGroup::shard).count();
         let led = self.args.inboxes.iter().filter(|inbox| inbox.is_served()).count();
         budget.set_replicas(replicas_per_leadership(hosted, led, self.args.view.load().placement.replicas(0).len()));
@@ -328,7 +328,7 @@ impl SupervisorState {
         }
     }
 
-    /// Age of the last acknowledgement by a quorum of each group that is led here.
+    /// Returns the time since the last quorum acknowledgement for each locally led group.
     fn led_quorums(&self) -> Vec<QuorumAge> {
         let open = self.args.open.load();
         let shards = open.iter().filter(|(_, group)| group.leadership().is_some());
@@ -337,12 +337,13 @@ impl SupervisorState {
         self.quorums.ages(shards.chain(meta))
     }
 
-    /// True if the disk is full or has failed: others should lead. A group that is idle would not notice by itself.
+    /// Returns whether the disk is full or has failed, so that other nodes should lead. An idle group would not detect
+    /// it.
     fn takes_no_writes(&self) -> bool {
         !self.args.hosting.environment.storage.health().is_healthy()
     }
 
-    /// The nodes that may lead, of those for which `is_ready` holds.
+    /// Returns the nodes that are eligible to lead and satisfy `is_ready`.
     fn fit_to_lead(&self, view: &View, is_ready: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
         let may_lead = |node: &NodeId| {
             view.duty(*node) == Some(Duty::Serving) && !self.args.routes.is_draining(*node) && is_ready(*node)
@@ -394,7 +395,7 @@ fn answer_when_all(answers: Vec<oneshot::Receiver<()>>, done: oneshot::Sender<()
     });
 }
 
-/// Replicas that a node holds for each shard that it leads, rounded, from 1 to the `replication` of a shard.
+/// Returns the rounded ratio of hosted replicas to led shards, clamped to `1..=replication`.
 fn replicas_per_leadership(hosted: usize, led: usize, replication: usize) -> u64 {
     ((hosted + led / 2) / led.max(1)).min(replication).max(1) as u64
 }

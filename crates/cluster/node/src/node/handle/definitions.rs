@@ -9,13 +9,13 @@ use crate::NotReady;
 
 /// Limits, tokens, providers and routes at one position of the metadata log.
 pub struct Definitions {
-    /// Time of the copy, in Unix milliseconds.
+    /// Time of the snapshot, in Unix milliseconds.
     pub at_ms: i64,
     /// The limits, including those that providers define.
     pub limits: Limits,
     /// The API tokens.
     pub tokens: Tokens,
-    /// Providers of AI models, and routes.
+    /// The LLM providers and routes.
     pub catalog: Catalog,
 }
 

@@ -15,7 +15,7 @@ use crate::node::changes::LEADER_DEADLINE;
 /// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
 const APPLY_AGAIN: Duration = Duration::from_millis(100);
 
-/// Interval and number of the checks whether all members read `max_loss`.
+/// Polling interval and maximum polls while waiting for all members to support `max_loss`.
 const POLL: Duration = Duration::from_millis(100);
 const POLLS: u32 = 20;
 
@@ -23,7 +23,7 @@ const POLLS: u32 = 20;
 pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {
     let (mut pause, mut is_partial) = (APPLY_AGAIN, false);
 
-    // A file that was applied meanwhile has the last word.
+    // A file that was applied in the meantime takes precedence.
     while let Some(node) = weak.upgrade().filter(|node| !node.file_applied.load(Ordering::Relaxed)) {
         // A cluster without limits admits everything, so it does not wait for check-ins.
         is_partial = !node.is_readable(&file.limits)

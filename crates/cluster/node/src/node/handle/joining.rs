@@ -14,7 +14,7 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey};
 use super::Node;
 
 impl Node {
-    /// The identity of this node's data, if the node joined an existing cluster.
+    /// Returns the data directory's ID, if the node joined an existing cluster.
     pub fn joined_as(&self) -> Option<u128> {
         self.meta.has_joined().then_some(self.own.instance)
     }

@@ -31,7 +31,7 @@ impl Node {
         self.changes.change(Change::DeleteLimit(name)).await.map(drop)
     }
 
-    /// True if some node's configuration file defines the limit as it is now.
+    /// Returns whether any node's configuration file matches the limit's current definition.
     pub fn is_from_file(&self, limit: &Limit) -> bool {
         self.meta.state().read(|state| state.is_from_file(limit))
     }
