@@ -66,7 +66,7 @@ pub struct Census {
 
 #[derive(Default)]
 struct Known {
-    /// The generations that are on the disk, and those that go there next.
+    /// The persisted generations, and those that the next save will write.
     durable: Generations,
     next: Generations,
     /// The data directory had no cluster before this start, so no peer can know a later generation.
@@ -74,7 +74,7 @@ struct Known {
     /// Peers that have checked in, and those that Raft has waited for since the last round.
     checked: BTreeSet<NodeId>,
     awaited: BTreeSet<NodeId>,
-    /// The last answer of each peer, with the time of its request; `None` from an older release.
+    /// Each peer's last response and when it was requested. An older release yields `None`.
     answers: BTreeMap<NodeId, (Instant, Option<Report>)>,
     /// The last [`REVISION`] of each peer; 0 for version 0.2.0. An upgraded peer reports it when it starts.
     revisions: BTreeMap<NodeId, u32>,
@@ -100,16 +100,16 @@ struct Report {
 }
 
 impl Census {
-    /// Reads the generations of the node `me`, whose data is `instance`; `is_new` if that was part of no cluster yet.
+    /// Loads the generations of node `me`, whose data directory is `instance`. Set `is_new` if it has no cluster yet.
     ///
     /// # Errors
-    /// A disk that fails, or damaged data.
+    /// Fails on a disk error or corrupt data.
     pub async fn open(me: NodeId, instance: u128, is_new: bool, environment: &Environment) -> io::Result<Arc<Self>> {
         let Environment { clock, storage, .. } = environment.clone();
         let stored = storage.metadata(GroupId(0), MetadataKey::Generations);
         let durable: Generations = stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
 
-        // The last process may have ended between its write and its sync.
+        // The previous process may have crashed between its write and its sync.
         storage.sync().await.map_err(io::Error::other)?;
         let outdated_by = watch::Sender::new(durable.outdated_by);
         let known = Known { is_new, next: durable.clone(), durable, ..Known::default() };
@@ -128,7 +128,7 @@ impl Census {
         }))
     }
 
-    /// True if this node may take part in Raft with a peer.
+    /// Returns whether this node may exchange Raft messages with `peer`.
     pub fn may_replicate_with(&self, peer: NodeId) -> bool {
         let mut known = self.known.lock();
         let is_checked = known.is_new || known.checked.contains(&peer) || Planted::VotesBeforeCheckIn.is_made();
@@ -145,22 +145,23 @@ impl Census {
         OutdatedData(peer.expect("the sender lives as long as the census"))
     }
 
-    /// The agreement as of the last round.
+    /// Returns the encoding support and wall clock time that the nodes agreed on in the last round.
     pub fn agreement(&self) -> Agreement {
         **self.agreement.load()
     }
 
-    /// Returns whether a member is known not to read the latest messages, as during a rolling upgrade.
+    /// Returns whether a member is known to lack support for the latest messages, as during a rolling upgrade.
     pub fn has_older_peer(&self) -> bool {
         self.has_older_peer.load(Ordering::Relaxed)
     }
 
-    /// Returns whether all members are known to grant lasting holds.
+    /// Returns whether all members are known to support `ShardRequest::AcquirePart`.
     pub fn has_lasting_holds(&self) -> bool {
         self.has_lasting_holds.load(Ordering::Relaxed)
     }
 
-    /// Returns whether each of these nodes has just reported that it knows `max_loss`. One that is down may return as an older release.
+    /// Returns whether all `nodes` have recently reported support for `max_loss`. A node that is down may restart with
+    /// an older release.
     pub fn know_max_loss(&self, mut nodes: impl Iterator<Item = NodeId>) -> bool {
         let (reports, known) = (self.reports(), self.known.lock());
         nodes
@@ -172,7 +173,7 @@ impl Census {
         self.known.lock().checked.iter().copied().collect()
     }
 
-    /// The shards that this node still owes charges of its local fallback.
+    /// Returns the shards to which this node has yet to charge its local fallback usage.
     pub fn owed_shards(&self) -> Vec<ShardId> {
         self.known.lock().owed_shards.clone()
     }
@@ -190,7 +191,7 @@ impl Census {
         self.has_lasting_holds.fetch_and(revision >= LASTING_HOLDS_REVISION, Ordering::Relaxed);
     }
 
-    /// The fill of this node.
+    /// Returns the state of this node's memory budget.
     pub fn fill(&self) -> Fill {
         self.known.lock().fill
     }
@@ -200,7 +201,8 @@ impl Census {
         self.known.lock().fill = fill;
     }
 
-    /// True if no node was full of settlements in the last round. Any of them may lead the shard of a reservation.
+    /// Returns whether every node could store more settlements in the last round. Any node may lead a reservation's
+    /// shard.
     pub fn may_reserve(&self) -> bool {
         self.may_reserve.load(Ordering::Relaxed)
     }
@@ -210,13 +212,13 @@ impl Census {
         self.reports().into_iter().map(|(node, report)| (node, report.fill.is_full)).collect()
     }
 
-    /// Answers the check-in of a peer.
+    /// Records a peer's check-in and returns the response.
     pub fn answer(&self, peer: NodeId, check_in: &CheckIn) -> CheckIn {
         self.hear(peer, check_in);
         self.check_in_for(peer)
     }
 
-    /// Checks in with all nodes of the cluster and keeps the generations, until it is dropped.
+    /// Periodically checks in with all nodes and persists the generations. Runs until dropped.
     pub async fn run(self: Arc<Self>, peers: Arc<Peers>, meta: Arc<MetaGroup>) {
         let pauses = || std::iter::successors(Some(FIRST_PAUSE), |pause| Some(PAUSE.min(*pause * 2)));
         let rounds = async {
@@ -233,7 +235,7 @@ impl Census {
             }
         };
 
-        // Apart from the rounds, which go on while the disk is full.
+        // Save in a separate loop, so that check-ins continue while the disk is full.
         let saves = async {
             for pause in pauses().take_while(|pause| *pause < PAUSE || !Planted::GenerationCountsStarts.is_made()) {
                 sleep(pause).await;
@@ -274,7 +276,7 @@ impl Census {
         known.answers.insert(peer, (asked, report));
     }
 
-    /// Sends a check-in in the latest form that the peer reads.
+    /// Sends a check-in in the newest format that the peer supports.
     async fn exchange(&self, peer: NodeId, peers: &Peers) -> Result<CheckIn, PeerError> {
         if self.known.lock().revisions.get(&peer) != Some(&0) {
             match peers.call(peer, &Request::CheckInAt(self.check_in_for(peer), REVISION), FRESH).await {
@@ -307,11 +309,11 @@ impl Census {
         }
         known.checked.insert(peer);
 
-        // If it ran an older release, it has been upgraded.
+        // A peer that checks in has been upgraded, so discard any record of its older release.
         known.answers.retain(|node, (_, report)| *node != peer || report.is_some());
     }
 
-    /// The reports that still count, this node's among them.
+    /// Returns the unexpired reports, including this node's.
     fn reports(&self) -> BTreeMap<NodeId, Report> {
         let (known, clocks) = (self.known.lock(), self.clock.read());
         let own = Report { wall_lead_ns: clocks.wall_ns.saturating_sub(clocks.mono_ns), fill: known.fill };
@@ -339,7 +341,7 @@ impl Census {
     }
 
     async fn save(&self) -> Result<(), StorageError> {
-        // One at a time, or an earlier state could be written after a later one.
+        // Serialize saves, so that an older state cannot overwrite a newer one.
         let _turn = self.saving.lock().await;
         self.storage.room().await?;
         let next = self.known.lock().next.clone();

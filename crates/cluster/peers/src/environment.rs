@@ -10,10 +10,10 @@ use tollgate_storage::{RecordStorages, Storage};
 
 /// A source of time. Durations and timers use `tokio::time`, which a simulation pauses.
 pub trait Clock: Send + Sync + 'static {
-    /// Reading of the node's clocks.
+    /// Reads the node's clocks.
     fn read(&self) -> ClockReading;
 
-    /// Reading of the monotonic clock, in nanoseconds.
+    /// Reads the monotonic clock, in nanoseconds.
     fn mono_ns(&self) -> i64 {
         self.read().mono_ns
     }
@@ -29,7 +29,7 @@ pub trait Entropy: Send + Sync + 'static {
     /// Returns 128 unpredictable, unique bits.
     fn bits(&self) -> u128;
 
-    /// A number from 0 to 1.
+    /// Returns a random number from 0 to 1, inclusive.
     fn chance(&self) -> f64 {
         f64::from(self.bits() as u32) / f64::from(u32::MAX)
     }
@@ -45,7 +45,7 @@ pub trait Events: Send + Sync + 'static {
 /// An observable event in a node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Event {
-    /// A bucket actor is about to decide this many requests of a shard.
+    /// A bucket actor is about to decide a batch of requests.
     Deciding {
         /// The shard.
         shard: ShardId,
@@ -123,10 +123,10 @@ pub enum Event {
         group: u32,
         /// The term of the vote.
         term: u64,
-        /// Candidate of the vote.
+        /// The node that receives the vote.
         candidate: NodeId,
     },
-    /// Entries of a group's log are durable here.
+    /// A group's log entries became durable on this node.
     Stored {
         /// The group.
         group: u32,
@@ -177,13 +177,13 @@ pub trait Notifier: Send + Sync + 'static {
 /// A node's external dependencies.
 #[derive(Clone)]
 pub struct Environment {
-    /// The time.
+    /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// Unpredictable numbers.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
     /// Observer of events.
     pub events: Arc<dyn Events>,
-    /// The disk.
+    /// Storage for Raft logs and snapshots.
     pub storage: Arc<dyn Storage>,
     /// Storage for state that is too large for memory.
     pub records: Arc<dyn RecordStorages>,

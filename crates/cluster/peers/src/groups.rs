@@ -116,7 +116,7 @@ impl Machine for MetaState {
 /// A job group.
 pub type JobGroup = StoredGroup<JobState>;
 
-/// The state of a job group, which its records hold.
+/// The state machine of a job group. Its state is stored as records on disk.
 #[derive(Debug)]
 pub struct JobState;
 
@@ -140,7 +140,7 @@ pub enum KeptGroup {
 }
 
 impl KeptGroup {
-    /// The group of a shard, if it is one.
+    /// Returns the shard's group, or `None` for a job group.
     pub fn shard(&self) -> Option<&Arc<ShardGroup>> {
         match self {
             Self::Shard(group) => Some(group),
@@ -148,7 +148,7 @@ impl KeptGroup {
         }
     }
 
-    /// The group of jobs, if it is one.
+    /// Returns the job group, or `None` for a shard.
     pub fn jobs(&self) -> Option<&Arc<JobGroup>> {
         match self {
             Self::Shard(_) => None,

@@ -125,7 +125,7 @@ impl QuorumWatch {
     }
 }
 
-/// Last observed acknowledgement of a group that is led here.
+/// The last observed quorum acknowledgement of a locally led group.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Led {
     leadership: LeaderId,

@@ -9,10 +9,10 @@ use tollgate_limiter::Planted;
 use crate::lease::DRIFT;
 use crate::span::nanos;
 
-/// Largest difference between the clocks that goes unnoticed. A change waits several times as long beyond a lease.
+/// Maximum clock difference that is not treated as a suspend. It is well within the drift allowance of a lease.
 const TOLERANCE_NS: i64 = DRIFT.as_nanos() as i64 / 4;
 
-/// Compares the clock of timers with the node's clock.
+/// Detects a suspend by comparing tokio's clock with the node's.
 #[derive(Clone, Copy, Debug)]
 pub struct SuspendWatch {
     since: Instant,
@@ -20,17 +20,17 @@ pub struct SuspendWatch {
 }
 
 impl SuspendWatch {
-    /// Begins with a reading of both clocks.
+    /// Creates a watch from a reading of both clocks.
     pub fn new(now: Instant, mono_ns: i64) -> Self {
         Self { since: now, since_mono_ns: mono_ns }
     }
 
-    /// Takes a reading of both clocks, and returns since when they have run together.
+    /// Returns when the last suspend was detected, or when the watch started, given a current reading of both clocks.
     pub fn awake_since(&mut self, now: Instant, mono_ns: i64) -> Instant {
         let expected_ns = self.since_mono_ns.saturating_add(nanos(now.saturating_duration_since(self.since)));
         let slept_ns = mono_ns.saturating_sub(expected_ns);
 
-        // The clocks are read one after the other. An error of the first reading must not hide a later suspend.
+        // The two clocks are not read atomically. Correct the initial skew, so that it cannot hide a later suspend.
         self.since_mono_ns = self.since_mono_ns.saturating_add(slept_ns.min(0));
         let tolerance_ns = if Planted::ShortSuspendsUnnoticed.is_made() { 400 * TOLERANCE_NS } else { TOLERANCE_NS };
         if slept_ns > tolerance_ns {

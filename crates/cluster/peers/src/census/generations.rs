@@ -15,12 +15,12 @@ use tollgate_raft::NodeId;
 
 use crate::peers::wire::Generation;
 
-/// The counters of a node and of its peers, as they are stored. Those of removed nodes stay: 48 bytes each.
+/// The stored counters of a node and its peers. Entries of removed nodes are retained, at 48 bytes each.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(super) struct Generations {
     own: BTreeMap<NodeId, u64>,
     heard: BTreeMap<NodeId, Generation>,
-    /// A peer that has known later data of this node.
+    /// A peer that has seen a later generation of this node's data.
     pub(super) outdated_by: Option<NodeId>,
 }
 
@@ -35,7 +35,7 @@ impl Generations {
         self.heard.get(&peer).copied()
     }
 
-    /// Notes the generation of a peer. Messages may come in any order.
+    /// Records a peer's generation. Messages may arrive out of order.
     pub(super) fn note(&mut self, peer: NodeId, told: Generation) {
         let known = self.heard.entry(peer).or_insert(told);
         if known.instance != told.instance || known.number < told.number {
@@ -43,7 +43,8 @@ impl Generations {
         }
     }
 
-    /// Compares the generation that is `durable` here with the one that a peer has `remembered`.
+    /// Advances the counter if the peer has `remembered` the `durable` generation. Marks the data as outdated if the
+    /// peer remembers a later one.
     pub(super) fn compare(&mut self, peer: NodeId, durable: Generation, remembered: Generation) {
         if remembered == durable {
             self.own.insert(peer, durable.number + 1);

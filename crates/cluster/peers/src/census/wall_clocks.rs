@@ -1,22 +1,22 @@
 //! Determines the wall clock time on which a majority of nodes agrees.
 
-/// Largest difference between clocks that agree, in nanoseconds.
+/// Maximum difference between clocks that agree, in nanoseconds.
 const TOLERANCE_NS: u64 = 1_000_000_000;
 
-/// Time for which an agreement has to last, in nanoseconds.
+/// How long an agreement must last before it is trusted, in nanoseconds.
 const STABLE_NS: i64 = 3_000_000_000;
 
-/// Follows the wall clocks of all nodes, each as its lead over this node's monotonic clock.
+/// Tracks each node's wall clock as an offset (its lead) from this node's monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct WallClocks {
-    /// The lead of the majority, and the monotonic time since which it has held.
+    /// The majority's offset, and the monotonic time since which it has been stable.
     candidate: Option<(i64, i64)>,
 }
 
 impl WallClocks {
     /// Returns the agreed lead, given the known leads in a cluster of size `nodes`.
     pub(super) fn agree(&mut self, mut leads_ns: Vec<i64>, nodes: usize, mono_ns: i64) -> Option<i64> {
-        // If a majority agrees, the median is among it.
+        // Any majority that agrees includes the median.
         leads_ns.sort_unstable();
         let before = self.candidate.take();
         let median_ns = *leads_ns.get(leads_ns.len() / 2)?;

@@ -129,7 +129,7 @@ impl Peers {
 
     /// Sends a message to a service on a peer. Delivery is at most once.
     pub fn tell_part(&self, part: PeerPart, to: NodeId, message: Bytes) {
-        // Numbered and queued under one lock: the receiver drops a message that too many later ones have overtaken.
+        // Number and queue under one lock, because the receiver drops messages that arrive too far out of order.
         let mut told = self.told.lock();
         let sequence = *told.entry(to).and_modify(|last| *last += 1).or_insert(1);
         self.tell(to, &Notice::Service { part, incarnation: self.incarnation, sequence, message });

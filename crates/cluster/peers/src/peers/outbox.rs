@@ -71,7 +71,7 @@ struct State {
 #[derive(Debug)]
 struct Awaited {
     reply: Reply,
-    /// The response if none comes in time. `None` stands for the usual one, [`Answer::UNKNOWN`], which is large.
+    /// The response to use on timeout. `None` means [`Answer::UNKNOWN`], which is too large to store inline.
     unanswered: Option<Box<ShardResponse>>,
     until: Instant,
 }
@@ -128,13 +128,13 @@ impl Outbox {
         Ok((receiver, self.add(|state| state.push(shard, request, awaited)).unwrap_or(u64::MAX)))
     }
 
-    /// Sends the node a request for units. Its slot is filled by `until`.
+    /// Queues an acquire request of a batch. If no response arrives by `until`, the request times out.
     pub fn ask_in(&self, shard: ShardId, request: ShardRequest, slot: BatchSlot, until: Instant) {
         let Some(reply) = self.under_way.batch(slot, MAX_UNDER_WAY) else { return };
         self.add(|state| state.push(shard, request, Some(Awaited { reply, unanswered: None, until })));
     }
 
-    /// Sends the node responses to its requests.
+    /// Queues responses to the peer's requests.
     pub fn respond(&self, mut answers: Vec<RemoteAnswer>) {
         self.add(
             |state| if state.answers.is_empty() { state.answers = answers } else { state.answers.append(&mut answers) },
@@ -193,7 +193,7 @@ impl Outbox {
         Some(PeerBatch { incarnation: self.incarnation, sequence: state.batches, asks, answers })
     }
 
-    /// Delivers the node's responses. Returns those that may have given units to a request that no longer waits.
+    /// Delivers the peer's responses. Returns those of cancelled or timed-out requests, which may need a refund.
     pub fn answered(&self, responses: Vec<RemoteAnswer>) -> Vec<Answer> {
         let mut state = self.state.lock();
         let ours = responses.into_iter().filter(|response| response.incarnation == self.incarnation);
@@ -241,7 +241,7 @@ impl Outbox {
         let added = add(&mut state);
         if was_empty && !state.is_empty() {
             drop(state);
-            // An actor that has just ended leaves the queue to the next one.
+            // If the actor has just exited, its successor drains the queue.
             wake();
         }
         Some(added)

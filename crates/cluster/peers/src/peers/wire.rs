@@ -12,13 +12,13 @@ use tollgate_metadata::state::Change as ClusterChange;
 use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
-/// Counts the sets of messages that were added since version 0.2.0.
+/// The protocol revision: the number of message sets added since version 0.2.0.
 pub const REVISION: u32 = LASTING_HOLDS_REVISION;
 
-/// The first revision that knows allowances and `max_loss`.
+/// The first revision that supports allowances and `max_loss`.
 pub(crate) const ALLOWANCES_REVISION: u32 = 2;
 
-/// The first revision that knows [`ShardRequest::AcquirePart`].
+/// The first revision that supports [`ShardRequest::AcquirePart`].
 pub(crate) const LASTING_HOLDS_REVISION: u32 = 3;
 
 /// A request between nodes. Each variant documents its response type.
@@ -48,19 +48,21 @@ pub enum Request {
     /// Sent to every peer twice a second. Returns the peer's [`CheckIn`], or `()` from a release without the encoding
     /// extensions.
     CheckIn(CheckIn),
-    /// From a founder without data whose cluster exists: `Option<bool>`, whether the sender votes in the metadata group.
-    /// Version 0.2.0 responds with `()`.
+    /// From a founder without data whose cluster already exists. Returns `Option<bool>`: whether the sender is a
+    /// metadata voter. Version 0.2.0 responds with `()`.
     IsVoter,
-    /// A [`Request::CheckIn`] with the sender's [`REVISION`]: `(CheckIn, u32)`, with the receiver's. Version 0.2.0 responds with `()`.
+    /// A [`Request::CheckIn`] with the sender's [`REVISION`]. Returns `(CheckIn, u32)`, with the receiver's revision.
+    /// Version 0.2.0 responds with `()`.
     CheckInAt(CheckIn, u32),
-    /// `Vec<ShardId>`: the shards that the receiver still owes charges of its local fallback. Version 0.2.0 responds with `()`.
+    /// Returns `Vec<ShardId>`: the shards to which the receiver has yet to charge its local fallback usage. Version
+    /// 0.2.0 responds with `()`.
     OwedShards,
 }
 
-/// Report of a node to one peer: see [`crate::census`].
+/// A node's periodic report to one peer: see [`crate::census`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct CheckIn {
-    /// The generation of the sender's data, which is durable there.
+    /// The persisted generation of the sender's data.
     pub mine: Generation,
     /// The latest generation of the receiver's data that the sender has seen.
     pub yours: Option<Generation>,
@@ -146,7 +148,7 @@ pub enum JobResponse {
 /// An error from a request to a job group's leader.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize, thiserror::Error)]
 pub enum JobFailure {
-    /// Another node leads the group, or none. Nothing was done.
+    /// The receiver does not lead the group, or no leader is known. The request had no effect.
     #[error("the job group has no known leader")]
     NotLed,
     /// Leadership was lost or the request timed out. A change may or may not have been applied.
@@ -167,14 +169,14 @@ pub struct LeaseGrant {
 /// A higher-level service that exchanges messages with its counterpart on other nodes.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum PeerPart {
-    /// Batches of items for upstreams.
+    /// Batching of upstream calls.
     Lanes,
-    /// Calls to AI providers.
+    /// Calls to LLM providers.
     Llm,
 }
 
 impl PeerPart {
-    /// Number of parts.
+    /// The number of variants.
     pub const COUNT: usize = 2;
 }
 

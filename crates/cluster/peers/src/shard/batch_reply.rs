@@ -30,7 +30,7 @@ pub struct BatchSlot {
 }
 
 impl BatchReplies {
-    /// Expects about `size` responses.
+    /// Creates a collector with preallocated space for `size` responses.
     pub fn new(size: usize) -> Arc<Self> {
         Arc::new(Self(Mutex::new(State { arrived: Vec::with_capacity(size), waiting: None, is_abandoned: false })))
     }
@@ -80,7 +80,7 @@ impl BatchSlot {
         (!self.batch.add(self.place, answer)).then_some(response)
     }
 
-    /// Returns whether the client of the batch has left.
+    /// Returns whether the caller has cancelled the batch.
     pub fn is_abandoned(&self) -> bool {
         self.batch.0.lock().is_abandoned
     }
