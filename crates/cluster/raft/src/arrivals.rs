@@ -28,12 +28,13 @@ impl<R: Copy> Arrival<R> {
     }
 }
 
-/// Notes the arrivals of a log's entries.
+/// Records when log entries arrive.
 pub(crate) trait NoteArrivals: Send + Sync {
-    /// Entries arrive now, each with whether it comes from the leader that proposed it.
+    /// Records the arrival of entries. Each item is an index, and whether the entry came from the leader that proposed
+    /// it.
     fn arrived(&self, entries: &[(u64, bool)]);
 
-    /// The entries from `index` on are removed from the log.
+    /// Discards the arrivals of truncated entries, starting at `index`.
     fn truncated_from(&self, index: u64);
 }
 
@@ -50,12 +51,12 @@ impl<R: Copy + Send + Sync> Arrivals<R> {
         Self { clock, opened, by_index: Mutex::default() }
     }
 
-    /// An arrival at this moment.
+    /// Creates an arrival with the current time.
     pub(crate) fn now(&self, is_from_proposer: bool) -> Arrival<R> {
         Arrival { at: (self.clock)(), is_from_proposer, opened: self.opened }
     }
 
-    /// Takes the arrival of an entry. To be called for each entry, in their order.
+    /// Removes and returns an entry's arrival. Call it for each entry, in log order.
     pub(crate) fn take(&self, index: u64) -> Option<Arrival<R>> {
         let mut by_index = self.by_index.lock();
         while by_index.first_key_value().is_some_and(|(first, _)| *first < index) {

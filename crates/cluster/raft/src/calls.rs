@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::NodeId;
 use crate::types::{AppendEntries, SnapshotMeta, TypeConfig, Vote};
 
-/// Deadline of one part of a snapshot.
+/// Timeout for sending one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Sends Raft requests to other nodes.
@@ -20,7 +20,7 @@ pub trait Calls: Send + Sync + 'static {
     /// [`HostedGroups::answer`]: crate::HostedGroups::answer
     fn call(&self, to: NodeId, call: RaftCall, deadline: Duration) -> BoxFuture<'_, Result<Vec<u8>, CallFailure>>;
 
-    /// When this process learned that the previous holder of a node number is gone; `None` if it knows of no such holder.
+    /// Returns when this process learned that the node number's previous holder was removed or replaced, if it was.
     fn replaced_at(&self, _node: NodeId) -> Option<Instant> {
         None
     }
@@ -51,20 +51,20 @@ pub struct RaftCall(pub(crate) Call);
 pub(crate) enum Call {
     /// A request to one group's replica. The response is a `Result` of openraft's response and `RaftRefusal`.
     Group(u32, RaftRequest),
-    /// The heartbeats of the groups that the node leads: a `HeartbeatAnswer` for each, in their order.
+    /// The heartbeats of the groups that the sender leads. The response has one `HeartbeatAnswer` for each, in order.
     Heartbeats(Vec<(u32, AppendEntries)>),
 }
 
 /// A call to one replica.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum RaftRequest {
-    /// From a leader: append these entries; none in a heartbeat.
+    /// From a leader: append entries. A heartbeat has none.
     Append(AppendEntries),
-    /// From a candidate: vote for me.
+    /// From a candidate: request a vote.
     Vote(VoteRequest<TypeConfig>),
-    /// From a node that would become a candidate: would you vote for me?
+    /// From a prospective candidate: check whether the receiver would grant its vote.
     PreVote(VoteRequest<TypeConfig>),
-    /// From a leader that ends its leadership: this node is to be the next.
+    /// From a leader that is stepping down: transfer leadership to the named node.
     TransferLeader(TransferLeaderRequest<TypeConfig>),
     /// From a leader: a part of a snapshot.
     Snapshot(SnapshotPart),
@@ -73,13 +73,13 @@ pub(crate) enum RaftRequest {
 /// A part of a snapshot for a replica that cannot catch up from the log. Parts are sent sequentially.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SnapshotPart {
-    /// The leader that sends it.
+    /// The sending leader's vote.
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
-    /// Where in the encoded state this part begins, in bytes; at 0 a new snapshot begins.
+    /// The part's byte offset in the encoded state. Offset 0 starts a new snapshot.
     pub(crate) offset: u64,
     pub(crate) data: Vec<u8>,
-    /// Nothing follows.
+    /// Whether this is the final part.
     pub(crate) is_last: bool,
 }
 

@@ -52,7 +52,7 @@ impl CheckQuorum {
         *self.confirmed.lock() >= Some(instant)
     }
 
-    /// True if the leader is silent now.
+    /// Returns whether heartbeats are suspended.
     pub(crate) fn is_silent(&self) -> bool {
         self.is_silent.load(Ordering::Relaxed)
     }

@@ -83,7 +83,7 @@ struct StateWriter<'a> {
 impl bincode::enc::write::Writer for StateWriter<'_> {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
-        /// Most writes are one integer, which costs less than a report.
+        /// Bytes between progress reports. Most writes are one integer, so reporting each would dominate the cost.
         const REPORT_BYTES: usize = 4_096;
 
         self.bytes.extend_from_slice(bytes);

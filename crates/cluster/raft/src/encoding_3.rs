@@ -24,7 +24,7 @@ pub(crate) const VERSION: u8 = 3;
 /// The length of an entry's version byte and log ID (term, node and index).
 const ENTRY_HEADER_BYTES: usize = 1 + 3 * size_of::<u64>();
 
-/// The tag of the payload that is a command.
+/// The variant tag of a command payload.
 const COMMAND_TAG: [u8; 4] = 1_u32.to_le_bytes();
 
 /// The state of a group in encoding 3. All bytes that it reads or writes begin with their version.
@@ -32,7 +32,7 @@ pub trait OldState: Send + 'static {
     /// Replaces the state by the one at the start of `snapshot`, and returns the number of bytes read.
     ///
     /// # Errors
-    /// The snapshot is malformed.
+    /// Fails if the snapshot is malformed.
     fn load(&mut self, snapshot: &[u8]) -> Result<usize, DecodeError>;
 
     /// Encodes the state for [`OldState::load`].
@@ -41,7 +41,7 @@ pub trait OldState: Send + 'static {
     /// Applies the next command of the log.
     ///
     /// # Errors
-    /// The command is malformed.
+    /// Fails if the command is malformed.
     fn apply(&mut self, command: &[u8]) -> Result<(), DecodeError>;
 
     /// Returns the equivalent [`Machine`](crate::Machine) in the current encoding. The result must decode, and must depend only on
@@ -67,7 +67,7 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 /// Decodes a value in encoding 3.
 ///
 /// # Errors
-/// The bytes are in another encoding, are malformed, or continue after the value.
+/// Fails if the input uses another encoding, is malformed, or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (value, read) = decode_prefix(bytes)?;
     match bytes.len() - read {
@@ -79,7 +79,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 /// Decodes the value at the start of `bytes`, and returns it with the number of bytes read.
 ///
 /// # Errors
-/// The bytes are in another encoding, or are malformed.
+/// Fails if the input uses another encoding or is malformed.
 pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), DecodeError> {
     match bytes {
         [VERSION, body @ ..] => {
@@ -107,7 +107,7 @@ pub(crate) fn upgrade_entry(bytes: &[u8]) -> Cow<'_, [u8]> {
 /// Returns the latest members of a group according to its stored data, without opening it.
 ///
 /// # Errors
-/// The data cannot be read.
+/// Fails if the data cannot be read.
 pub async fn stored_members(storage: &dyn Storage, group: GroupId) -> io::Result<BTreeSet<NodeId>> {
     if let Some(bounds) = storage.log_bounds(group) {
         let entries = storage.entries(group, *bounds.start()..bounds.end() + 1).await.map_err(io::Error::other)?;

@@ -36,7 +36,7 @@ impl HostedGroups {
                 }
                 None => std::future::ready(encode(&Err::<(), _>(RaftRefusal::NotHosted))).boxed(),
             },
-            // One message carries the heartbeats of all groups that share a leader; they are answered concurrently.
+            // One message carries the heartbeats of all groups that share a leader. Handle them concurrently.
             Call::Heartbeats(heartbeats) => {
                 let answers: Vec<_> = heartbeats
                     .into_iter()
@@ -84,7 +84,7 @@ async fn append(group: &Replica, request: AppendEntries) -> HeartbeatAnswer {
         fence.set(&request).await.map_err(stopped)?;
     }
 
-    // A heartbeat does not wait for a snapshot: it is answered together with those of other groups.
+    // A heartbeat must not wait for a snapshot installation, which would delay the other groups in its batch.
     let (incoming, _) = group.receiving();
     let _no_installation = if request.entries.is_empty() { None } else { Some(incoming.read().await) };
     let appended = group.raft().append_entries(request).await;
@@ -142,7 +142,7 @@ fn stopped(error: impl std::fmt::Display) -> RaftRefusal {
     RaftRefusal::Stopped
 }
 
-/// Takes a part of a snapshot; with the last one, installs it.
+/// Receives a snapshot part, and installs the snapshot after the last one.
 async fn receive(
     group: &Replica,
     part: SnapshotPart,
@@ -180,7 +180,8 @@ async fn receive(
     Ok(answer)
 }
 
-/// True if the log has this entry and later ones, and it is not known to be committed. Calls that came before are taken into account.
+/// Returns whether the log contains `entry` and later entries, and `entry` is not known to be committed. The result
+/// reflects all earlier Raft requests.
 async fn is_within_uncommitted_log(group: &Replica, entry: LogId) -> Result<bool, RaftRefusal> {
     let is_within = group.raft().with_raft_state(move |state| {
         let log = &state.log_ids;

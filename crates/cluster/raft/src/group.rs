@@ -41,7 +41,7 @@ impl<M: Machine> Group<M> {
     }
 }
 
-/// Proposes an encoded command, and decodes what it returned.
+/// Encodes and proposes a command, and decodes its result.
 async fn propose<A: DeserializeOwned>(
     replica: &Replica,
     leadership: LeaderId,

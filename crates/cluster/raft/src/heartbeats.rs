@@ -15,16 +15,16 @@ use crate::types::{AppendEntries, NodeId, TypeConfig};
 /// How long the first heartbeat of a batch waits for the others.
 const GATHER: Duration = Duration::from_millis(1);
 
-/// Answers to heartbeats.
+/// The response to a heartbeat.
 pub(crate) type HeartbeatAnswer = Result<AppendEntriesResponse<TypeConfig>, RaftRefusal>;
 
-/// Gathers the heartbeats of all groups.
+/// Batches the heartbeats of all groups.
 pub(crate) struct Heartbeats {
     calls: Arc<dyn Calls>,
     waiting: Mutex<BTreeMap<NodeId, Vec<Waiting>>>,
 }
 
-/// A heartbeat that waits for the others of its beat.
+/// A heartbeat queued for the next batch.
 struct Waiting {
     group: u32,
     request: AppendEntries,
@@ -36,7 +36,7 @@ impl Heartbeats {
         Self { calls, waiting: Mutex::default() }
     }
 
-    /// Sends a heartbeat with those of the other groups, and waits for its answer.
+    /// Adds a heartbeat to the peer's batch, and waits for the response.
     pub(crate) async fn send(
         self: &Arc<Self>,
         to: NodeId,
@@ -52,7 +52,7 @@ impl Heartbeats {
             waiting.len() == 1
         };
 
-        // The first heartbeat to a node opens a gathering period; those of the other groups within it travel along.
+        // The first heartbeat for a peer starts a timer. Heartbeats queued before it fires share one request.
         if is_first {
             let gathering = Arc::clone(self);
             tokio::spawn(async move {

@@ -90,7 +90,7 @@ impl Host {
         clock: ReadClock<M::Reading>,
         old_state: Option<NewOldState>,
     ) -> Result<Arc<Group<M>>, GroupStartError> {
-        // Opening reads a log and a snapshot: a few groups at a time bound the memory of a start.
+        // Opening reads a log and a snapshot, so limit concurrency to bound memory use at startup.
         let _turn = self.0.opening.acquire().await;
         let storage = &self.0.options.storage;
         let arrivals = Arc::new(Arrivals::new(clock));

@@ -48,7 +48,8 @@ struct View {
     vote: Option<Vote>,
     purged: Option<LogId>,
     last: Option<LogId>,
-    /// The latest entries, without a gap, each with its encoded size. Whatever is not durable yet is here.
+    /// A contiguous cache of the latest entries and their encoded sizes. It includes all entries that are not durable
+    /// yet.
     recent: BTreeMap<u64, (Entry, usize)>,
     recent_bytes: usize,
     /// The last index that is known to be durable.
@@ -68,7 +69,7 @@ impl View {
         self.recent.insert(entry.index(), (entry, bytes));
     }
 
-    /// Drops the oldest entries that can be read from the storage, as long as there are too many.
+    /// Evicts the oldest durable entries until the cache is within its size limit.
     fn trim(&mut self) {
         while self.recent_bytes > CACHE_BYTES
             && let Some(oldest) = self.recent.first_entry()
@@ -114,7 +115,7 @@ impl LogStore {
             value(MetadataKey::Purged).map(|bytes| decode(&upgrade_value(&bytes))).transpose()?;
         let mut view = View { vote, purged, last: purged, ..View::default() };
 
-        // The last entry tells the term of the log's end, which an election compares.
+        // Read the last entry, because elections compare its term.
         if let Some(bounds) = storage.log_bounds(group) {
             let last = bounds.end() - u64::from(Planted::LastRecordDropped.is_made() && bounds.end() > bounds.start());
             let entries = storage.entries(group, last..last + 1).await;
@@ -172,7 +173,7 @@ impl LogStore {
         self.storage.sync().await.map_err(io::Error::other)
     }
 
-    /// Notes that all up to `last` is durable, unless that entry was removed meanwhile: another may have its index.
+    /// Marks the log as durable up to `last`. Does nothing if that entry was removed, because its index may be reused.
     fn note_durable(&self, last: LogId) {
         let mut view = self.shared.view.lock();
         if view.recent.get(&last.index).is_some_and(|(entry, _)| entry.log_id() == last) {
@@ -198,7 +199,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let (from, to) = bounds(&range);
 
-        // Recent entries are in memory; only what is older is read from the disk, outside the lock.
+        // Serve recent entries from the cache. Read older ones from disk, outside the lock.
         let (recent, stored_to) = {
             let view = self.shared.view.lock();
             let end = view.last.map_or(0, |last| last.index + 1).min(to);
@@ -266,7 +267,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.room().await?;
         self.events.on(self.group.0, GroupEvent::Voting);
 
-        // A vote counts once it is synced: a node that forgot it could vote twice in one term.
+        // Sync the vote: a node that lost it in a crash could vote twice in one term.
         let written = self.storage.write(batch);
         let synced = self.storage.sync();
         written.await.map_err(io::Error::other)?;
@@ -314,7 +315,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let bytes: usize = encoded.iter().map(Vec::len).sum();
         self.shared.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         {
-            // openraft reads entries back before they are on the disk, so they are visible at once, and acknowledged only by the callback.
+            // Openraft reads entries back before they are durable, so cache them immediately. The callback acknowledges
+            // them after the sync.
             let mut view = self.shared.view.lock();
             let leader = view.vote.map(|vote| vote.leader_id);
             let arrived: Vec<_> =
@@ -362,7 +364,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.shared.arrivals.truncated_from(index);
         written.await.map_err(io::Error::other)?;
 
-        // A snapshot may be saved next. Entries that came back after a loss of power would contradict it, at every start.
+        // Sync, because a snapshot may be saved next. Truncated entries that reappeared after a power loss would
+        // conflict with it on every start.
         self.synced().await
     }
 

@@ -83,7 +83,7 @@ fn higher_vote(answer: &AppendEntriesResponse<TypeConfig>) -> Option<&Vote> {
 }
 
 impl Remote {
-    /// Returns whether this leader may be so stale that it means the previous holder of the target's number.
+    /// Returns whether this leader may be stale enough to mistake the target for the previous holder of its number.
     ///
     /// The replacement has an empty log and would accept any leader, so the other members must confirm this one first.
     fn may_mean_predecessor(&self) -> bool {
@@ -174,7 +174,7 @@ impl RaftNetworkV2<TypeConfig> for Remote {
         let cancel = cancel.fuse();
         futures::pin_mut!(sending, cancel);
         tokio::select! {
-            // A replication that was closed meanwhile must not report a snapshot as sent.
+            // Check cancellation first: a closed replication stream must not report the snapshot as sent.
             biased;
             closed = cancel => Err(closed.into()),
             sent = sending => sent,
@@ -220,7 +220,7 @@ impl Remote {
             let (data, is_last) = parts.next(self.network.snapshot_part_bytes).map_err(unreadable)?;
             let end = offset + data.len() as u64;
 
-            // A higher vote ends the leadership that sends it.
+            // A response with a higher vote deposes this leader.
             let part = SnapshotPart { vote, meta: meta.clone(), offset, data, is_last };
             let answer = self.send_part(&part).await;
             let answer =
@@ -241,7 +241,8 @@ impl Remote {
         loop {
             sent.push(self.call(RaftRequest::Snapshot(part.clone()), SNAPSHOT_PART_DEADLINE));
             let seems_lost = async {
-                // A probe travels behind the part. Until one is answered, a repeat would be lost as well, or burden a slow link.
+                // A probe queues behind the part. Until one succeeds, a retry would also be lost, or would congest a
+                // slow link.
                 sleep(patience).await;
                 while self
                     .network

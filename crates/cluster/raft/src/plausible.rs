@@ -13,10 +13,10 @@ use crate::types::{AppendEntries, LogId, Vote, term_of};
 /// The maximum lead of a peer's term over the local one: an election every 100 ms for 13 years.
 const MAX_TERMS_AHEAD: u64 = 1 << 32;
 
-/// A million entries a second for two thousand years.
+/// The maximum plausible log index: a million entries a second for two thousand years.
 const MAX_INDEX: u64 = 1 << 56;
 
-/// True if the node `sender` may have sent this request to a replica whose term is `own_term`.
+/// Returns whether `sender` could validly send this request to a replica in `own_term`.
 pub(crate) fn is_plausible(sender: NodeId, own_term: u64, request: &RaftRequest) -> bool {
     let check = |vote, log| is_from(sender, own_term, vote) && is_log_of(vote, log);
     match request {
@@ -44,7 +44,7 @@ pub(crate) fn is_term(own_term: u64, vote: &Vote) -> bool {
     vote.leader_id.term() <= own_term.saturating_add(MAX_TERMS_AHEAD)
 }
 
-/// True if a replica with this vote may have this entry: none is of a later term.
+/// Returns whether a replica with this vote could hold the entry: its index is in range and its term is no later.
 fn is_log_of(vote: &Vote, log: Option<LogId>) -> bool {
     log.is_none_or(|log| log.index <= MAX_INDEX && term_of(log.leader_id) <= vote.leader_id.term())
 }

@@ -20,7 +20,7 @@ const AT_ONCE: usize = 4;
 /// part arrives, so that retries do not queue behind each other.
 const TURN_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The turns of a node's groups to receive a snapshot into memory. Clones are the same.
+/// Limits how many of a node's groups receive a snapshot into memory concurrently. Clones share state.
 #[derive(Clone)]
 pub(crate) struct Turns(Arc<Semaphore>);
 
@@ -37,23 +37,23 @@ impl Turns {
     }
 }
 
-/// The snapshot that comes in, part by part. Locked until it is installed, so that none that begins meanwhile takes its place.
-/// Appends of entries hold the read lock, so that the log does not grow between a look at it and the installation.
+/// A group's incoming snapshot. The write lock is held until installation completes, so that another transfer cannot
+/// replace it. Appends hold the read lock, so that the log cannot grow between checking it and installing the snapshot.
 pub(crate) type Receiving = tokio::sync::RwLock<Option<Incoming>>;
 
-/// A snapshot of which parts are here.
+/// A partially received snapshot.
 pub(crate) struct Incoming {
     vote: Vote,
     meta: SnapshotMeta,
-    /// Bytes of the parts.
+    /// The number of bytes received.
     received: u64,
-    /// The encoded state. That of a state in records is kept by the storage.
+    /// The encoded state so far. Unused for an on-disk state, whose parts the storage stages.
     state: Vec<u8>,
     turn: Option<OwnedSemaphorePermit>,
     last_part: Instant,
 }
 
-/// Frees a snapshot of which no more parts come: its leader has given up by now.
+/// Frees a partial snapshot whose transfer has timed out.
 pub(crate) fn drop_abandoned(receiving: &Receiving) {
     if let Ok(mut incoming) = receiving.try_write() {
         incoming.take_if(|incoming| incoming.last_part.elapsed() > SNAPSHOT_PART_DEADLINE);
@@ -75,7 +75,7 @@ pub(crate) async fn take<'a>(
     let mut incoming = receiving.write().await;
     let SnapshotPart { vote, meta, offset, data, is_last } = part;
     if offset == 0 {
-        // A part that is repeated keeps its turn. Any other snapshot before gives it up first.
+        // A retry of the same snapshot keeps its permit. Otherwise, release the old permit before acquiring one.
         let mut turn =
             incoming.take().filter(|before| before.vote == vote && before.meta == meta).and_then(|before| before.turn);
         if turn.is_none() && !is_last && matches!(state, State::InMemory(_)) {

@@ -37,7 +37,7 @@ use crate::types::{LeaderId, LogId, NodeId, Payload, TypeConfig};
 /// restarts fast without writing more bytes for snapshots than for the log.
 pub const SNAPSHOT_LOG_BYTES: u64 = 4 << 20;
 
-/// A log that has not grown by this much since it was purged is not worth another snapshot, even if the storage asks for one.
+/// Minimum log growth since the last purge before a storage request triggers a snapshot.
 const WORTH_A_SNAPSHOT_BYTES: u64 = 64 << 10;
 
 /// Entries retained after a snapshot for replicas that lag slightly. An entry may hold thousands of grants, so
@@ -47,7 +47,7 @@ const KEPT_ENTRIES: u64 = 16;
 /// Maximum attempts for a proposal made right after an election, before Raft recognizes the new leadership.
 const ELECTION_RETRIES: u32 = 50;
 
-/// The pause between two such retries.
+/// The delay between those attempts.
 const ELECTION_RETRY_PAUSE: Duration = Duration::from_millis(2);
 
 /// Timeout for stopping a group, which would otherwise wait for a full disk.
@@ -75,7 +75,7 @@ pub struct LeadershipWatch(
     #[expect(dead_code, reason = "it ends the watch when it is dropped")] WatchChangeHandle<TypeConfig>,
 );
 
-/// This node's replica of a group: its log and its part in elections.
+/// This node's replica of a group. It stores the log and participates in elections.
 pub struct Replica {
     id: GroupId,
     raft: openraft::Raft<TypeConfig, StateMachine>,
@@ -85,9 +85,9 @@ pub struct Replica {
     kept: State,
     receiving: Receiving,
     check_quorum: Arc<CheckQuorum>,
-    /// By openraft's clock.
+    /// The replica's start time, on openraft's clock.
     started: InstantOf<TypeConfig>,
-    /// When the leader was heard last.
+    /// The time of the last contact with the leader.
     heard: Mutex<Option<Instant>>,
     /// Held while the members are being changed.
     changing: tokio::sync::Mutex<()>,
@@ -115,15 +115,15 @@ pub(crate) struct ReplicaParts {
 }
 
 impl Replica {
-    /// Starts the replica; founds the group if it is new.
+    /// Starts the replica, and bootstraps the group if it is new.
     pub(crate) fn start(parts: ReplicaParts) -> BoxFuture<'static, Result<Self, GroupStartError>> {
         Box::pin(async move {
             let ReplicaParts { node, founding, snapshot_log_bytes, storage, log, machine, network } = parts;
             let (id, state, check_quorum) = (machine.group, machine.state.clone(), Arc::clone(&network.check_quorum));
+            // Check before starting openraft, which would not detect the missing entries.
             check_complete(id, &*storage, &*state.shared())?;
             let failed = |reason: String| GroupStartError::Raft { group: id, reason };
 
-            // Before openraft reads the log, which it would find whole.
             let fence = Fence::open(id, storage, matches!(founding, Founding::Joined)).await;
             let fence = fence.map_err(|source| GroupStartError::Storage { group: id, source })?;
             let config = Config { enable_elect: fence.is_none(), ..config() };
@@ -154,7 +154,7 @@ impl Replica {
         })
     }
 
-    /// Founds a new group; in one that exists, a voter that is alone need not wait for an election timeout.
+    /// Initializes a new group. In an existing group, a sole voter campaigns without waiting for an election timeout.
     async fn bootstrap(&self, node: NodeId, founding: Founding) -> Result<(), String> {
         if self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())? {
             let alone = self.voters() == BTreeSet::from([node]) && self.may_campaign.load(Ordering::Relaxed);
@@ -162,7 +162,7 @@ impl Replica {
             return elected.map_err(|fatal| fatal.to_string());
         }
 
-        // Of the founders one begins, and the others only if it does not.
+        // The preferred founder initializes immediately. The others act only as a fallback.
         let Founding::Voters { voters, after } = founding else { return Ok(()) };
         if after.is_zero() {
             return initialize(&self.raft, voters).await;
@@ -184,7 +184,7 @@ impl Replica {
         self.fence.is_some()
     }
 
-    /// The fence, while it still waits for its position.
+    /// Returns the fence if its position is not set yet.
     pub(crate) fn unset_fence(&self) -> Option<&Fence> {
         self.fence.as_ref().filter(|fence| !fence.is_set())
     }
@@ -215,9 +215,9 @@ impl Replica {
         self.id
     }
 
-    /// The leadership that this node holds; `None` when it does not lead.
+    /// Returns this node's leadership, or `None` if it is not the leader.
     pub fn leadership(&self) -> Option<LeaderId> {
-        // The vote alone is not enough: after a restart it still says that this node led, and it does not any more.
+        // The vote is not sufficient: after a restart, it still names this node as leader.
         let leads = self.leads();
         self.raft.as_leader().ok().filter(|_| leads).map(|leader| leader.to_committed_leader_id())
     }
@@ -231,7 +231,7 @@ impl Replica {
         self.raft.metrics().borrow_watched().current_term
     }
 
-    /// The node that leads the group, as far as this one knows.
+    /// Returns the group's leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.metrics().borrow_watched().current_leader
     }
@@ -295,7 +295,7 @@ impl Replica {
         LeadershipWatch(self.raft.on_leader_change(lead, follow))
     }
 
-    /// Proposes `command` under the leadership `leader`, and under no other, and waits until it is applied.
+    /// Proposes `command` only if the leadership `leader` is current, and waits until the command is applied.
     pub(crate) fn propose<'a>(
         &'a self,
         leader: LeaderId,
@@ -321,7 +321,7 @@ impl Replica {
         write.await.map_err(|fatal| stopped(fatal.to_string()))?;
         match completed.await {
             Ok(Ok(response)) => Ok(response.data),
-            // A later leader may have removed the entry from the log: the leadership has ended, and the group goes on.
+            // A later leader may have truncated the entry. Only the leadership has ended: the group is still running.
             Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_))) => {
                 Err(ProposeError::NotLeader)
             }
@@ -362,12 +362,12 @@ impl Replica {
     pub(crate) fn watch_failure(&self, events: Arc<dyn Events>) {
         let (mut metrics, group) = (self.raft.metrics(), self.id.0);
         tokio::spawn(async move {
-            // It may have stopped before anybody watched.
+            // Check before waiting, because the group may have stopped already.
             loop {
                 match &metrics.borrow_watched().running_state {
                     Ok(()) => {}
 
-                    // We stopped it.
+                    // A requested shutdown is not a failure.
                     Err(Fatal::Stopped) => return,
                     Err(_) if Planted::FailedGroupUntold.is_made() => return,
                     Err(fatal) => {
@@ -384,7 +384,7 @@ impl Replica {
         });
     }
 
-    /// True if the group still runs.
+    /// Returns whether the replica is running.
     pub fn is_running(&self) -> bool {
         self.raft.metrics().borrow_watched().running_state.is_ok()
     }
@@ -396,7 +396,7 @@ impl Replica {
         }
     }
 
-    /// Stops the group and waits until it writes nothing any more. Before that its log must not be opened again.
+    /// Stops the replica and waits for its writes to finish. Do not reopen the log before this returns.
     pub(crate) async fn stopped(&self) {
         // Use a separate task: cancelling this wait would panic other tasks that wait for openraft's core to stop.
         let raft = self.raft.clone();

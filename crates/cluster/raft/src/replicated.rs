@@ -112,14 +112,14 @@ impl<M: Machine> Position<M> {
 pub struct Replicated<M: Machine> {
     position: Mutex<Position<M>>,
     arrivals: Arc<Arrivals<M::Reading>>,
-    /// Counts what was applied.
+    /// Incremented whenever the state changes.
     changes: watch::Sender<u64>,
     /// `None` if the group has no data in encoding 3.
     old_state: Option<NewOldState>,
 }
 
 impl<M: Machine> Replicated<M> {
-    /// The state of a snapshot, or that of a new group.
+    /// Restores the state from a snapshot, or creates an empty one.
     pub(crate) fn open(
         snapshot: Option<&[u8]>,
         arrivals: Arc<Arrivals<M::Reading>>,
@@ -129,7 +129,7 @@ impl<M: Machine> Replicated<M> {
         Ok(Self { position: Mutex::new(position), arrivals, changes: watch::Sender::new(0), old_state })
     }
 
-    /// Converts what was replayed in encoding 3 now, so that the first reader does not have to.
+    /// Eagerly converts the state replayed in encoding 3, so that the first reader does not have to.
     pub(crate) fn refresh(&self) -> io::Result<()> {
         Ok(self.position.lock().refresh()?)
     }
@@ -146,7 +146,7 @@ impl<M: Machine> Replicated<M> {
         matches!(self.position.lock().migration, Migration::Replaying { .. })
     }
 
-    /// Reads the state. The lock is held for `read`, and the group waits for it to apply commands: keep it short.
+    /// Reads the state under its lock. `read` blocks the group from applying commands, so it must be quick.
     pub fn read<T>(&self, read: impl FnOnce(&M) -> T) -> T {
         read(&self.current().machine)
     }
@@ -188,12 +188,12 @@ pub(crate) struct Unencoded {
 /// Replaces the state by that of a decoded snapshot.
 pub(crate) type Install = Box<dyn FnOnce() + Send>;
 
-/// The state of a group, wherever it is kept.
+/// The interface shared by in-memory and on-disk group states.
 pub(crate) trait GroupState: Send + Sync + 'static {
-    /// Position and members.
+    /// Returns the last applied log ID and the membership.
     fn applied(&self) -> (Option<LogId>, StoredMembership);
 
-    /// About how many bytes a snapshot takes.
+    /// Returns the approximate snapshot size in bytes.
     fn encoded_bytes(&self) -> usize;
 
     /// Subscribes to state changes.
@@ -207,7 +207,7 @@ pub(crate) trait GroupState: Send + Sync + 'static {
 
 /// The type-erased interface through which openraft uses an in-memory state.
 pub(crate) trait ReplicatedState: GroupState {
-    /// Applies an entry. Returns what its command returned, encoded, if that `is_wanted`.
+    /// Applies an entry. Returns the command's encoded result if `is_wanted` is set.
     fn apply(
         &self,
         log_id: LogId,
@@ -215,10 +215,10 @@ pub(crate) trait ReplicatedState: GroupState {
         is_wanted: bool,
     ) -> io::Result<Payload>;
 
-    /// A copy of the state. Copied under the lock and encoded outside it: a copy takes a millisecond where encoding takes a hundred.
+    /// Copies the state under the lock, for encoding outside it. Copying is about a hundred times faster than encoding.
     fn snapshot(&self) -> Unencoded;
 
-    /// Decodes a snapshot, to be installed in a moment.
+    /// Decodes a snapshot, and returns a closure that installs it.
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> io::Result<Install>;
 }
 
@@ -248,7 +248,7 @@ impl<M: Machine> ReplicatedState for Replicated<M> {
         payload: &EntryPayload<Payload, NodeId, openraft::BasicNode>,
         is_wanted: bool,
     ) -> io::Result<Payload> {
-        // Decoded before the lock is taken, which readers wait for.
+        // Decode before taking the lock, which blocks readers.
         let (command, old_command) = match (payload, self.old_state) {
             (EntryPayload::Normal(command), Some(old_state)) if encoding_3::is_old(&command.0) => {
                 (None, Some((command, old_state)))

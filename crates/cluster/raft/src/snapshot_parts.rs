@@ -12,16 +12,17 @@ use crate::types::SnapshotData;
 /// The maximum size of a snapshot part. It is far below the frame limit, so that parts do not delay heartbeats.
 const MAX_PART_BYTES: u64 = 1 << 20;
 
-/// Bytes of one part. A host that takes snapshots of short logs, as in a simulation, sends small ones in several parts, too.
+/// Returns the part size in bytes. It shrinks with the snapshot threshold, so that simulations split small snapshots
+/// too.
 pub(crate) fn part_bytes(snapshot_log_bytes: u64) -> usize {
     snapshot_log_bytes.clamp(1, MAX_PART_BYTES) as usize
 }
 
-/// The parts of a snapshot, one after the other.
+/// A cursor over the parts of a snapshot.
 pub(crate) enum SnapshotParts {
-    /// What is left of an encoded state.
+    /// The unsent remainder of an encoded state.
     Encoded(Bytes),
-    /// Records from a key on; `None` when all were sent.
+    /// The records and the next key to send, which is `None` once all are sent.
     Records(RecordView, Option<Vec<u8>>),
 }
 

@@ -19,7 +19,7 @@ use crate::replicated::{GroupState, ReplicatedState};
 use crate::stored::StoredState;
 use crate::types::{LogId, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Entries that a state on disk applies in one change.
+/// Maximum entries that an on-disk state applies in one transaction.
 const APPLIED_AT_ONCE: usize = 256;
 
 /// The state machine of one group. Clones share the state.
@@ -32,12 +32,12 @@ pub(crate) struct StateMachine {
     pub(crate) state: State,
 }
 
-/// Where the state is.
+/// A group's state, by storage type.
 #[derive(Clone)]
 pub(crate) enum State {
-    /// In memory, and in snapshots.
+    /// Held in memory and persisted as snapshots.
     InMemory(SnapshottedState),
-    /// In records on the disk.
+    /// Stored as records on disk.
     InRecords(Arc<dyn StoredState>),
 }
 
@@ -55,8 +55,8 @@ impl State {
 pub(crate) struct SnapshottedState {
     pub(crate) state: Arc<dyn ReplicatedState>,
     pub(crate) storage: Arc<dyn Storage>,
-    /// Held while a snapshot is saved, from before its state is read or until it has become the state: so one of an earlier state never
-    /// replaces one of a later.
+    /// Serializes building and installing snapshots, so that an older snapshot never overwrites a newer one. It covers
+    /// both the state access and the save.
     pub(crate) saving: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -177,7 +177,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Applies entries in as few changes as their arrival allows.
+/// Applies entries, batching those that are ready into one transaction.
 async fn apply_stored<Strm>(state: &Arc<dyn StoredState>, entries: Strm) -> io::Result<()>
 where
     Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,

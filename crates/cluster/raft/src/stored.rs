@@ -23,10 +23,10 @@ use crate::planted::Planted;
 use crate::replicated::GroupState;
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 
-/// Key of the position. All others are longer.
+/// The key of the applied log position. All other keys are longer.
 const POSITION: &[u8] = &[0];
 
-/// The position of the records in the log.
+/// The log position and membership that the records reflect.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 struct Position {
     applied: Option<LogId>,
@@ -46,13 +46,13 @@ pub struct Stored<M: StoredMachine> {
     /// Position, and the arrival of the last command, if that arrived while this process ran.
     position: Mutex<(Position, Option<Arrival<M::Reading>>)>,
     arrivals: Arc<Arrivals<M::Reading>>,
-    /// Counts what was applied.
+    /// Incremented whenever the state changes.
     changes: watch::Sender<u64>,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M: StoredMachine> Stored<M> {
-    /// The state of these records.
+    /// Opens the state stored in `records`.
     pub(crate) fn open(records: Arc<dyn RecordStorage>, arrivals: Arc<Arrivals<M::Reading>>) -> io::Result<Self> {
         let view = records.view().map_err(io::Error::other)?;
         let position = Mutex::new((Position::read(&*view)?, None));
@@ -62,7 +62,7 @@ impl<M: StoredMachine> Stored<M> {
     /// Returns a point-in-time view of the records.
     ///
     /// # Errors
-    /// The disk has failed.
+    /// Fails if the disk has failed.
     pub fn view(&self) -> Result<RecordView, StorageError> {
         self.records.view()
     }
@@ -96,7 +96,7 @@ impl<M: StoredMachine> Stored<M> {
         self.changes.subscribe()
     }
 
-    /// The entries are applied: the state is where the last of them left it.
+    /// Records the new log position after entries are applied, and notifies subscribers.
     fn advance(&self, last: Position, arrival: Option<Arrival<M::Reading>>) {
         let mut position = self.position.lock();
         let arrival = arrival.map(|arrival| arrival.after(position.1)).or(position.1);
@@ -111,13 +111,13 @@ pub(crate) trait StoredState: GroupState {
     /// Applies entries in one transaction. Returns the result of each flagged entry, and empty payloads for the others.
     fn apply(self: Arc<Self>, entries: Vec<(Entry, bool)>) -> BoxFuture<'static, io::Result<Vec<Payload>>>;
 
-    /// The state as it is now, which is durable from then on.
+    /// Syncs the records and returns a point-in-time view of them.
     fn saved(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>>;
 
-    /// Takes a part of another state.
+    /// Stages a part of an incoming snapshot.
     fn receive(&self, part: IncomingRecords) -> BoxFuture<'static, io::Result<()>>;
 
-    /// Replaces the state by the one that was received.
+    /// Replaces the state with the staged snapshot.
     fn install(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>>;
 }
 
@@ -142,7 +142,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
         async move {
             let mut arrival = None;
             for (entry, _) in &entries {
-                // A leader's own first entry says nothing of the time between the commands.
+                // Only commands count: a leader's initial blank entry carries no timing information.
                 let is_command = matches!(entry.payload, EntryPayload::Normal(_));
                 let arrived = self.arrivals.take(entry.log_id.index).filter(|_| is_command);
                 arrival = arrived.map(|arrived| arrived.after(arrival)).or(arrival);
@@ -165,7 +165,7 @@ impl<M: StoredMachine> StoredState for Stored<M> {
 
     fn saved(self: Arc<Self>) -> BoxFuture<'static, io::Result<(SnapshotMeta, RecordView)>> {
         async move {
-            // What was applied before the view was made is durable once a later sync is.
+            // Take the view first, so that the sync covers everything in it.
             let view = self.records.view().map_err(io::Error::other)?;
             if !Planted::RecordsNotSynced.is_made() {
                 self.records.sync().await.map_err(io::Error::other)?;
@@ -219,7 +219,7 @@ fn apply_all<M: StoredMachine>(
         position.applied = Some(entry.log_id);
         returned.push(applied);
     }
-    // Only the simulation ever leaves it out, for every other entry.
+    // Only an injected simulation bug skips this write, on every second entry.
     let is_forgotten = Planted::PositionForgotten.is_made() && position.applied.is_some_and(|last| last.index % 2 == 0);
     if !is_forgotten {
         store.put(POSITION, &encode(&position))?;

@@ -42,9 +42,9 @@ pub(crate) type AppendEntries = openraft::raft::AppendEntriesRequest<TypeConfig>
 pub(crate) enum SnapshotData {
     /// The encoded state.
     Encoded(Bytes),
-    /// The records of a state that is kept in them.
+    /// A view of an on-disk state.
     Records(RecordView),
-    /// Records that have come from another node, and are kept beside those that they are to replace.
+    /// Records received from another node, staged in storage until they are installed.
     Received,
 }
 

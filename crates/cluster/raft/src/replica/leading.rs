@@ -13,7 +13,8 @@ use crate::types::{LeaderId, TypeConfig};
 const UNHEARD: Duration = Duration::from_millis(250);
 
 impl Replica {
-    /// When a quorum last confirmed that this node leads; `None` when it does not, or none has yet.
+    /// Returns when a quorum last confirmed this node as leader. Returns `None` if it is not the leader, is
+    /// unconfirmed, or has not applied its predecessors' entries.
     pub fn confirmed_at(&self) -> Option<Instant> {
         let leadership = self.leadership()?;
         self.quorum_acked().filter(|_| self.knows_all(leadership))
@@ -57,14 +58,14 @@ impl Replica {
         })
     }
 
-    /// When a quorum last answered this node's heartbeats; `None` when it does not lead, or none has yet.
+    /// Returns when a quorum last acknowledged this node's heartbeats, or `None` if it is not an acknowledged leader.
     fn quorum_acked(&self) -> Option<Instant> {
         if self.voters().len() == 1 {
             return Some(Instant::now());
         }
         let acked = self.raft.as_leader().ok()?.last_quorum_acked()?;
 
-        // Openraft has an instant of its own around tokio's, and tells only how long ago it was.
+        // Openraft wraps tokio's `Instant` and exposes only the elapsed time.
         Instant::now().checked_sub(openraft::Instant::elapsed(&acked))
     }
 

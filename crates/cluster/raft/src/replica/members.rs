@@ -55,7 +55,7 @@ impl Replica {
         let wanted: BTreeSet<NodeId> = voters.union(learners).copied().collect();
         let present = self.members();
 
-        // New members follow the log first, so that the quorum never waits for them.
+        // New members catch up as learners first, so that the quorum never waits for them.
         for node in wanted.difference(&present) {
             self.raft.add_learner(*node, BasicNode::default(), false).await.map_err(failed)?;
         }
