@@ -8,23 +8,23 @@ pub struct LogBatch {
     operations: Vec<(GroupId, Operation)>,
 }
 
-/// One step on the log of one group.
+/// An operation on one group's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Entries with the indexes `first_index..`.
+    /// Appends entries, starting at `first_index`.
     Append { first_index: u64, entries: Vec<Vec<u8>> },
     /// Removes the entries at `index` and beyond.
     TruncateFrom { index: u64 },
-    /// Removes the entries up to `index`, itself included.
+    /// Removes the entries up to and including `index`.
     PurgeTo { index: u64 },
     /// Replaces the value of `key`.
     PutMetadata { key: MetadataKey, value: Vec<u8> },
-    /// Remembers beside the log that a snapshot was saved, so that its loss is noticed.
+    /// Records a saved snapshot's generation in the log metadata, so that its loss can be detected.
     SnapshotSaved { generation: u64 },
 }
 
 impl Operation {
-    /// True if the batch must reach the disk soon. What is not urgent costs no write of its own: see `disk::log_writer`.
+    /// Returns whether the operation needs a prompt disk write. Other operations are buffered: see `disk::log_writer`.
     pub(crate) fn carries_entries(&self) -> bool {
         match self {
             Self::Append { .. } => true,
@@ -44,9 +44,9 @@ impl Operation {
     }
 }
 
-/// Overhead of an entry beside its bytes: its index, its place and its framing.
+/// Per-entry overhead for its index, location and framing.
 const ENTRY_OVERHEAD_BYTES: usize = 24;
-/// Overhead of an operation beside its payload.
+/// Per-operation overhead, excluding the payload.
 const OPERATION_OVERHEAD_BYTES: usize = 32;
 
 impl LogBatch {

@@ -77,7 +77,7 @@ async fn records_are_replaced_as_a_whole(records: &dyn RecordStorage) {
 /// Makes one synced change, then one unsynced change that a crash may roll back.
 ///
 /// # Panics
-/// When an operation fails.
+/// Panics if an operation fails.
 pub async fn fill_records(records: &dyn RecordStorage) {
     done(records.change(Box::new(|store| put_all(store, &["a", "b"])))).await;
     done(records.sync()).await;

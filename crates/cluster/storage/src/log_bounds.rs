@@ -8,12 +8,12 @@ use crate::batch::Operation;
 /// The indexes `first..next` of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogBounds {
-    /// The first entry; of an empty log, the first index that was not purged.
+    /// The first entry's index. For an empty log, the first index that was not purged.
     pub(crate) first: u64,
     /// One beyond the last entry; equal to `first` when the log is empty.
     pub(crate) next: u64,
-    /// True if entries were truncated at `next` and nothing has been appended since. An engine that cannot remove
-    /// entries from the end hides them by this.
+    /// Whether the log was truncated at `next`, with no append since. An engine that cannot truncate uses this to hide
+    /// the stale entries.
     pub(crate) truncated: bool,
 }
 
@@ -26,7 +26,7 @@ impl LogBounds {
         (!self.is_empty()).then(|| self.first..=self.next - 1)
     }
 
-    /// The part of `range` that the log has; empty ranges come back as `first..first`.
+    /// Returns the intersection of `range` with the log, or `first..first` if it is empty.
     pub(crate) fn clamp(self, range: &Range<u64>) -> Range<u64> {
         let start = range.start.max(self.first);
         let end = range.end.min(self.next);
@@ -46,7 +46,7 @@ impl LogBounds {
     fn after_append(self, first_index: u64, count: usize) -> Result<Self, LogConflict> {
         let first_allowed = self.first;
 
-        // An empty log may begin anywhere after what was purged, as it does after a snapshot was installed.
+        // An empty log may start at any index after its purged range, such as after a snapshot installation.
         if self.is_empty() && first_index < first_allowed {
             return Err(LogConflict::Purged { first_index, first_allowed });
         }

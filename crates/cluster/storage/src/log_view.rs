@@ -21,7 +21,7 @@ pub(crate) struct LogView {
 pub(crate) struct GroupView {
     pub(crate) bounds: LogBounds,
     pub(crate) metadata: BTreeMap<MetadataKey, Vec<u8>>,
-    /// The entries that end at `bounds.next`, fewer than [`TAIL_LIMIT_BYTES`] together or just one.
+    /// The cached entries, ending at `bounds.next`. Only a sole entry may exceed [`TAIL_LIMIT_BYTES`].
     tail: VecDeque<Vec<u8>>,
     tail_bytes: usize,
 }
@@ -50,7 +50,7 @@ impl LogView {
         self.groups.get(&group)?.metadata.get(&key).cloned()
     }
 
-    /// The entries of `range` when all that the log has of it is in memory.
+    /// Returns the log's entries in `range`, or `None` unless all of them are cached.
     pub(crate) fn recent_entries(&self, group: GroupId, range: &Range<u64>) -> Option<Vec<(u64, Vec<u8>)>> {
         match self.groups.get(&group) {
             Some(view) => view.recent_entries(range),
@@ -58,7 +58,7 @@ impl LogView {
         }
     }
 
-    /// Shows what `batch` did. It must have been [checked](check) against these bounds.
+    /// Applies `batch` to the view. It must have been [checked](check) against these bounds.
     pub(crate) fn apply(&mut self, batch: LogBatch) {
         for (group, operation) in batch.into_operations() {
             self.groups.entry(group).or_default().apply(operation);
@@ -123,7 +123,7 @@ impl GroupView {
 /// Validates `batch` against `bounds`, and updates them only if every operation is valid.
 ///
 /// # Errors
-/// [`StorageError::Conflict`] for the first operation that does not fit.
+/// [`StorageError::Conflict`] for the first invalid operation.
 pub(crate) fn check(bounds: &mut BTreeMap<GroupId, LogBounds>, batch: &LogBatch) -> Result<(), StorageError> {
     let mut changed = BTreeMap::new();
     for (group, operation) in batch.operations() {

@@ -23,7 +23,7 @@ struct OneGroup(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     present: Arc<MemoryStore>,
-    /// As a crash would leave them.
+    /// The records as of the last sync, which survive a crash.
     durable: Arc<MemoryStore>,
     incoming: MemoryStore,
 }

@@ -13,7 +13,8 @@ pub enum MetadataKey {
     Identity,
     /// The data generations of this node and its peers. Only in the metadata group.
     Generations,
-    /// The fence of a replica that joined its group without data.
+    /// For a replica that joined without data, the position that a log must reach before it can win this replica's
+    /// vote.
     Fence,
     /// The limits in a joiner's configuration that the cluster did not have. Only in the metadata group.
     IgnoredLimits,
@@ -31,7 +32,7 @@ impl MetadataKey {
         Self::IgnoredLimits,
     ];
 
-    /// The byte that stands for the key on disk: never reuse or change one.
+    /// Returns the key's on-disk code. Never change or reuse a code.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Vote => 1,

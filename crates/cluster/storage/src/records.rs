@@ -28,7 +28,7 @@ pub struct IncomingRecords {
 /// Operations take effect in call order. A crash may roll back the most recent changes, as far as the last
 /// [`sync`](Self::sync). Each change is atomic. Operations wait while the disk is full.
 pub trait RecordStorage: Send + Sync + 'static {
-    /// Makes a change, which can be read when the completion resolves.
+    /// Applies a transaction. Its changes are readable when the completion resolves.
     ///
     /// # Errors
     /// [`StorageError::Failed`] when the change or the disk failed: every later operation fails, too.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 pub struct Snapshot {
     /// Description of the snapshot: its log position, membership, format.
     pub meta: Vec<u8>,
-    /// The state itself.
+    /// The encoded state.
     pub data: Bytes,
 }
 

@@ -4,9 +4,9 @@ use parking_lot::Mutex;
 
 use crate::{Completion, Promise, StorageError};
 
-/// Requests that may wait. Beyond it callers get [`StorageError::Overloaded`].
+/// Maximum queued requests. Further requests fail with [`StorageError::Overloaded`].
 pub(super) const LIMIT: usize = 4096;
-/// Bytes that may wait, likewise.
+/// Maximum queued bytes.
 pub(super) const LIMIT_BYTES: usize = 128 << 20;
 
 /// The queue reports capacity up to this length. The remainder is headroom for the few requests that each of up to 321
@@ -14,7 +14,7 @@ pub(super) const LIMIT_BYTES: usize = 128 << 20;
 const ROOM: usize = LIMIT / 2;
 const ROOM_BYTES: usize = LIMIT_BYTES / 4;
 
-/// The requests that wait, and the callers that wait for room.
+/// Tracks queued requests, and the callers that wait for capacity.
 #[derive(Debug, Default)]
 pub(super) struct Backlog(Mutex<State>);
 
@@ -22,7 +22,7 @@ pub(super) struct Backlog(Mutex<State>);
 struct State {
     requests: usize,
     bytes: usize,
-    /// At most one of each group, which does nothing else meanwhile.
+    /// At most one per group, because a waiting group is blocked.
     waiting_for_room: Vec<Promise>,
     /// Set when the writer thread has exited. Writes then fail immediately.
     has_ended: bool,
@@ -60,7 +60,7 @@ impl Backlog {
         }
     }
 
-    /// Resolves when there is room.
+    /// Resolves when the queue has capacity.
     pub(super) fn room(&self) -> Completion {
         let mut state = self.0.lock();
         if state.has_room() {

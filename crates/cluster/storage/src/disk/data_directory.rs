@@ -11,7 +11,7 @@ use super::{OpenError, durable};
 #[derive(Debug)]
 pub(super) struct DataDirectory {
     path: PathBuf,
-    /// Holds the lock: closing the file, in whatever way the process ends, releases it.
+    /// The locked file. The operating system releases the lock when the process exits, even after a crash.
     lock: File,
 }
 
@@ -20,12 +20,12 @@ const FORMAT_FILE: &str = "format";
 const FORMAT_NAME: &str = "tollgate-storage";
 /// Version of the layout of a data directory.
 pub const FORMAT_VERSION: u32 = 1;
-/// Entries of a directory that counts as empty: a fresh file system's own, and what an attempt that failed early left.
+/// Names allowed in an otherwise empty directory. A new file system or a failed initialization creates them.
 const NOT_CONTENT: [&str; 3] = ["lost+found", LOCK_FILE, FORMAT_DRAFT_FILE];
 const FORMAT_DRAFT_FILE: &str = "format.new";
 
 impl DataDirectory {
-    /// Opens the directory, or makes it when it does not exist or is empty.
+    /// Opens and locks the directory, and initializes it if it is missing or empty.
     pub(super) fn open(path: &Path) -> Result<Self, OpenError> {
         fs::create_dir_all(path).map_err(|error| creation_error(path, error))?;
         let known = check_format(path)?;
@@ -37,7 +37,7 @@ impl DataDirectory {
         Ok(Self { path: path.to_owned(), lock })
     }
 
-    /// The path of the lock, if the file that this process has locked is no longer there.
+    /// Returns the lock file's path if that file has been deleted or replaced.
     pub(super) fn lost_lock(&self) -> Option<PathBuf> {
         let path = self.path.join(LOCK_FILE);
         let is_lost = match path.metadata() {
@@ -47,27 +47,27 @@ impl DataDirectory {
         is_lost.then_some(path)
     }
 
-    /// Where the number of synced log records is.
+    /// Returns the path of the file that counts synced log records.
     pub(super) fn sync_mark(&self) -> PathBuf {
         self.path.join("synced")
     }
 
-    /// Where the log is.
+    /// Returns the log directory.
     pub(super) fn log(&self) -> PathBuf {
         self.path.join("raft-log")
     }
 
-    /// Where the snapshots are.
+    /// Returns the snapshot directory.
     pub(super) fn state(&self) -> PathBuf {
         self.path.join("state")
     }
 
-    /// Where the records are.
+    /// Returns the records directory.
     pub(super) fn records(&self) -> PathBuf {
         self.path.join("records")
     }
 
-    /// A free name for snapshots that do not open.
+    /// Returns an unused path to which a damaged snapshot directory can be moved.
     pub(super) fn damaged_state(&self) -> PathBuf {
         let names = (1u32..).map(|number| self.path.join(format!("state.damaged-{number}")));
         names.into_iter().find(|name| !name.exists()).unwrap_or_else(|| self.path.join("state.damaged"))
@@ -88,7 +88,7 @@ fn creation_error(path: &Path, error: io::Error) -> OpenError {
     }
 }
 
-/// True if the directory is ours already; `false` when it is empty and may become so.
+/// Returns `true` for a Tollgate data directory, and `false` for an empty directory.
 fn check_format(path: &Path) -> Result<bool, OpenError> {
     let file = path.join(FORMAT_FILE);
     match fs::read(&file) {
@@ -138,7 +138,7 @@ fn lock(path: &Path) -> Result<File, OpenError> {
         Err(TryLockError::Error(error)) => return Err(OpenError::from_io(&file_path, error)),
     }
 
-    // The process id only helps whoever finds the directory locked; the lock is the file's.
+    // The process ID is only for diagnostics. The file lock provides the exclusion.
     if let Err(error) = write_pid(&mut file) {
         tracing::debug!(%error, file = %file_path.display(), "failed to write process ID to lock file");
     }

@@ -15,7 +15,7 @@ use crate::StorageHealth;
 /// The interval between checks. Each check costs a few system calls.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Starts the thread that watches. It takes no requests, and marks the storage as failed when something is gone.
+/// Starts the watcher thread, which takes no requests. It marks the storage as failed if a required path disappears.
 pub(super) fn start(directory: &Arc<DataDirectory>, shared: &Arc<Shared>) -> io::Result<Worker<()>> {
     let newest = newest_file(&directory.log()).map_err(io::Error::other)?;
     let mut watch = DirectoryWatch { directory: Arc::clone(directory), newest };
@@ -32,19 +32,19 @@ pub(super) fn start(directory: &Arc<DataDirectory>, shared: &Arc<Shared>) -> io:
 
 struct DirectoryWatch {
     directory: Arc<DataDirectory>,
-    /// The log file that was being written at the last look.
+    /// The active log file at the last check.
     newest: Option<PathBuf>,
 }
 
 impl DirectoryWatch {
-    /// A path that is gone. Other errors, such as too many open files, prove no loss.
+    /// Returns a required path that is missing, if any. Ignores other errors, such as too many open files.
     fn lost(&mut self) -> Option<PathBuf> {
         let is_gone = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
         if let Some(lost) = self.directory.lost_lock().or(Some(self.directory.state()).filter(|state| is_gone(state))) {
             return Some(lost);
         }
 
-        // A log file is recycled only when there are later ones, so those are listed after it was missed.
+        // A log file is recycled only once newer files exist, so list the directory after checking for the file.
         let is_newest_gone = self.newest.as_deref().is_some_and(is_gone);
         let listed = newest_file(&self.directory.log()).ok()?;
         if listed > self.newest {

@@ -33,7 +33,7 @@ use crate::{
 /// Dropping it flushes queued writes, unless the disk is full, and waits for its threads to exit.
 #[derive(Debug)]
 pub struct DiskStorage {
-    // In the order in which they end: saving a snapshot notes it in the log, and the lock goes last.
+    // Fields are in drop order: saving a snapshot writes to the log, and the directory lock must be released last.
     _watch: Worker<()>,
     snapshots: Worker<SnapshotRequest>,
     reader: Worker<ReadRequest>,
@@ -86,14 +86,14 @@ impl DiskStorage {
     }
 }
 
-/// A group whose snapshot is older than the log remembers.
+/// Returns a notice for each group whose snapshot is missing or older than the generation in its log.
 fn lost_snapshots(log: &RecoveredLog, generations: &BTreeMap<GroupId, u64>) -> Vec<Notice> {
     let groups = log.groups.iter();
     let lost = groups.filter(|(group, stored)| stored.snapshot_generation > generations.get(group).copied());
     lost.map(|(group, _)| Notice::SnapshotLost { group: *group }).collect()
 }
 
-/// An opened storage that does not run yet.
+/// An opened storage whose threads have not started yet.
 struct Parts {
     directory: DataDirectory,
     engine: LogEngine,
@@ -159,7 +159,7 @@ fn start_keeper(
     retry_interval: Duration,
 ) -> io::Result<Worker<SnapshotRequest>> {
     let log = Arc::clone(log);
-    // The note is not waited for: without it a lost snapshot would go unnoticed, and no more.
+    // Do not wait for this write. Losing it only prevents the detection of a lost snapshot.
     let note_saved = move |group, generation| drop(log.write(LogBatch::snapshot_saved(group, generation)));
     let keeper = SnapshotKeeper {
         store: opened.store,

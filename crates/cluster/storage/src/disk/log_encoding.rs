@@ -18,7 +18,7 @@ const BOUNDS_KEY: &[u8] = b"b";
 const SNAPSHOT_KEY: &[u8] = b"s";
 const METADATA_KEY_PREFIX: u8 = b'm';
 
-/// An entry as raft-engine takes it: a ready protobuf message of bytes, with the index in the first eight.
+/// The entry format for raft-engine: a protobuf `BytesValue` whose first eight bytes are the index.
 pub(super) struct StoredEntry;
 
 impl MessageExt for StoredEntry {
@@ -38,7 +38,7 @@ impl StoredEntry {
         message
     }
 
-    /// The index and the entry.
+    /// Splits a message into its index and entry.
     pub(super) fn decode(mut message: BytesValue) -> (u64, Vec<u8>) {
         let index = Self::index(&message);
         message.value.drain(..message.value.len().min(size_of::<u64>()));
@@ -46,10 +46,10 @@ impl StoredEntry {
     }
 }
 
-/// The record with this number that holds `batches`, for logs that have the bounds `before`, which the batches fit.
+/// Encodes `batches` as record `number`. The batches must be valid for the log bounds `before`.
 ///
 /// # Errors
-/// When the record would be larger than raft-engine takes (2 GiB).
+/// Fails if the record exceeds raft-engine's maximum of 2 GiB.
 pub(super) fn encode(
     number: u64,
     batches: &[LogBatch],
@@ -80,7 +80,7 @@ impl Encoder<'_> {
                 self.forget_before(group, new.first);
                 Ok(())
             }
-            // The engine replaces entries when the next append overlaps them; the bounds are what counts until then.
+            // The next append overwrites the truncated entries. Until then, the stored bounds hide them.
             Operation::TruncateFrom { .. } => Ok(()),
             Operation::PutMetadata { key, value } => self.record.put(region(group), metadata_key(*key), value.clone()),
             Operation::SnapshotSaved { generation } => {
@@ -97,7 +97,7 @@ impl Encoder<'_> {
         entries: &[Vec<u8>],
     ) -> raft_engine::Result<()> {
         if old.is_empty() {
-            // It may still hold entries that are out of bounds, and panics when an append leaves a gap behind them.
+            // The engine may still hold out-of-bounds entries, and panics if an append leaves a gap after them.
             self.forget_before(group, first_index);
         }
 
@@ -126,12 +126,12 @@ impl Encoder<'_> {
     }
 }
 
-/// The part of the bounds that raft-engine does not know by itself.
+/// The log bounds that raft-engine does not track.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StoredBounds {
     /// The first index that exists.
     first: u64,
-    /// Entries from here on were truncated; `u64::MAX` when none were.
+    /// The first truncated index, or `u64::MAX` if there is none.
     hidden_from: u64,
 }
 
@@ -150,7 +150,8 @@ impl StoredBounds {
         Some(Self { first: u64::from_le_bytes(*first), hidden_from })
     }
 
-    /// The bounds of a log of which raft-engine has the entries `physical`; `None` when entries are missing.
+    /// Returns the log's bounds, given the `physical` index range in raft-engine. Returns `None` if entries are
+    /// missing.
     fn within(self, physical: Option<(u64, u64)>) -> Option<LogBounds> {
         let physical_next = physical.map_or(self.first, |(_, last)| last.saturating_add(1));
         let next = physical_next.min(self.hidden_from).max(self.first);
@@ -160,20 +161,20 @@ impl StoredBounds {
     }
 }
 
-/// Content of raft-engine for one group, as the values beside its log tell.
+/// A group's log bounds and metadata, as recovered from raft-engine.
 #[derive(Debug)]
 pub(super) struct StoredGroup {
     pub(super) bounds: LogBounds,
     pub(super) metadata: BTreeMap<MetadataKey, Vec<u8>>,
-    /// Generation of the snapshot that was saved last, if one was.
+    /// The generation of the last saved snapshot, if any.
     pub(super) snapshot_generation: Option<u64>,
 }
 
 impl StoredGroup {
-    /// Reads a group by `get` (a value beside its log) and `physical` (the first and last index that there is).
+    /// Reads a group. `get` looks up its metadata, and `physical` is its first and last index in raft-engine.
     ///
     /// # Errors
-    /// The part that is missing or cannot be read.
+    /// Returns a description of the missing or invalid data.
     pub(super) fn read(
         get: impl Fn(&[u8]) -> Option<Vec<u8>>,
         physical: Option<(u64, u64)>,
@@ -196,12 +197,12 @@ impl StoredGroup {
     }
 }
 
-/// The number under which raft-engine knows the group.
+/// Returns the group's raft-engine region ID.
 pub(super) fn region(group: GroupId) -> u64 {
     u64::from(group.0)
 }
 
-/// A value that was stored as a number.
+/// Decodes a little-endian `u64`.
 pub(super) fn decode_u64(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.try_into().ok()?))
 }

@@ -23,14 +23,14 @@ use super::{DiskOptions, Notice, OpenError, durable, log_scan};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch};
 
-/// The log files of all groups. One thread writes; any may read, but each reading thread must belong to one engine only:
-/// raft-engine caches the block that a thread read last, and does not tell its engines apart.
+/// The log files of all groups. One thread writes, and any thread may read. A thread must read from only one engine,
+/// because raft-engine's thread-local block cache does not distinguish engines.
 pub(super) struct LogEngine {
     engine: Engine<LogFiles>,
     mark: SyncMark,
 }
 
-/// Content of a log when it was opened.
+/// The log state recovered at startup.
 #[derive(Debug, Default)]
 pub(super) struct RecoveredLog {
     pub(super) groups: BTreeMap<GroupId, StoredGroup>,
@@ -39,17 +39,17 @@ pub(super) struct RecoveredLog {
     pub(super) notices: Vec<Notice>,
 }
 
-/// Why a write did not succeed.
+/// An error from writing the log.
 #[derive(Debug)]
 pub(super) enum WriteError {
-    /// There is no space. Nothing was written, and the same write may be tried again.
+    /// The disk is full. Nothing was written, so the write can be retried.
     Full(String),
-    /// It is unknown what was written. Nothing may be written any more.
+    /// The outcome is unknown. Further writes are unsafe.
     Failed(String),
 }
 
 impl LogEngine {
-    /// Verifies and opens the log of a data directory, or makes an empty one.
+    /// Verifies and opens a data directory's log, or creates an empty one.
     pub(super) fn open(data: &DataDirectory, options: &DiskOptions) -> Result<(Self, RecoveredLog), OpenError> {
         let (directory, mark) = (&data.log(), &data.sync_mark());
         let config = config(directory, options)?;
@@ -65,11 +65,11 @@ impl LogEngine {
         let opened = guarded(|| Engine::open_with_file_system(config, Arc::new(LogFiles)));
         let opened = opened.unwrap_or_else(|panic| Err(other_error(panic)));
         let engine = opened.map_err(|error| open_error(directory, error))?;
-        // raft-engine syncs the names of all files but the first, and of no directory.
+        // raft-engine does not sync the directory entry of its first file, or of the directory itself.
         durable::sync_directory(directory).map_err(|error| OpenError::from_io(directory, error))?;
         let recovered = recover(&engine, directory, verified.notices)?;
 
-        // The scan cannot tell if it finds no record at all: then the last number may be among the rewritten entries.
+        // Check again: if the scan found no records, the last record number may be in the rewrite queue.
         log_scan::check_length(recovered.next_record, synced, directory, 0)?;
         for file in verified.obsolete {
             fs::remove_file(&file).map_err(|error| OpenError::from_io(&file, error))?;
@@ -77,15 +77,15 @@ impl LogEngine {
         Ok((Self { engine, mark }, recovered))
     }
 
-    /// Writes `batches` as one record and syncs it. `before` are the bounds as they are written so far. Returns the size
-    /// of the record in bytes.
+    /// Writes `batches` as one record and syncs it. `before` holds the current on-disk bounds. Returns the record's
+    /// size in bytes.
     pub(super) fn write(
         &self,
         number: u64,
         batches: &[LogBatch],
         before: &BTreeMap<GroupId, LogBounds>,
     ) -> Result<usize, WriteError> {
-        // Encoded anew for each attempt: raft-engine leaves a batch that it failed to write unfit for another try.
+        // Encode for each attempt, because raft-engine cannot reuse a batch after a failed write.
         let mut record = log_encoding::encode(number, batches, before).map_err(|error| write_error(&error))?;
         let bytes = self.attempt(|engine| engine.write(&mut record, true))?;
         self.mark.set(number + 1);
@@ -130,7 +130,7 @@ fn config(directory: &Path, options: &DiskOptions) -> Result<Config, OpenError> 
 
     Ok(Config {
         dir: dir.to_owned(),
-        // What may be dropped has been dropped by `log_scan`; raft-engine itself must not drop anything.
+        // `log_scan` has already removed any unfinished write, so raft-engine must not drop anything.
         recovery_mode: RecoveryMode::AbsoluteConsistency,
         recovery_threads: 1,
         batch_compression_threshold: ReadableSize(0),
@@ -169,7 +169,7 @@ fn recover(engine: &Engine<LogFiles>, directory: &Path, notices: Vec<Notice>) ->
         }
     }
 
-    // Records are numbered without gaps, which is how a lost one in the middle is noticed.
+    // Record numbers are consecutive, so a gap reveals a lost record.
     if let Some(number) = engine.get(RECORD_NUMBER_GROUP, RECORD_NUMBER_KEY) {
         let last = log_encoding::decode_u64(&number).ok_or_else(|| damaged("invalid record number"))?;
         recovered.next_record = last + 1;
@@ -188,7 +188,7 @@ fn open_error(directory: &Path, error: raft_engine::Error) -> OpenError {
 fn write_error(error: &raft_engine::Error) -> WriteError {
     match error {
         raft_engine::Error::Io(cause) if is_full(cause) => WriteError::Full(cause.kind().to_string()),
-        // It asks for another try only when it met a full disk.
+        // raft-engine returns `TryAgain` only for a full disk.
         raft_engine::Error::TryAgain(reason) => WriteError::Full(reason.clone()),
         _ => WriteError::Failed(error.to_string()),
     }
@@ -202,7 +202,7 @@ fn other_error(reason: String) -> raft_engine::Error {
     raft_engine::Error::Other(reason.into())
 }
 
-/// Runs `action`; should it panic, as raft-engine does when a sync fails, its message is the error.
+/// Runs `action`, and converts a panic into an error. raft-engine panics when a sync fails.
 pub(super) fn guarded<T>(action: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(action)).map_err(|panic| panic_message(panic.as_ref()))
 }

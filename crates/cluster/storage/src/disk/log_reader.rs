@@ -7,8 +7,8 @@ use super::log_engine::LogEngine;
 use super::shared::{Part, Shared};
 use crate::{GroupId, Promise, StorageError};
 
-/// Reads that may wait: one for each of the 321 groups that a node may have, and one for each of at most six replicas that follow it, twice.
-/// Beyond it callers get [`StorageError::Overloaded`].
+/// Maximum queued reads. It allows two for each of up to 321 groups, and two for each of a group's up to six followers.
+/// Further reads fail with [`StorageError::Overloaded`].
 pub(super) const QUEUE_LIMIT: usize = 8_192;
 
 /// Entries with their indexes.
@@ -22,7 +22,7 @@ pub(super) struct ReadRequest {
     pub(super) promise: Promise<Entries>,
 }
 
-/// Serves requests until their queue ends. It must run on a thread of its own: see [`LogEngine`].
+/// Serves requests until the queue closes. Requires a dedicated thread: see [`LogEngine`].
 pub(super) fn serve(engine: &LogEngine, shared: &Shared, requests: Receiver<ReadRequest>) {
     for ReadRequest { group, range, promise } in requests {
         promise.resolve(read(engine, shared, group, &range));
@@ -31,8 +31,8 @@ pub(super) fn serve(engine: &LogEngine, shared: &Shared, requests: Receiver<Read
 
 fn read(engine: &LogEngine, shared: &Shared, group: GroupId, range: &Range<u64>) -> Result<Entries, StorageError> {
     let first_try = try_read(engine, shared, group, range);
-    // The writer may have purged, truncated or moved entries between our look at the bounds and at the files. It does
-    // so once in thousands of writes, so a second failure is no coincidence.
+    // Retry once: the writer may have purged, truncated or moved entries since the bounds were read. That happens once
+    // in thousands of writes, so a second failure is a real error.
     let entries = first_try.or_else(|_| try_read(engine, shared, group, range));
     if let Err(raft_engine::Error::Io(error)) = &entries {
         shared.fail(Part::Log, &format!("cannot read the log of group {group}: {error}"));

@@ -18,19 +18,19 @@ const FILE_VERSION: u64 = 2;
 pub(super) const FILE_HEADER_BYTES: usize = FILE_MAGIC.len() + 16;
 
 const RECORD_HEADER_BYTES: usize = 16;
-/// The smallest unit that a disk writes whole.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-/// Header of a log file.
+/// The validity of a log file's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileHeader {
     Whole,
-    /// The file was made, and its header never written: it has no records.
+    /// The file was created, but its header was never completed. It has no records.
     Unwritten,
     Damaged,
 }
 
-/// Version and format that the header of `file` names.
+/// Validates the header of `file`.
 pub(super) fn file_header(file: &[u8]) -> FileHeader {
     let mut expected = FILE_MAGIC.to_vec();
     expected.extend(FILE_VERSION.to_be_bytes());
@@ -39,7 +39,7 @@ pub(super) fn file_header(file: &[u8]) -> FileHeader {
     let written = start.iter().zip(&expected).take_while(|(byte, expected)| byte == expected).count();
     if written == FILE_HEADER_BYTES {
         FileHeader::Whole
-    // A crash may leave a file that was made and not written: zeros from some byte on, and nothing after them.
+    // A crash during creation may leave a partial header followed by zeros.
     } else if start[written..].iter().chain(file[start.len()..].iter().take(RECORD_HEADER_BYTES)).all(|byte| *byte == 0)
     {
         FileHeader::Unwritten
@@ -48,29 +48,29 @@ pub(super) fn file_header(file: &[u8]) -> FileHeader {
     }
 }
 
-/// The group whose only value numbers the records of the append queue. It lies beyond every `GroupId`.
+/// The reserved group that stores the append queue's record number. It is outside the range of `GroupId`.
 ///
-/// Each record carries its number first of all, and numbers have no gaps. So a missing record is noticed, and a record
-/// that an earlier use of a recycled file left behind is not taken for one of this use.
+/// The number is each record's first item, and numbers are consecutive. This reveals missing records, and stale records
+/// in a recycled file.
 pub(super) const RECORD_NUMBER_GROUP: u64 = 1 << 32;
 /// The key of the record number.
 pub(super) const RECORD_NUMBER_KEY: &[u8] = b"n";
-/// Rest of a footer that carries a record number, behind its item count: group, type of item, operation, key, length.
+/// The footer bytes between the item count and the record number: group, item type, operation, key and length.
 const RECORD_NUMBER_ITEM: [u8; 10] = [0x80, 0x80, 0x80, 0x80, 0x10, 0x03, 0x01, 0x01, b'n', 0x08];
 
-/// A record whose checksums hold.
+/// A record with valid checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct WholeRecord {
-    /// Bytes it takes in the file.
+    /// The record's size in bytes.
     pub(super) length: usize,
-    /// The number it was given, if it has one.
+    /// The record number, if any.
     pub(super) number: Option<u64>,
 }
 
 /// Reads the record at the start of `bytes`, in the file with this number.
 ///
 /// # Errors
-/// The defect.
+/// Returns the reason why the record is invalid.
 pub(super) fn read(bytes: &[u8], file_number: u64) -> Result<WholeRecord, &'static str> {
     let layout = Layout::read(bytes, bytes.len()).ok_or("invalid record header")?;
     let parts = Parts::split(bytes, layout, file_number).ok_or("record is too short for its checksums")?;
@@ -83,24 +83,24 @@ pub(super) fn read(bytes: &[u8], file_number: u64) -> Result<WholeRecord, &'stat
     Ok(WholeRecord { length: layout.length, number: record_number(parts.footer.content) })
 }
 
-/// True if the record at the start of `bytes`, which is at `offset` of its file, was whole until one byte of it changed,
-/// and had the `expected` number. Without an expected number any will do.
+/// Returns whether the record at the start of `bytes` is valid except for one corrupted byte. `offset` is its position
+/// in the file. The record must have the `expected` number, if one is given.
 pub(super) fn was_whole(bytes: &[u8], offset: usize, file_number: u64, expected: Option<u64>) -> bool {
     let changed =
         change_behind_header(bytes, file_number, expected).or_else(|| change_in_header(bytes, file_number, expected));
     changed.is_some_and(|changed| !changed.may_be_lost_sector(bytes, offset))
 }
 
-/// The one byte that keeps a record from being whole.
+/// The single corrupted byte in a record.
 struct ChangedByte {
-    /// Counted from the start of the record.
+    /// The offset from the start of the record.
     position: usize,
     record_length: usize,
 }
 
 impl ChangedByte {
-    /// True if a sector that was never written explains it. The old content of a sector may well differ in one byte
-    /// only, if it is blank or the record has no more than its header or its last checksum there.
+    /// Returns whether an unwritten sector could explain the byte. A sector's old content can plausibly differ in one
+    /// byte if it is blank, or holds only the record's header or last checksum.
     fn may_be_lost_sector(&self, record: &[u8], offset: usize) -> bool {
         let sector = (offset + self.position) / SECTOR_BYTES * SECTOR_BYTES;
         let (start, end) = (sector.saturating_sub(offset), self.record_length.min(sector + SECTOR_BYTES - offset));
@@ -145,7 +145,7 @@ fn record_number(footer: &[u8]) -> Option<u64> {
     number.first_chunk().map(|number| u64::from_le_bytes(*number))
 }
 
-/// The place of a record's parts, as its header gives them.
+/// The offsets of a record's parts, from its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Layout {
     footer_start: usize,
@@ -153,8 +153,8 @@ struct Layout {
 }
 
 impl Layout {
-    /// `None` when the header is none that this crate could have written (it compresses nothing), or points beyond the
-    /// bytes that there are.
+    /// Parses a record header. Returns `None` if it is invalid, exceeds the `available` bytes, or specifies
+    /// compression, which this crate never uses.
     fn read(header: &[u8], available: usize) -> Option<Self> {
         let (length_and_compression, rest) = header.split_first_chunk()?;
         let length_and_compression = u64::from_be_bytes(*length_and_compression);
@@ -166,7 +166,7 @@ impl Layout {
     }
 }
 
-/// The parts of a record behind its header.
+/// The parts that follow a record's header.
 struct Parts<'a> {
     /// `None` in a record without entries.
     entries: Option<Block<'a>>,
@@ -186,7 +186,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Bytes and the checksum that was stored behind them.
+/// A byte range and its stored checksum.
 #[derive(Clone, Copy)]
 struct Block<'a> {
     content: &'a [u8],
@@ -194,7 +194,7 @@ struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// The checksum is stored combined with `signature`, by exclusive or.
+    /// Splits off the trailing checksum, which is stored XORed with `signature`.
     fn split(bytes: &'a [u8], signature: u32) -> Option<Self> {
         let (content, crc) = bytes.split_last_chunk()?;
         Some(Self { content, stored_crc: u32::from_le_bytes(*crc) ^ signature })
@@ -204,7 +204,7 @@ impl<'a> Block<'a> {
         crc32fast::hash(self.content) == self.stored_crc
     }
 
-    /// The position of the change and the content as it was, if one byte of it, or of its checksum, changed.
+    /// If exactly one byte of the content or checksum is corrupted, returns its position and the original content.
     fn before_one_change(self) -> Option<(usize, Vec<u8>)> {
         let mut content = self.content.to_vec();
         let difference = crc32fast::hash(self.content) ^ self.stored_crc;

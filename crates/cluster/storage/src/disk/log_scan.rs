@@ -19,9 +19,9 @@ use super::{Notice, OpenError, durable};
 /// One of raft-engine's two series of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Queue {
-    /// Records in their order; every one is numbered.
+    /// New records, numbered in write order.
     Append,
-    /// Copies of what old append files hold that is still needed.
+    /// Live data copied from old append files.
     Rewrite,
 }
 
@@ -39,40 +39,40 @@ struct LogFile {
     path: PathBuf,
 }
 
-/// Where reading a file stopped.
+/// The result of scanning a file.
 #[derive(Debug)]
 struct ScannedFile {
-    /// Length of the part that holds whole records, header included.
+    /// The length of the valid prefix, including the file header.
     whole_bytes: usize,
     /// Number of the last record, counting earlier files.
     last_record: Option<u64>,
-    /// Kind of the rest.
+    /// The classification of the bytes after the valid prefix.
     rest: Rest,
 }
 
 #[derive(Debug)]
 enum Rest {
-    /// There is none, or only zeros that were allocated in advance.
+    /// No bytes, or only preallocated zeros.
     Blank,
-    /// No whole record and no trace of one.
+    /// An interrupted write, with no evidence of a completed record.
     Unfinished,
-    /// A record that was written whole, or lies before one.
+    /// An invalid record that was completely written, or that precedes a valid one.
     Damaged(&'static str),
 }
 
 /// A log that raft-engine may open.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedLog {
-    /// Entries removed from the ends.
+    /// Reports of the unfinished writes that were truncated.
     pub(super) notices: Vec<Notice>,
-    /// Files that raft-engine will pass over, because it had given them up. It never removes them by itself.
+    /// Reclaimed files that raft-engine ignores but never deletes.
     pub(super) obsolete: Vec<PathBuf>,
 }
 
-/// Verifies the log in `directory`, which need not exist, and of which `synced` records were acknowledged.
+/// Verifies the log in `directory`, which need not exist. `synced` is the number of acknowledged records.
 ///
 /// # Errors
-/// [`OpenError::DamagedLog`], or what the system says about a file.
+/// Fails with [`OpenError::DamagedLog`] or an I/O error.
 pub(super) fn verify(directory: &Path, synced: u64) -> Result<VerifiedLog, OpenError> {
     let mut verified = VerifiedLog::default();
     for queue in [Queue::Append, Queue::Rewrite] {
@@ -86,7 +86,7 @@ pub(super) fn verify(directory: &Path, synced: u64) -> Result<VerifiedLog, OpenE
     Ok(verified)
 }
 
-/// Refuses a log that ends, at this offset of this file, with fewer `records` than were `synced`.
+/// Rejects a log with fewer `records` than were `synced`. `file` and `offset` locate its end for the error.
 pub(super) fn check_length(records: u64, synced: u64, file: &Path, offset: usize) -> Result<(), OpenError> {
     if records >= synced {
         return Ok(());
@@ -118,7 +118,7 @@ fn verify_queue(files: &[LogFile], queue: Queue, synced: u64) -> Result<Option<N
     verify_newest(newest, queue, last_record, synced)
 }
 
-/// A file that is not the newest was closed whole.
+/// Verifies a file other than the newest. It was closed cleanly, so it cannot end in an unfinished write.
 fn verify_older(file: &LogFile, queue: Queue, last_record: Option<u64>) -> Result<Option<u64>, OpenError> {
     let content = file.read()?;
     let scanned = scan(&content, file, queue, last_record)?;
@@ -131,7 +131,7 @@ fn verify_older(file: &LogFile, queue: Queue, last_record: Option<u64>) -> Resul
     }
 }
 
-/// Only the newest file may end in an unfinished write, which goes.
+/// Verifies the newest file, and truncates an unfinished final write.
 fn verify_newest(
     file: &LogFile,
     queue: Queue,
@@ -169,12 +169,12 @@ fn list(directory: &Path, queue: Queue) -> Result<Vec<LogFile>, OpenError> {
         }
     }
 
-    // Records continue from file to file in the order of their numbers, not of the directory.
+    // Directory order is arbitrary, so sort by file number to get the write order.
     files.sort_by_key(|file| file.number);
     Ok(files)
 }
 
-/// Removes the newest files as long as they have no header: the process stopped, or the disk was full, when it began them.
+/// Removes trailing files that have no header. A crash or a full disk interrupted their creation.
 fn remove_unwritten_end(files: &mut Vec<LogFile>) -> Result<(), OpenError> {
     while let Some(file) = files.last() {
         let start = file.read_start()?;
@@ -206,7 +206,7 @@ fn scan(content: &[u8], file: &LogFile, queue: Queue, last: Option<u64>) -> Resu
             }
         };
 
-        // Only the queue of new records is numbered; rewritten ones keep the numbers that they had.
+        // Only the append queue is numbered consecutively. Rewritten records retain their original numbers.
         if queue == Queue::Append {
             last_record = Some(continue_numbers(last_record, record.number, file, offset)?);
         }
@@ -227,7 +227,7 @@ fn continue_numbers(last: Option<u64>, number: Option<u64>, file: &LogFile, offs
     }
 }
 
-/// Kind of `rest`, which is at `offset` of its file and does not start with a whole record.
+/// Classifies `rest`, which starts with an invalid record at `offset` of its file.
 fn classify(rest: &[u8], offset: usize, file_number: u64, last_record: Option<u64>, reason: &'static str) -> Rest {
     if rest.iter().all(|byte| *byte == 0) {
         return Rest::Blank;

@@ -21,10 +21,10 @@ use super::worker::{StopSignal, Stopping};
 use crate::log_bounds::LogBounds;
 use crate::{GroupId, LogBatch, Promise, StorageError, StorageHealth, log_view};
 
-/// The largest batch. Larger than any record that Raft proposes, and small enough that the disk is not held for long.
+/// The maximum batch size. It exceeds any Raft proposal, but does not occupy the disk for long.
 pub(super) const BATCH_LIMIT_BYTES: usize = 16 << 20;
-/// A record takes no more batches once it has this part of a log file, so that files stay near their size and a long queue
-/// is acknowledged bit by bit.
+/// Limits a record to about this fraction of a log file. Files then stay near their target size, and a long queue is
+/// acknowledged incrementally.
 const RECORDS_PER_FILE: u64 = 4;
 /// The maximum number of buffered batches.
 const LINGER_LIMIT: usize = 256;
@@ -37,7 +37,7 @@ pub(super) enum LogRequest {
 }
 
 impl LogRequest {
-    /// About the bytes that it holds while it waits.
+    /// Returns the request's approximate size in bytes.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Write { batch, .. } => batch.approximate_bytes(),
@@ -57,7 +57,7 @@ pub(super) struct LogWriter {
     pub(super) engine: Arc<LogEngine>,
     pub(super) shared: Arc<Shared>,
     pub(super) options: DiskOptions,
-    /// Fill of the queue, counted up by those who send.
+    /// The queue's size. Senders increment it.
     pub(super) backlog: Arc<Backlog>,
     pub(super) next_record: u64,
 }
@@ -68,7 +68,7 @@ struct Round {
     writes: Vec<(LogBatch, Promise)>,
     syncs: Vec<Promise>,
     bytes: usize,
-    /// True if it must reach the disk now.
+    /// Whether the round must be written immediately instead of buffered.
     is_urgent: bool,
 }
 
@@ -110,7 +110,7 @@ impl From<Stopping> for NotWritten {
 }
 
 impl LogWriter {
-    /// Serves requests until their queue ends.
+    /// Serves requests until the queue closes.
     pub(super) fn serve(self, requests: Receiver<LogRequest>, stop_signal: StopSignal) {
         let written = self.shared.view().all_bounds();
         let accepted = written.clone();
@@ -129,7 +129,7 @@ impl LogWriter {
     }
 }
 
-/// Ends the backlog with the thread, also when that panics.
+/// Closes the backlog when the thread exits, even on a panic.
 struct EndOfBacklog(Arc<Backlog>);
 
 impl Drop for EndOfBacklog {
@@ -138,18 +138,18 @@ impl Drop for EndOfBacklog {
     }
 }
 
-/// The writer at work.
+/// The state of the running writer.
 struct Writing {
     writer: LogWriter,
     requests: Receiver<LogRequest>,
     stop_signal: StopSignal,
-    /// The bounds as the records on disk give them.
+    /// The log bounds on disk.
     written: BTreeMap<GroupId, LogBounds>,
-    /// The bounds with all batches that were accepted.
+    /// The log bounds after all accepted batches.
     accepted: BTreeMap<GroupId, LogBounds>,
-    /// Batches that are acknowledged and shown, and not yet in a record.
+    /// Buffered batches, which are acknowledged and readable but not yet written.
     lingering: Vec<LogBatch>,
-    /// Bytes written since files were last given up.
+    /// Bytes written since files were last reclaimed.
     unreclaimed_bytes: u64,
     has_reclaimed: bool,
 }
@@ -203,7 +203,7 @@ impl Writing {
             Ok(())
         };
 
-        // A caller that gets the error must find it in the health, too.
+        // Update the health first, so that a caller that gets the error also sees the failure there.
         if let Err(NotWritten::Failed(reason)) = &outcome {
             self.writer.shared.fail(Part::Log, reason);
         }
@@ -213,7 +213,7 @@ impl Writing {
         self.reclaim()
     }
 
-    /// Refuses the batches that do not fit, each as a whole.
+    /// Rejects batches that conflict with the log bounds, and returns the others.
     fn accept(&mut self, writes: Vec<(LogBatch, Promise)>) -> (Vec<LogBatch>, Vec<Promise>) {
         let mut accepted = (Vec::with_capacity(writes.len()), Vec::with_capacity(writes.len()));
         for (batch, promise) in writes {
@@ -256,7 +256,7 @@ impl Writing {
         Ok(())
     }
 
-    /// Tries again, for as long as the disk is full.
+    /// Runs `action`, retrying while the disk is full.
     fn until_it_fits<T>(&self, action: impl Fn(&Self) -> Result<T, WriteError>) -> Result<T, NotWritten> {
         loop {
             let reason = match action(self) {
@@ -284,7 +284,8 @@ impl Writing {
             return Ok(());
         }
 
-        // Reclaiming asks for snapshots. Restarts must not postpone it indefinitely.
+        // Reclaiming triggers snapshots, so wait for enough log growth. The first run is exempt, so that restarts
+        // cannot postpone it indefinitely.
         if self.has_reclaimed && self.unreclaimed_bytes < self.writer.shared.log_slack_bytes.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -295,7 +296,7 @@ impl Writing {
                 *self.writer.shared.groups_to_purge() = groups.into_iter().collect();
                 Ok(())
             }
-            // Giving up old files needs some room itself. It is tried again after the next records.
+            // Reclaiming needs disk space too. Retry after the next record.
             Err(WriteError::Full(reason)) => {
                 tracing::warn!(reason, "failed to reclaim log files");
                 Ok(())

@@ -11,19 +11,19 @@ const POLYNOMIAL: u32 = 0xEDB8_8320;
 /// A change of one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    /// Which byte, counted from the start of the block.
+    /// The offset from the start of the block.
     pub(super) position: usize,
-    /// Mask to combine it with, by exclusive or, to get the original byte.
+    /// The XOR mask that restores the original byte.
     pub(super) difference: u8,
 }
 
-/// The one byte of `block` that makes its checksum `stored_crc` when it is changed. The last such place, should there be
-/// several; by chance alone there is one in fewer than 1 of 2^24 / length blocks.
+/// Finds a single-byte change that gives `block` the checksum `stored_crc`. Returns the last one if there are several.
+/// The probability of a chance match is below `length / 2^24`.
 pub(super) fn find_changed_byte(block: &[u8], stored_crc: u32) -> Option<Change> {
     let table = crc_table();
     let mut difference = crc32fast::hash(block) ^ stored_crc;
     for position in (0..block.len()).rev() {
-        // A change here has gone through the table once, and has since been shifted by the bytes behind it.
+        // With the later bytes' steps undone, a change at this position equals one table entry.
         if let Some(byte) = table.iter().position(|entry| *entry == difference) {
             return (byte != 0).then_some(Change { position, difference: byte as u8 });
         }
@@ -32,8 +32,8 @@ pub(super) fn find_changed_byte(block: &[u8], stored_crc: u32) -> Option<Change>
     None
 }
 
-/// Undoes one step of the checksum over a zero byte. Every table entry has a different top byte, so the entry that was
-/// mixed in can be told from the top byte of the result.
+/// Undoes one CRC step over a zero byte. Each table entry has a unique top byte, so the top byte of `crc` identifies
+/// the entry that was used.
 fn step_back(table: &[u32; 256], crc: u32) -> u32 {
     let mixed_in = table.iter().position(|entry| entry >> 24 == crc >> 24).unwrap_or_default();
     ((crc ^ table[mixed_in]) << 8) | mixed_in as u32

@@ -28,9 +28,9 @@ pub enum OpenError {
     FutureFormat {
         /// The directory.
         path: PathBuf,
-        /// Its format.
+        /// The directory's format version.
         found: u32,
-        /// The newest format that this release knows.
+        /// The newest format version that this release supports.
         supported: u32,
     },
 

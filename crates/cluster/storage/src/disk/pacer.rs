@@ -8,10 +8,11 @@ const BURST_BYTES: usize = 32 << 10;
 
 const PAUSE: Duration = Duration::from_micros(500);
 
-/// Pauses in one request: half a second. A leader's snapshot may wait for two requests, and times out after five seconds.
+/// Maximum pauses per request, half a second in total. A leader's snapshot may queue behind two requests, and times out
+/// after five seconds.
 const MAX_PAUSES: u32 = 1_000;
 
-/// A queue of requests whose thread works slowly while nothing else waits for it.
+/// Wraps a request queue, and throttles the current request while no other is queued.
 pub(super) struct Pacer<'a, Request> {
     requests: &'a Receiver<Request>,
     /// The request that ended a pause.

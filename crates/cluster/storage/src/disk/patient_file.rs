@@ -15,7 +15,7 @@ use super::shared::{Part, Shared};
 use super::worker::StopSignal;
 use crate::StorageHealth;
 
-/// Ends the waits of a thread's files when the storage closes.
+/// Interrupts the full-disk waits of a thread's files when the storage closes.
 pub(super) type SharedStopSignal = Arc<Mutex<StopSignal>>;
 
 /// A file whose writes block while the disk is full. After a failed write, redb would lose unsynced changes and reject
@@ -34,7 +34,7 @@ impl std::fmt::Debug for PatientFile {
 }
 
 impl PatientFile {
-    /// Opens the file, or makes it.
+    /// Opens or creates the file.
     pub(super) fn open(
         path: &Path,
         shared: Arc<Shared>,
@@ -45,7 +45,8 @@ impl PatientFile {
         Ok(Self { file, shared, stop_signal, retry_interval })
     }
 
-    /// Reports the error here, because that of a view or of an open does not pass through the keeper.
+    /// Records a disk error in the storage health. Errors from views and from opening bypass the record thread's
+    /// reporting.
     fn report(&self, error: io::Error) -> BackendError {
         self.shared.fail_on_disk_error(Part::Records, &error);
         BackendError::Io(error)

@@ -27,13 +27,13 @@ use crate::{
 
 const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 
-/// Memory for the pages of one file.
+/// The page cache size for each file.
 const CACHE_BYTES: usize = 16 << 20;
 
 /// The maximum queue length. A group makes one change at a time, so normal operation never reaches it.
 const QUEUE_LIMIT: usize = 64;
 
-/// Requests to the keeper.
+/// A request to the record thread.
 enum RecordRequest {
     Change(RecordChange, Promise),
     Sync(Promise),
@@ -51,7 +51,7 @@ impl RecordRequest {
     }
 }
 
-/// The database, while it is open. An installation replaces it.
+/// The database, while it is open. Installing a snapshot replaces it.
 type OpenDatabase = Arc<Mutex<Option<Arc<Database>>>>;
 
 /// Records of one group.
@@ -146,14 +146,14 @@ impl Files {
         durable::sync_directory(self.path.parent().unwrap_or(&self.path)).map_err(|error| self.report(&error))
     }
 
-    /// Opens the group's records, or makes an empty set of them.
+    /// Opens the group's database, or creates an empty one.
     fn open_current(&self, stop_signal: &SharedStopSignal) -> Result<Database, StoreError> {
         if self.path.try_exists().map_err(failed)? {
             durable::flush_cache(&self.path).map_err(|error| self.report(&error))?;
             return self.open(&self.path, stop_signal);
         }
 
-        // redb refuses a file whose creation was interrupted, so the file gets its name when it is whole.
+        // redb rejects a partially created file, so create it under a temporary name and then rename it.
         let draft = self.path.with_extension("new");
         remove_if_present(&draft)?;
         let database = self.open(&draft, stop_signal)?;
@@ -166,7 +166,7 @@ impl Files {
         let file = PatientFile::open(path, shared, stop_signal, self.retry_interval).map_err(failed)?;
         let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(failed)?;
 
-        // A view needs the table to be there.
+        // Create the table, because a read-only view cannot.
         let transaction = begin_durable(&database)?;
         transaction.open_table(RECORDS).map_err(failed)?;
         transaction.commit().map_err(failed)?;
@@ -174,12 +174,12 @@ impl Files {
     }
 }
 
-/// The thread's own part.
+/// The state owned by the record thread.
 struct RecordKeeper {
     files: Files,
     stop_signal: SharedStopSignal,
     database: Arc<Database>,
-    /// Where views are opened.
+    /// The shared handle from which readers open views.
     visible: OpenDatabase,
     incoming: Option<Database>,
 }
@@ -193,7 +193,7 @@ impl RecordKeeper {
         Ok(Self { files, stop_signal, database, visible, incoming: None })
     }
 
-    /// Serves requests until their queue ends, or one fails.
+    /// Serves requests until the queue closes or a request fails.
     fn serve(mut self, requests: &Receiver<RecordRequest>) {
         for request in requests {
             let (promise, result) = match request {
@@ -278,7 +278,8 @@ fn begin(database: &Database, durability: Durability) -> Result<WriteTransaction
     Ok(transaction)
 }
 
-/// A change that makes all durable. The file opens at once after a crash: without quick repair redb reads all of it first.
+/// Begins a transaction whose commit makes all earlier ones durable. Quick repair avoids a full file scan after a
+/// crash.
 fn begin_durable(database: &Database) -> Result<WriteTransaction, StoreError> {
     let mut transaction = begin(database, Durability::Immediate)?;
     transaction.set_quick_repair(true);
@@ -293,7 +294,7 @@ fn failed(error: impl std::fmt::Display) -> StoreError {
     StoreError::Failed { reason: error.to_string() }
 }
 
-/// The records in a transaction that changes them.
+/// The records table in a write transaction.
 struct Changing<'a>(Table<'a, &'static [u8], &'static [u8]>);
 
 impl Read for Changing<'_> {
@@ -320,10 +321,10 @@ impl Store for Changing<'_> {
     }
 }
 
-/// The records as they were at some time.
+/// A point-in-time view of the records.
 struct Records {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
-    /// Stays open as long as somebody reads.
+    /// Keeps the database open for the lifetime of the view.
     _database: Arc<Database>,
 }
 

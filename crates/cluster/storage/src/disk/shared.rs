@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use crate::log_view::LogView;
 use crate::{GroupId, StorageError, StorageHealth};
 
-/// Every lock is held for a copy, never across a disk operation, and never two at once.
+/// The shared state. Its locks are held only to copy data: never during disk I/O, and never nested.
 #[derive(Debug)]
 pub(super) struct Shared {
     view: Mutex<LogView>,
@@ -29,7 +29,7 @@ struct Health {
     directory: StorageHealth,
 }
 
-/// Parts with a health of their own.
+/// A storage component whose health is tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Log,
@@ -58,7 +58,7 @@ impl Shared {
         self.groups_to_purge.lock()
     }
 
-    /// Health of the worst part.
+    /// Returns the health of the least healthy component.
     pub(super) fn health(&self) -> StorageHealth {
         let health = self.health.lock();
         let parts = [&health.directory, &health.log, &health.snapshots, &health.records];
@@ -67,11 +67,11 @@ impl Shared {
         worst.map_or(StorageHealth::Healthy, |part| (*part).clone())
     }
 
-    /// Reports a change of health, once: a disk that stays full is not reported again, whichever write fails next.
+    /// Sets a component's health. Only transitions are logged, so a disk that stays full is logged once.
     pub(super) fn set_health(&self, part: Part, new: StorageHealth) {
         let mut health = self.health.lock();
         let current = health.part(part);
-        // Several threads report on these parts, and the success of one does not mend the failure of another.
+        // Several threads report on these components. One thread's success must not clear another's failure.
         if matches!(part, Part::Log | Part::Records) && matches!(current, StorageHealth::Failed { .. }) {
             return;
         }
@@ -93,14 +93,14 @@ impl Shared {
         self.set_health(part, StorageHealth::Failed { reason: reason.to_string() });
     }
 
-    /// Marks `part` as failed if the error is the disk's. Others, such as too many open files, may pass.
+    /// Marks `part` as failed on `EIO`. Other errors, such as too many open files, may be transient.
     pub(super) fn fail_on_disk_error(&self, part: Part, error: &io::Error) {
         if Errno::from_io_error(error) == Some(Errno::IO) {
             self.fail(part, error);
         }
     }
 
-    /// Why `part` takes no more operations.
+    /// Returns the error for an operation that `part` cannot accept.
     pub(super) fn refusal(&self, part: Part) -> StorageError {
         match self.health.lock().part(part) {
             StorageHealth::Failed { reason } => StorageError::Failed { reason: reason.clone() },

@@ -21,13 +21,14 @@ use super::{DiskOptions, Notice, OpenError, durable};
 use crate::snapshot::Progress;
 use crate::{GroupId, Promise, Snapshot, SnapshotEncoder, StorageError, StorageHealth};
 
-/// Requests that may wait: about four for each of the 257 groups that a node may have. Beyond it callers get [`StorageError::Overloaded`].
+/// Maximum queued requests: about three for each of up to 321 groups. Further requests fail with
+/// [`StorageError::Overloaded`].
 pub(super) const QUEUE_LIMIT: usize = 1_024;
 
-/// Idle time after which the store is closed: what sled holds in memory for it exceeds its cache by far.
+/// Idle time after which the store is closed. An open sled database uses far more memory than its cache size.
 const IDLE: Duration = Duration::from_millis(100);
 
-/// Requests to the keeper.
+/// A request to the snapshot thread.
 pub(super) enum SnapshotRequest {
     Encode { encode: SnapshotEncoder, promise: Promise<Bytes> },
     Save { group: GroupId, snapshot: Snapshot, promise: Promise },
@@ -51,8 +52,8 @@ pub(super) struct OpenedSnapshots {
     pub(super) notice: Option<Notice>,
 }
 
-/// Opens the snapshots. Those that do not open are moved aside: the log, or the peers, may be enough without them, and
-/// that is for the caller to decide.
+/// Opens the snapshot store, and moves a damaged one aside. The caller decides whether it can recover from the log or
+/// from peers.
 pub(super) fn open(directory: &DataDirectory, options: &DiskOptions) -> Result<OpenedSnapshots, OpenError> {
     let path = directory.state();
     match try_open(&path, options) {
@@ -72,7 +73,7 @@ fn try_open(path: &Path, options: &DiskOptions) -> Result<(SnapshotStore, BTreeM
     let mut store = SnapshotStore::open(path, options.snapshot_cache_bytes)?;
     let generations = store.generations()?;
 
-    // sled never syncs its configuration, and takes a torn one for damage of the whole.
+    // sled never syncs its configuration file, and treats a torn one as database corruption.
     File::open(path.join("conf"))?.sync_all()?;
     durable::sync_directory(path)?;
     Ok((store, generations))
@@ -86,25 +87,26 @@ fn open_error(path: &Path, error: StoreError) -> OpenError {
     }
 }
 
-/// The keeper, which owns the store.
+/// The state of the snapshot thread, which owns the store.
 pub(super) struct SnapshotKeeper<NoteSaved> {
     pub(super) store: SnapshotStore,
     pub(super) shared: Arc<Shared>,
     pub(super) retry_interval: Duration,
-    /// The bytes of each group's last snapshot.
+    /// The size of each group's last snapshot, in bytes.
     pub(super) sizes: BTreeMap<GroupId, u64>,
-    /// Tells the log which generation was saved, so that its loss would be noticed.
+    /// Records the saved generation in the log, so that its loss can be detected.
     pub(super) note_saved: NoteSaved,
 }
 
 impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
-    /// Serves requests until their queue ends.
+    /// Serves requests until the queue closes.
     pub(super) fn serve(mut self, requests: &Receiver<SnapshotRequest>, stop_signal: &StopSignal) {
         let mut pacer = Pacer::new(requests);
-        // Identifies the data that was encoded last. Any other snapshot is from a leader, which waits for it.
+        // Identifies the last locally encoded snapshot. Any other comes from a waiting leader, so its save is not
+        // paced.
         let mut own_data = None;
         loop {
-            // A closed store has nothing to be woken for.
+            // A closed store needs no idle timeout.
             match pacer.receive(if self.store.is_open() { IDLE } else { Duration::MAX }) {
                 Ok(SnapshotRequest::Encode { encode, promise }) => {
                     if self.has_ample_space() {
@@ -151,7 +153,7 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
                     self.shared.groups_to_purge().remove(&group);
                     return Ok(());
                 }
-                // A full disk is waited out: the log keeps everything that the snapshot would hold.
+                // Waiting for disk space is safe, because the log retains all entries that the snapshot covers.
                 Err(error @ StoreError::Full) => {
                     self.shared.log_slack_bytes.store(0, Ordering::Relaxed);
                     self.shared.set_health(Part::Snapshots, StorageHealth::Full { reason: error.to_string() });
@@ -174,7 +176,8 @@ impl<NoteSaved: Fn(GroupId, u64)> SnapshotKeeper<NoteSaved> {
         })
     }
 
-    /// Lets the log grow with the snapshots, which keeps their cost per entry constant. The log can take ten times its slack.
+    /// Scales the log's allowed growth with the snapshot sizes, which keeps the snapshot cost per entry constant. The
+    /// log can occupy ten times that allowance.
     fn note_size(&mut self, group: GroupId, snapshot: &Snapshot) {
         self.sizes.insert(group, snapshot.data.len() as u64);
         let slack = (self.sizes.values().sum::<u64>() / 2).min(self.store.free_bytes().unwrap_or(0) / 32);

@@ -27,9 +27,9 @@ use crate::{GroupId, Snapshot};
 
 const POINTER: u8 = 0;
 const CHUNK: u8 = 1;
-/// sled keeps larger values in a file each, which a sync of its main file would not cover.
+/// The chunk size. sled stores larger values in separate files, which a sync of its main file would not cover.
 const CHUNK_BYTES: usize = 4096;
-/// Bytes read at once when the files are checked: one segment of sled.
+/// The read buffer size for checking files: one sled segment.
 const READ_BYTES: usize = 512 << 10;
 
 /// The snapshots of all groups. Used by one thread.
@@ -37,35 +37,35 @@ const READ_BYTES: usize = 512 << 10;
 pub(super) struct SnapshotStore {
     path: PathBuf,
     cache_bytes: u64,
-    /// `None` when it is not used, and after an error: sled refuses all work after one, until it is opened again.
+    /// `None` while idle, and after an error, because sled then rejects all operations until it is reopened.
     database: Option<sled::Db>,
-    /// The I/O error after which sled is not opened again: it would build on cached pages that the disk never got.
+    /// An I/O error that prevents reopening sled, which would rely on cached pages that never reached the disk.
     failure: Option<String>,
 }
 
-/// Why the snapshots were not read or written.
+/// An error from reading or writing snapshots.
 #[derive(Debug, Error)]
 pub(super) enum StoreError {
-    /// There is no space. The older snapshot is still there.
+    /// The disk is full. The previous snapshot is intact.
     #[error("no space left on the disk")]
     Full,
-    /// The files are not what was written.
+    /// The files are corrupt.
     #[error("damaged: {0}")]
     Damaged(String),
-    /// The system refused.
+    /// Any other I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl SnapshotStore {
-    /// Opens the store at `path`, or makes an empty one.
+    /// Opens or creates the store at `path`.
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
         read_from_disk(path)?;
         let database = Some(open_database(path, cache_bytes)?);
         Ok(Self { path: path.to_owned(), cache_bytes, database, failure: None })
     }
 
-    /// The free space of its disk.
+    /// Returns the free disk space in bytes.
     pub(super) fn free_bytes(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.path)?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
@@ -118,7 +118,7 @@ impl SnapshotStore {
         })
     }
 
-    /// The group's snapshot, whole.
+    /// Loads and verifies the group's snapshot.
     pub(super) fn load(&mut self, group: GroupId) -> Result<Option<Snapshot>, StoreError> {
         self.with_database(|database| {
             let Some(pointer) = pointer(database, group)? else {
@@ -132,7 +132,7 @@ impl SnapshotStore {
         })
     }
 
-    /// Runs `action` on the open database, opening it again if need be. A panic of sled's is damage.
+    /// Runs `action` on the database, reopening it if necessary. Treats a sled panic as corruption.
     fn with_database<T>(&mut self, action: impl FnOnce(&sled::Db) -> Result<T, StoreError>) -> Result<T, StoreError> {
         if let Some(failure) = &self.failure {
             return Err(io::Error::other(failure.clone()).into());
@@ -161,14 +161,14 @@ impl Drop for SnapshotStore {
 }
 
 impl StoreError {
-    /// True if the disk may have dropped writes. A lack of space or of file descriptors passes.
+    /// Returns whether the disk may have lost writes. Running out of space or file descriptors is transient.
     fn is_lasting(&self) -> bool {
         matches!(self, Self::Io(error) if !matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE)))
     }
 }
 
-/// Replaces the cached pages of all files by what the disk has. This also finds read errors before sled does: it takes
-/// one for the end of its log, and erases the rest.
+/// Drops the cached pages of all files and rereads them from disk. This also finds read errors before sled does: sled
+/// treats one as the end of its log, and erases the rest.
 fn read_from_disk(directory: &Path) -> io::Result<()> {
     let read = |path: &Path| {
         if path.is_dir() {
@@ -183,8 +183,8 @@ fn read_from_disk(directory: &Path) -> io::Result<()> {
     all.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// sled's own threads may hold its files for a moment after the database was closed, even in this process. No other
-/// process can: the data directory is locked.
+/// Opens sled with retries, because its background threads may hold the files briefly after a close. The data directory
+/// lock excludes other processes.
 fn open_database(path: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> {
     const TRIES: u32 = 100;
     const PAUSE: Duration = Duration::from_millis(20);
@@ -202,7 +202,7 @@ fn try_open_database(path: &Path, cache_bytes: u64) -> Result<sled::Db, StoreErr
         .path(path)
         .cache_capacity(cache_bytes)
         .mode(sled::Mode::LowSpace)
-        // We flush where it matters; a timer would only write at other times too.
+        // All required flushes are explicit, so a timer would only add writes.
         .flush_every_ms(None);
     remove_unfinished(path)?;
     guarded(|| config.open()).map_err(StoreError::Damaged)?.map_err(StoreError::from)
@@ -223,17 +223,17 @@ fn remove_unfinished(path: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Refuses a snapshot for which there is no space, before sled is asked: once sled has met a full disk, it may hang.
+/// Rejects a snapshot that may not fit on the disk, because sled can hang after a full-disk error.
 fn check_space(free: u64, snapshot: &Snapshot) -> Result<(), StoreError> {
-    /// sled writes whole segments, and into several at once.
+    /// Headroom for sled, which writes whole segments and has several open concurrently.
     const SPARE_BYTES: u64 = 4 << 20;
 
     let content = (snapshot.meta.len() + snapshot.data.len()) as u64;
     if free < content * 2 + SPARE_BYTES { Err(StoreError::Full) } else { Ok(()) }
 }
 
-/// Writes the chunks of the meta, then those of the data. They count only once the pointer names them, so they need no batch, and must
-/// have none: if sled fails to write the head of a batch, it does not wake `flush`, which then waits forever.
+/// Writes the meta chunks, then the data chunks. They take effect only with the pointer, so they need no sled batch. Do
+/// not use one: if sled fails to write a batch's head, `flush` hangs forever.
 fn write_chunks(
     database: &sled::Db,
     group: GroupId,
@@ -249,9 +249,9 @@ fn write_chunks(
     Ok(())
 }
 
-/// Removes the chunks of all generations but one. Those of an attempt that did not end may be among them.
+/// Removes the chunks of all generations except `kept`, including those of interrupted saves.
 fn remove_other_than(database: &sled::Db, group: GroupId, kept: u64, progress: Progress<'_>) -> Result<(), StoreError> {
-    // A scan reads the values, too, so it skips the generation that stays.
+    // Exclude the retained generation from the scan, which would also read its values.
     let older = database.range(chunks_key(group)..generation_key(group, kept));
     let newer = database.range(generation_key(group, kept + 1)..generation_key(group, u64::MAX));
     for key in older.keys().chain(newer.keys()) {
@@ -268,8 +268,8 @@ fn sync(database: &sled::Db, path: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Syncs the files that sled makes of pages of more than a quarter of a segment. Pages of our chunks stay below that, and sled would
-/// not sync them.
+/// Syncs sled's blob files, which sled does not sync itself. They hold pages larger than a quarter of a segment. Pages
+/// of snapshot chunks are expected to stay below that size.
 fn sync_blobs(blobs: &Path) -> Result<(), StoreError> {
     for blob in fs::read_dir(blobs)? {
         match File::open(blob?.path()) {
@@ -284,7 +284,7 @@ fn pointer(database: &sled::Db, group: GroupId) -> Result<Option<Pointer>, Store
     database.get(pointer_key(group))?.map(|value| Pointer::decode(&value)).transpose()
 }
 
-/// Which generation is the snapshot, and what it must consist of.
+/// The current snapshot's generation, sizes and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Pointer {
     generation: u64,
@@ -321,7 +321,7 @@ impl Pointer {
         })
     }
 
-    /// Cuts the joined chunks into the snapshot that they must be.
+    /// Verifies the concatenated chunks, and splits them into meta and data.
     fn split(self, mut meta: Vec<u8>) -> Result<Snapshot, StoreError> {
         let is_complete = meta.len() as u64 == self.meta_bytes + self.data_bytes;
         if !is_complete || crc32fast::hash(&meta) != self.crc {

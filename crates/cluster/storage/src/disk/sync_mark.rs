@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The number, and its complement as a check.
+/// The mark's size: the record count, followed by its complement as a checksum.
 const MARK_BYTES: usize = 16;
 
 /// The open file of the mark.
@@ -18,7 +18,7 @@ const MARK_BYTES: usize = 16;
 pub(super) struct SyncMark(File);
 
 impl SyncMark {
-    /// Opens or creates the file, and returns the number in it. One that is absent or torn counts as 0.
+    /// Opens or creates the file, and returns its record count. A missing or torn count reads as 0.
     pub(super) fn open(path: &Path) -> io::Result<(Self, u64)> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut bytes = [0; MARK_BYTES];

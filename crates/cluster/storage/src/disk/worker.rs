@@ -16,7 +16,7 @@ use crate::{StorageError, StorageHealth};
 /// call or in sled, and its pending work is unacknowledged.
 const END_DEADLINE: Duration = Duration::from_secs(4);
 
-/// The sending side of a thread. Dropping it lets the thread serve what is queued, and waits for it.
+/// The handle of a worker thread. Dropping it waits for the thread to drain its queue and exit.
 pub(super) struct Worker<Request> {
     queue: Option<SyncSender<Request>>,
     /// Dropped when the storage closes, which ends the wait for a full disk.
@@ -25,7 +25,7 @@ pub(super) struct Worker<Request> {
     ended: Mutex<Receiver<()>>,
 }
 
-/// Tells a thread that waits for a full disk when the storage closes.
+/// Notifies a thread that is blocked on a full disk when the storage closes.
 #[derive(Debug)]
 pub(super) struct StopSignal(Receiver<()>);
 
@@ -34,7 +34,7 @@ pub(super) struct StopSignal(Receiver<()>);
 pub(super) struct Stopping;
 
 impl StopSignal {
-    /// Waits this long, or until the storage closes.
+    /// Sleeps for `duration`, or until the storage closes.
     pub(super) fn wait(&self, duration: Duration) -> Result<(), Stopping> {
         match self.0.recv_timeout(duration) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
@@ -44,8 +44,8 @@ impl StopSignal {
 }
 
 impl<Request: Send + 'static> Worker<Request> {
-    /// Starts a thread that runs `serve` until the queue ends. Should it panic, `part` has failed, and the requests that
-    /// it leaves behind resolve by being dropped.
+    /// Starts a thread that runs `serve` until the queue closes. A panic marks `part` as failed and drops the pending
+    /// requests, which resolves their completions.
     pub(super) fn start(
         name: &str,
         queue_limit: usize,
@@ -57,7 +57,7 @@ impl<Request: Send + 'static> Worker<Request> {
         let (stopping, stop_signal) = mpsc::channel();
         let (running, ended) = mpsc::channel();
         thread::Builder::new().name(name.to_owned()).spawn(move || {
-            // Dropped when the thread ends in any way, which is what the owner waits for.
+            // Dropping this sender signals the thread's exit to the owner, even after a panic.
             let _running: mpsc::Sender<()> = running;
             if let Err(reason) = guarded(move || serve(requests, StopSignal(stop_signal))) {
                 shared.set_health(part, StorageHealth::Failed { reason });
@@ -67,7 +67,7 @@ impl<Request: Send + 'static> Worker<Request> {
         Ok(Self { queue: Some(queue), stopping: Some(stopping), ended: Mutex::new(ended) })
     }
 
-    /// Queues the request, or gives it back with the reason.
+    /// Queues the request. On failure, returns it with the reason.
     pub(super) fn send(&self, request: Request) -> Result<(), (Request, Refusal)> {
         let Some(queue) = &self.queue else {
             return Err((request, Refusal::Ended));
@@ -84,7 +84,7 @@ impl<Request: Send + 'static> Worker<Request> {
 pub(super) enum Refusal {
     /// The queue is full.
     Full,
-    /// The thread is gone.
+    /// The thread has exited.
     Ended,
 }
 
