@@ -22,7 +22,7 @@ pub enum AddressError {
     },
 }
 
-/// Takes an address apart.
+/// Splits an address into its host and port.
 pub(crate) fn host_and_port(address: &str) -> Result<(&str, u16), AddressError> {
     if address.len() > MAX_ADDRESS_BYTES {
         return Err(AddressError::TooLong { bytes: address.len() });
@@ -31,7 +31,8 @@ pub(crate) fn host_and_port(address: &str) -> Result<(&str, u16), AddressError> 
     parts.filter(|(host, _)| is_host(host)).ok_or_else(|| AddressError::NotHostAndPort { address: address.to_owned() })
 }
 
-/// True if this may be a name or an address; the resolver knows better. Only visible characters, as it ends up in logs.
+/// Returns whether `host` is a plausible name or IP address. The resolver does the full validation. Only printable
+/// characters are allowed, because hosts appear in logs.
 fn is_host(host: &str) -> bool {
     let is_bracketed = host.starts_with('[') && host.ends_with(']');
     !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_graphic()) && (is_bracketed || !host.contains(':'))

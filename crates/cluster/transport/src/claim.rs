@@ -18,12 +18,12 @@ pub fn begins_handshake(bytes: &[u8]) -> bool {
     bytes.windows(MAGIC.len()).any(Claim::is_begun)
 }
 
-/// The secret that a node says it has.
+/// Identifies the credential that a node claims to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
-    /// Identity of the cluster's key.
+    /// The cluster key's ID.
     pub(crate) key: u64,
-    /// The join token instead of the key itself.
+    /// Set if the node holds a join token instead of the key.
     pub(crate) token: Option<TokenClaim>,
 }
 
@@ -56,12 +56,12 @@ impl Claim {
         bytes.freeze()
     }
 
-    /// True if the first frame of a connection begins with a claim, of whatever version.
+    /// Returns whether a connection's first frame starts with a claim of any protocol version.
     pub(crate) fn is_begun(frame: &[u8]) -> bool {
         frame.starts_with(&MAGIC)
     }
 
-    /// Reads the claim off the front of a frame.
+    /// Decodes the claim at the start of a frame.
     pub(crate) fn decode(mut frame: &[u8]) -> Result<Self, HelloRefusal> {
         if !Self::is_begun(frame) {
             return Err(HelloRefusal::KeyRequired);

@@ -43,7 +43,7 @@ impl ClusterKey {
         u64::from_le_bytes(*id.first_chunk().expect("a hash has 32 bytes"))
     }
 
-    /// Secret of a handshake between members.
+    /// Derives the secret for handshakes between members.
     pub(crate) fn handshake_secret(&self) -> [u8; KEY_BYTES] {
         blake3::derive_key("tollgate 2026-12-23 handshake between members of a cluster", &self.0)
     }
@@ -91,7 +91,7 @@ impl ClusterKeys {
         self.0.iter().find(|key| key.id() == id)
     }
 
-    /// True if `others` has all of these.
+    /// Returns whether `others` contains all of these keys.
     pub(crate) fn are_all_in(&self, others: &Self) -> bool {
         self.0.iter().all(|key| others.0.contains(key))
     }
@@ -111,7 +111,7 @@ impl From<ClusterKey> for ClusterKeys {
 impl FromStr for ClusterKeys {
     type Err = KeyError;
 
-    /// One key a line; empty lines do not count.
+    /// Parses one key per line, ignoring empty lines.
     fn from_str(text: &str) -> Result<Self, KeyError> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let keys = lines.map(str::parse).collect::<Result<Vec<_>, _>>()?;
@@ -125,7 +125,7 @@ pub struct JoinToken {
     /// The ID of the key from which the token was derived.
     pub(crate) key: u64,
     pub(crate) number: u128,
-    /// Seconds since 1970, by the clock of the node that made it.
+    /// The expiry in Unix seconds, on the issuing node's clock.
     pub(crate) expires_s: u64,
     /// The handshake secret.
     pub(crate) secret: [u8; KEY_BYTES],

@@ -4,23 +4,23 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
-/// The version of the framing. A peer with another one cannot be understood at all.
+/// The framing version. Frames of any other version cannot be decoded.
 const FRAME_VERSION: u8 = 1;
 const LENGTH_BYTES: usize = 4;
 const VERSION_BYTES: usize = 1;
-/// The largest payload whose length can be written.
+/// The maximum payload size that the length field can represent.
 pub(crate) const LARGEST_PAYLOAD_BYTES: usize = u32::MAX as usize - VERSION_BYTES;
 
 /// An invalid frame. The rest of the stream cannot be decoded.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub(crate) enum FrameError {
-    /// The frame would be larger than allowed.
+    /// The frame exceeds the maximum size.
     #[error("frame of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     TooLarge { bytes: usize, limit_bytes: usize },
-    /// There is not even a version.
+    /// The frame has no version byte.
     #[error("frame has no version byte")]
     Empty,
-    /// Another framing.
+    /// The frame uses an unsupported version.
     #[error("unsupported frame version {found}, expected {FRAME_VERSION}")]
     UnknownVersion { found: u8 },
 }
@@ -35,7 +35,7 @@ pub(crate) fn encode(payload: &[u8], stream: &mut BytesMut) {
     stream.put_slice(payload);
 }
 
-/// Takes the next payload off `stream`, or `None` when it is not there as a whole yet.
+/// Removes the next payload from `stream`. Returns `None` if the frame is incomplete.
 pub(crate) fn decode(stream: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Bytes>, FrameError> {
     let Some(length) = stream.first_chunk().map(|length| u32::from_le_bytes(*length) as usize) else {
         return Ok(None);
@@ -43,7 +43,7 @@ pub(crate) fn decode(stream: &mut BytesMut, max_payload_bytes: usize) -> Result<
 
     let payload_bytes = length.checked_sub(VERSION_BYTES).ok_or(FrameError::Empty)?;
 
-    // Refused by its length alone: nothing is buffered for a frame that is too large.
+    // Check the declared length first, so that an oversized frame is never buffered.
     if payload_bytes > max_payload_bytes {
         return Err(FrameError::TooLarge { bytes: payload_bytes, limit_bytes: max_payload_bytes });
     }

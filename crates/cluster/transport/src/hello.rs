@@ -18,7 +18,7 @@ pub const PROTOCOL_VERSION: u32 = 3;
 
 const MAGIC: [u8; 8] = *b"tollgate";
 
-/// Introduction of a node that connects, in this version of the protocol.
+/// The identity that a connecting node sends, in the current protocol version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) cluster: ClusterId,
@@ -26,7 +26,7 @@ pub(crate) struct Hello {
     pub(crate) to: NodeId,
     pub(crate) instance: Instance,
     pub(crate) incarnation: u64,
-    /// Where `from` is reached.
+    /// The sender's advertised address.
     pub(crate) address: String,
 }
 
@@ -37,12 +37,12 @@ impl Hello {
         Self { cluster, from, to, instance, incarnation, address }
     }
 
-    /// The host where `from` is reached.
+    /// Returns the host of the advertised address.
     pub(crate) fn host(&self) -> &str {
         host_and_port(&self.address).map_or("", |(host, _)| host)
     }
 
-    /// The address must have been checked.
+    /// Encodes the hello. The address must already be validated.
     pub(crate) fn encode(&self) -> Bytes {
         let address_bytes = u8::try_from(self.address.len()).expect("the address of a node is checked when it starts");
         let mut bytes = BytesMut::new();
@@ -92,7 +92,7 @@ impl Hello {
             return Err(HelloRefusal::OtherCluster);
         }
 
-        // With the same data it is this node itself, which was given its own address as that of another node.
+        // An equal instance is handled below: this node may have its own address configured as a peer's.
         if self.from == own.node && self.instance != own.instance {
             return Err(HelloRefusal::NumberTaken);
         }
@@ -101,7 +101,7 @@ impl Hello {
             return Err(HelloRefusal::OtherNode);
         }
 
-        // A node never connects to its own number: this is one that runs on a copy of the data.
+        // A node never connects to its own number, so the sender must be running on a copy of this node's data.
         if self.from == own.node {
             return Err(HelloRefusal::NumberTaken);
         }

@@ -9,9 +9,9 @@ use tokio::sync::mpsc;
 
 use crate::{HelloRefusal, Inbound, NodeId, PeerAddress, Received, Transport};
 
-/// Frames that wait at a node; further ones are dropped, as on any network.
+/// Maximum queued frames per node. Further frames are dropped, as on a real network.
 const QUEUE_LIMIT: usize = 1024;
-/// As large as a frame over TCP may be by default.
+/// The maximum frame size, equal to the TCP default.
 const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// Connects nodes within one process. Clones share the network.
@@ -56,7 +56,7 @@ impl Transport for MemoryTransport {
             return;
         }
         if let Some(receiver) = self.network.nodes().get(&to) {
-            // A full queue or a node that is gone loses the frame.
+            // Drop the frame if the queue is full or the node has stopped.
             drop(receiver.try_send(Received { from: self.node, frame }));
         }
     }

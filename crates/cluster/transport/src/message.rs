@@ -2,37 +2,37 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes of a message beside its body.
+/// The size of a message header.
 pub(crate) const MESSAGE_HEADER_BYTES: usize = 17;
 
-/// Which call a message belongs to: unique among all calls that a node ever makes.
+/// Uniquely identifies a call among all runs of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallId {
-    /// The run of the calling node: an answer to an earlier run must not be taken for one to this run.
+    /// Identifies the caller's process, so that responses to an earlier run are ignored.
     pub(crate) incarnation: u64,
-    /// Counts the calls of one run.
+    /// The call's sequence number within that run.
     pub(crate) number: u64,
 }
 
 /// Kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Sent by the caller; asks for an answer.
+    /// A request that expects a response.
     Request,
-    /// Sent by the other side, with the answer.
+    /// The response to a request.
     Answer,
-    /// Sent by the other side instead of an answer: it was too busy to look at the request.
+    /// An error response: the receiver was overloaded and did not handle the request.
     Busy,
-    /// Sent by the other side instead of an answer that would be too large for a frame.
+    /// An error response: the real response exceeds the maximum frame size.
     AnswerTooLarge,
-    /// Sent by anyone; asks for nothing. Its [`CallId`] means nothing.
+    /// A one-way message. Its [`CallId`] is ignored.
     Notice,
 }
 
 impl Kind {
     const ALL: [Self; 5] = [Self::Request, Self::Answer, Self::Busy, Self::AnswerTooLarge, Self::Notice];
 
-    /// The byte that stands for it between nodes: never reuse or change one.
+    /// Returns the wire code. Never change or reuse a code.
     fn code(self) -> u8 {
         match self {
             Self::Request => 1,
@@ -62,7 +62,7 @@ impl Message {
         frame.freeze()
     }
 
-    /// `None` when the frame is no message.
+    /// Decodes a message. Returns `None` if the frame is malformed.
     pub(crate) fn decode(mut frame: Bytes) -> Option<Self> {
         if frame.len() < MESSAGE_HEADER_BYTES {
             return None;

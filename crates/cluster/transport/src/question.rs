@@ -23,7 +23,7 @@ pub(crate) fn encode_question() -> Bytes {
     Bytes::from_static(&QUESTION)
 }
 
-/// True if the first frame of a connection is the question. Later versions may say more behind it.
+/// Returns whether a connection's first frame is a probe. Ignores trailing bytes, which later versions may add.
 pub(crate) fn is_question(frame: &[u8]) -> bool {
     frame.starts_with(&QUESTION)
 }

@@ -7,7 +7,7 @@ use crate::PROTOCOL_VERSION;
 
 const WELCOME: u8 = 0;
 
-/// Length of an answer.
+/// The size of an encoded verdict.
 pub(crate) const VERDICT_BYTES: usize = 5;
 
 /// The reason a handshake was rejected. In the messages, "this node" is the connecting node, and "peer" is the remote
@@ -100,7 +100,7 @@ impl HelloRefusal {
         Self::TokenSpent,
     ];
 
-    /// The byte that stands for it between nodes: never reuse or change one.
+    /// Returns the wire code. Never change or reuse a code.
     fn code(self) -> u8 {
         match self {
             Self::NotANode => 1,
@@ -145,7 +145,7 @@ impl HelloRefusal {
     }
 }
 
-/// The answer to a hello.
+/// Encodes the response to a hello.
 pub(crate) fn encode_verdict(verdict: Result<(), HelloRefusal>) -> Bytes {
     let mut answer = BytesMut::new();
     answer.put_u8(verdict.map_or_else(HelloRefusal::code, |()| WELCOME));

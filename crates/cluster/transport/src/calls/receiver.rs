@@ -18,7 +18,7 @@ pub(super) struct Receiver<H> {
     shared: Arc<Shared>,
     handler: Arc<H>,
     permits: Arc<Semaphore>,
-    /// The requests being handled. Dropping it abandons them.
+    /// The running request handlers. Dropping the set aborts them.
     handling: JoinSet<()>,
 }
 
@@ -28,7 +28,7 @@ impl<H: Handler> Receiver<H> {
         Self { shared, handler: Arc::new(handler), permits, handling: JoinSet::new() }
     }
 
-    /// Runs until the transport ends, and ends all calls then.
+    /// Runs until the transport closes, then fails all pending calls.
     pub(super) async fn run(mut self, mut inbound: Inbound) {
         loop {
             tokio::select! {
@@ -76,7 +76,7 @@ impl<H: Handler> Receiver<H> {
         });
     }
 
-    /// A panic here would end the receiving of everything else.
+    /// Passes a notice to the handler. Catches panics, which would otherwise stop the receiver task.
     fn notice(&self, from: NodeId, notice: Bytes) {
         if catch_unwind(AssertUnwindSafe(|| self.handler.notice(from, notice))).is_err() {
             tracing::error!(%from, "peer notice handler panicked");

@@ -21,7 +21,7 @@ pub(super) struct Shared {
     last_heard: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
-/// A call that waits. Dropping it forgets the call, so that none is left behind when its caller gives up.
+/// A guard that unregisters a pending call on drop, so that cancelled calls do not leak.
 pub(super) struct Registered {
     pub(super) call: CallId,
     shared: Arc<Shared>,
@@ -68,7 +68,7 @@ impl Shared {
         }
         let waiting_call = self.waiting().take(call.number, from);
         if let Some(waiting_call) = waiting_call {
-            // Its caller may have given up by now.
+            // The caller may have cancelled or timed out.
             drop(waiting_call.answer.send(answer));
         }
     }

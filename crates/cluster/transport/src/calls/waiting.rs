@@ -8,26 +8,26 @@ use tokio::sync::oneshot;
 use super::CallError;
 use crate::NodeId;
 
-/// The calls of this run that wait, by their number.
+/// This process's pending calls, indexed by call number.
 #[derive(Default)]
 pub(super) struct Waiting {
     next_number: u64,
     calls: BTreeMap<u64, WaitingCall>,
     per_peer: BTreeMap<NodeId, usize>,
-    /// Set when no answer can come any more.
+    /// Set once no more responses can arrive.
     is_closed: bool,
 }
 
-/// A call that waits.
+/// A pending call.
 pub(super) struct WaitingCall {
     /// The node that was called.
     pub(super) to: NodeId,
-    /// Where its answer goes.
+    /// The response channel.
     pub(super) answer: oneshot::Sender<Result<Bytes, CallError>>,
 }
 
 impl Waiting {
-    /// Adds a call, unless `limit` calls to the node wait already, and returns its number.
+    /// Registers a call and returns its number. Fails if `limit` calls to the node are already in flight.
     pub(super) fn add(&mut self, waiting_call: WaitingCall, limit: usize) -> Result<u64, CallError> {
         if self.is_closed {
             return Err(CallError::Closed);
@@ -36,7 +36,7 @@ impl Waiting {
         let to = waiting_call.to;
         let outstanding = self.per_peer.entry(to).or_default();
 
-        // The bound is per peer, so one that hangs cannot use up the calls to the others.
+        // The limit is per peer, so that an unresponsive peer cannot block calls to the others.
         if *outstanding >= limit {
             return Err(CallError::TooManyOutstanding { to, limit });
         }
@@ -48,7 +48,7 @@ impl Waiting {
         Ok(number)
     }
 
-    /// Takes the call out, if it still waits for an answer of this node.
+    /// Removes and returns the call, if it is pending and was sent to `from`.
     pub(super) fn take(&mut self, number: u64, from: NodeId) -> Option<WaitingCall> {
         let is_awaited = self.calls.get(&number).is_some_and(|waiting_call| waiting_call.to == from);
         is_awaited.then(|| self.remove(number)).flatten()
@@ -57,7 +57,7 @@ impl Waiting {
     pub(super) fn remove(&mut self, number: u64) -> Option<WaitingCall> {
         let removed = self.calls.remove(&number)?;
 
-        // The entry stays when it falls to none: there are as many as nodes, and it is needed again soon.
+        // Retain the entry at zero: there is only one per node, and it is soon reused.
         if let Some(outstanding) = self.per_peer.get_mut(&removed.to) {
             *outstanding -= 1;
         }
@@ -68,7 +68,7 @@ impl Waiting {
         self.per_peer.get(&to).copied().unwrap_or_default()
     }
 
-    /// Ends all calls, those to come as well.
+    /// Fails all pending and future calls.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
         self.per_peer.clear();

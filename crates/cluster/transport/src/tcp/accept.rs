@@ -23,7 +23,7 @@ use crate::question::{encode_answer, is_question};
 use crate::refusal::encode_verdict;
 use crate::{HelloRefusal, Instance, NodeId, Received};
 
-/// Pause when the system refuses to accept, as it does when this process has too many files open.
+/// Backoff after `accept` fails, for example because of too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long to wait for the connections of an earlier process with the same data to close. This is shorter than the
@@ -31,10 +31,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const COPY_PATIENCE: Duration = Duration::from_millis(1_500);
 const COPY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Deadline of the cluster to let a node join.
+/// Timeout for the cluster to authorize a joining node.
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Accepts connections and passes on what comes over them.
+/// Accepts connections and forwards their frames to the inbound queue.
 #[derive(Clone)]
 pub(super) struct Acceptor {
     peers: Arc<Peers>,
@@ -44,11 +44,11 @@ pub(super) struct Acceptor {
 
 /// Outcome of a handshake.
 enum HandshakeOutcome {
-    /// It only asked who this is.
+    /// A probe, which only requested this node's identity.
     Asker,
-    /// A node with these data that joins with a token.
+    /// A node that is joining with a token, and the ID of its data directory.
     Joiner(Ends, TokenClaim, Instance),
-    /// A node, and the connection over which it sends.
+    /// An admitted peer and its connection.
     Node(InboundSession, Ends),
 }
 
@@ -58,7 +58,7 @@ impl Acceptor {
         Self { peers, inbound, handshakes }
     }
 
-    /// Runs until it is aborted, and its connections with it.
+    /// Accepts connections until aborted. Aborting also closes them.
     pub(super) async fn run(self, listener: TcpListener) {
         let mut connections = JoinSet::new();
         loop {
@@ -69,7 +69,7 @@ impl Acceptor {
                         connections.spawn(self.clone().serve(stream, address, handshake));
                     }
                     Err(error) => {
-                        // Usually out of file descriptors, which passes; without a pause this would spin.
+                        // Usually a temporary lack of file descriptors. Back off to avoid a busy loop.
                         tracing::warn!(%error, "failed to accept peer connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
@@ -136,7 +136,7 @@ impl Acceptor {
         ends.write([encode_verdict(verdict)]).await?;
         let guest = admitted.map_err(ConnectionError::RefusedHere)?;
 
-        // Until it is known who speaks, only a small frame is read.
+        // Allow full-size frames only now that the peer is identified.
         ends.reader.set_max_frame_bytes(self.peers.options().max_frame_bytes);
         Ok(HandshakeOutcome::Node(guest, ends))
     }
@@ -159,7 +159,7 @@ impl Acceptor {
         }
     }
 
-    /// Gives a node that joins the cluster's keys, if it may.
+    /// Sends the cluster keys to a joining node if its token is accepted.
     async fn admit_joiner(&self, ends: Ends, joiner: (TokenClaim, Instance), address: SocketAddr) {
         let trust = self.peers.trust().load_full();
         let PeerTrust::Keys(keys) = &*trust else { return };

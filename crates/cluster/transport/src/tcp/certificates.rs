@@ -18,7 +18,8 @@ use super::proof::{Proof, names, without_brackets};
 use super::stream::{ConnectionError, Ends, MAX_HELLO_BYTES};
 use crate::{HelloRefusal, NodeId};
 
-/// First byte of every connection by TLS: the type of the record of a handshake (RFC 8446 §5.1). No frame of ours begins with it.
+/// The first byte of every TLS connection: the handshake record type (RFC 8446 §5.1). No non-TLS peer connection starts
+/// with it.
 const HANDSHAKE_RECORD: u8 = 22;
 
 /// This node's certificate and the certificate authorities that it trusts.
@@ -57,7 +58,7 @@ impl PeerCertificates {
         Ok(Self { accepts: Arc::new(accepts), connects: Arc::new(connects) })
     }
 
-    /// Connects to `to` on `host`; to whatever node is there if that is not known.
+    /// Runs the client side of the TLS handshake with `host`. If `to` is `None`, accepts any node's certificate.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
@@ -80,7 +81,7 @@ impl PeerCertificates {
         Ok(Ends::tls(TlsStream::from(stream), MAX_HELLO_BYTES))
     }
 
-    /// Answers a node that connects, if it shows a certificate.
+    /// Runs the server side of the TLS handshake, which requires a client certificate.
     pub(super) async fn accept(&self, stream: TcpStream) -> Result<(Ends, Proof), ConnectionError> {
         let stream = TlsAcceptor::from(Arc::clone(&self.accepts)).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
@@ -89,7 +90,7 @@ impl PeerCertificates {
     }
 }
 
-/// True if the other side begins with TLS. Waits for its first byte.
+/// Waits for the peer's first byte, and returns whether it starts a TLS handshake.
 pub(super) async fn is_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     let read = stream.peek(&mut first).await?;

@@ -18,17 +18,17 @@ use crate::address::host_and_port;
 use crate::hello::Hello;
 use crate::refusal::decode_verdict;
 
-/// Keeps a connection to one peer and sends what waits for it.
+/// Maintains a connection to one peer and sends its queued frames.
 pub(super) struct Connector {
     pub(super) hello: Hello,
-    /// `host:port`.
+    /// The peer's `host:port`.
     pub(super) address: String,
     pub(super) queue: Arc<PeerQueue>,
     pub(super) failures: Failures,
     /// Notified when the peer is known to be up, to skip the backoff.
     pub(super) hurry: Arc<Notify>,
     pub(super) options: TcpOptions,
-    /// Read for each connection: keys and certificates are replaced while nodes run.
+    /// Loaded for each connection, because keys and certificates can be rotated at runtime.
     pub(super) trust: Arc<ArcSwap<PeerTrust>>,
 }
 
@@ -73,8 +73,7 @@ impl Connector {
         Ok(ends)
     }
 
-    /// Sends until the connection is lost, and returns why it was. The peer says nothing more over it, so reading only
-    /// tells when it ends.
+    /// Sends queued frames until the connection is lost, and returns the cause.
     async fn send_all(&self, Ends { mut reader, mut writer }: Ends) -> ConnectionError {
         let sending = async {
             loop {
@@ -85,7 +84,7 @@ impl Connector {
             }
         };
 
-        // Peers send nothing on this connection but to find out whether it is alive: it is read only to notice its end.
+        // The peer sends only liveness probes on this connection. Read it to detect when it closes.
         let watching = async {
             loop {
                 if let Err(error) = reader.next().await {

@@ -24,7 +24,7 @@ impl LastRefusal {
 /// Logs connection failures for one peer. Repeats of the same failure are logged at debug level.
 pub(super) struct Failures {
     last_refusal: LastRefusal,
-    /// The last one, since the peer was last reached.
+    /// The latest failure since the last successful connection.
     last: Option<String>,
 }
 

@@ -86,7 +86,7 @@ pub(super) async fn answer_joiner(
     admitted.map_err(ConnectionError::RefusedHere)
 }
 
-/// The data of a node that asks to join; `None` if that is not what the frame says.
+/// Decodes a join request into the node's data directory ID. Returns `None` for any other frame.
 pub(super) fn joining_instance(request: &Bytes) -> Option<Instance> {
     let mut instance = request.strip_prefix(&REQUEST)?;
     Some(Instance(instance.try_get_u128_le().ok()?))

@@ -22,7 +22,7 @@ const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// The length of each handshake message: a public key and the authentication tag of an empty payload.
 const MESSAGE_BYTES: usize = 32 + TAG_BYTES;
 
-/// Connects to a node that has the same secret.
+/// Runs the initiator side of the handshake. The peer must hold the same secret.
 pub(super) async fn initiate(stream: TcpStream, claim: Claim, secret: &[u8; 32]) -> Result<Ends, ConnectionError> {
     let claim = claim.encode();
     let mut handshake = builder(&claim, secret)?.build_initiator()?;
@@ -39,7 +39,7 @@ pub(super) async fn initiate(stream: TcpStream, claim: Claim, secret: &[u8; 32])
     protect(ends, handshake.into_stateless_transport_mode()?)
 }
 
-/// Answers a node that connects, if it has one of the keys, or a token that was made of one.
+/// Runs the responder side of the handshake. The peer must hold one of `keys`, or a join token derived from one.
 pub(super) async fn respond(stream: TcpStream, keys: &ClusterKeys) -> Result<(Ends, Proof), ConnectionError> {
     let mut ends = Ends::plain(stream, MAX_HELLO_BYTES);
     let first = ends.reader.next().await?;
@@ -56,7 +56,7 @@ pub(super) async fn respond(stream: TcpStream, keys: &ClusterKeys) -> Result<(En
 
 type Checked = (Vec<u8>, StatelessTransportState, Proof);
 
-/// Checks the first frame of a node that connects; returns the answer to its message.
+/// Verifies the initiator's first frame, and returns the handshake response.
 fn check(first: &[u8], keys: &ClusterKeys) -> Result<Checked, HelloRefusal> {
     let claim = Claim::decode(first)?;
     let key = keys.find(claim.key).ok_or(HelloRefusal::OtherKey)?;
@@ -76,12 +76,12 @@ fn check(first: &[u8], keys: &ClusterKeys) -> Result<Checked, HelloRefusal> {
     Ok((answer, handshake.into_stateless_transport_mode().map_err(unproven)?, proof))
 }
 
-/// The claim is a part of what the handshake proves.
+/// Configures the handshake. Using the claim as the prologue authenticates it.
 fn builder<'a>(claim: &'a [u8], secret: &'a [u8; 32]) -> Result<Builder<'a>, snow::Error> {
     Builder::new(PATTERN.parse()?).prologue(claim)?.psk(0, secret)
 }
 
-/// From here on everything is sealed.
+/// Switches the connection to encrypted transport.
 fn protect(ends: Ends, session: StatelessTransportState) -> Result<Ends, ConnectionError> {
     let WriteEnd::Plain(writer) = ends.writer else { return Err(ConnectionError::SentAway) };
     let stream = ends.reader.into_plain().ok_or(ConnectionError::RefusedHere(HelloRefusal::NotANode))?;

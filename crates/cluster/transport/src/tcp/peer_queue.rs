@@ -49,7 +49,7 @@ impl PeerQueue {
         }
     }
 
-    /// Frames dropped since the queue was made.
+    /// Returns the total number of dropped frames.
     pub(super) fn dropped(&self) -> u64 {
         self.waiting.lock().dropped
     }

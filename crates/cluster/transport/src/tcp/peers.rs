@@ -24,14 +24,14 @@ use crate::address::host_and_port;
 use crate::hello::Hello;
 use crate::{HelloRefusal, Introduction, NodeId, PeerAddress};
 
-/// Knows the other nodes, keeps a connector for each, and lets their connections in.
+/// Tracks known peers, runs a connector for each, and admits their inbound connections.
 pub(super) struct Peers {
     own: Introduction,
     options: TcpOptions,
     trust: Arc<ArcSwap<PeerTrust>>,
-    /// `None` while nobody can join.
+    /// `None` while join tokens are not accepted.
     gatekeeper: ArcSwapOption<Box<dyn Gatekeeper>>,
-    /// So that nodes can be connected to from any thread.
+    /// Allows spawning connectors from any thread.
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -39,7 +39,7 @@ pub(super) struct Peers {
 #[derive(Debug)]
 struct State {
     roster: Roster,
-    /// The way to each known node.
+    /// The outbound connection to each known node.
     ways: BTreeMap<NodeId, Outbound>,
     refusals: RefusalLog,
 }
@@ -48,7 +48,7 @@ struct State {
 struct Outbound {
     queue: Arc<PeerQueue>,
     last_refusal: LastRefusal,
-    /// Told when the node is known to be there.
+    /// Notified when the peer is known to be up, to skip the backoff.
     hurry: Arc<Notify>,
     connecting: AbortHandle,
 }
@@ -96,7 +96,7 @@ impl Peers {
         way.inspect(|way| way.queue.push(frame)).is_some()
     }
 
-    /// The host on which a node is known to be.
+    /// Returns a peer's registered host.
     pub(super) fn known_host(&self, peer: NodeId) -> Option<String> {
         let address = self.state().roster.address(peer)?;
         host_and_port(&address).ok().map(|(host, _)| host.to_owned())
@@ -158,7 +158,7 @@ impl Peers {
         if admitted.has_moved {
             self.lead(&mut state.ways, hello.from, hello.address.clone());
         } else if let Some(way) = state.ways.get(&hello.from) {
-            // It is there: a connection to it is worth a try now, however long the last tries failed.
+            // The peer is up, so skip any reconnect backoff.
             way.hurry.notify_one();
         }
         let Admitted { visit, closed, doubted, .. } = admitted;
@@ -184,14 +184,14 @@ impl Peers {
         }
     }
 
-    /// A session from this node is not refused any more.
+    /// Clears a node's rejection history after it is admitted, so that the next rejection is logged.
     pub(super) fn end_refusals(&self, address: IpAddr, node: NodeId) {
         let mut state = self.state();
         state.refusals.end((address, Some(node)));
         state.refusals.end((address, None));
     }
 
-    /// Connects to a node at this address instead of any other. What waits for it goes there.
+    /// Replaces a peer's connector with one for `address`. Queued frames go to the new address.
     fn lead(&self, ways: &mut BTreeMap<NodeId, Outbound>, peer: NodeId, address: String) {
         let queue = ways.get(&peer).map_or_else(|| Arc::new(self.new_queue()), |way| Arc::clone(&way.queue));
         let (last_refusal, hurry) = (LastRefusal::default(), Arc::new(Notify::new()));
@@ -220,7 +220,7 @@ impl Peers {
 /// An admitted peer's inbound connection.
 pub(super) struct InboundSession {
     pub(super) node: NodeId,
-    /// Ends when the connection is to be closed.
+    /// Resolves when the connection must close.
     pub(super) closed: oneshot::Receiver<()>,
     /// Notified to request a liveness probe.
     pub(super) doubted: Arc<Notify>,

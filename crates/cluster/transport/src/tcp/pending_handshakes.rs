@@ -18,18 +18,18 @@ pub(super) struct PendingHandshakes {
 #[derive(Debug, Default)]
 struct Pending {
     next: u64,
-    /// Told to end a handshake; in the order in which they began.
+    /// Each handshake's source address and eviction signal, oldest first.
     handshakes: BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>,
 }
 
-/// One handshake, until it is dropped or its other end has proven that it belongs here.
+/// Counts one handshake as pending. Drop it when the peer authenticates or the connection closes.
 pub(super) struct PendingHandshake {
     number: u64,
     all: PendingHandshakes,
 }
 
 impl PendingHandshakes {
-    /// At most `max` at once, one at least.
+    /// Allows up to `max` concurrent handshakes, with a minimum of one.
     pub(super) fn new(max: usize) -> Self {
         Self { max: max.max(1), pending: Arc::default() }
     }
@@ -52,7 +52,7 @@ impl PendingHandshakes {
     }
 }
 
-/// Number of the oldest handshake of the address that has the most.
+/// Returns the oldest handshake of the address with the most handshakes.
 fn oldest_of_the_most(handshakes: &BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>) -> Option<u64> {
     let mut by_address: BTreeMap<IpAddr, (usize, u64)> = BTreeMap::new();
     for (number, (address, _)) in handshakes {

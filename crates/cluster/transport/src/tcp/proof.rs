@@ -8,11 +8,11 @@ use crate::claim::TokenClaim;
 use crate::hello::Hello;
 use crate::{HelloRefusal, NodeId};
 
-/// Proof of a node that connected.
+/// The credential with which a connecting node authenticated.
 pub(super) enum Proof {
     None,
     Key,
-    /// It may ask for the keys, and nothing else.
+    /// A join token, which permits only a request for the cluster keys.
     Token(TokenClaim),
     Certificate(CertificateDer<'static>),
 }
@@ -33,7 +33,7 @@ impl Proof {
     }
 }
 
-/// True if a certificate is of the node `node` on `host`: it names that host, or the number, as `node-3`.
+/// Returns whether the certificate names either `host` or the node's number, such as `node-3`.
 pub(super) fn names(certificate: &CertificateDer<'_>, host: &str, node: NodeId) -> bool {
     let Ok(certificate) = ParsedCertificate::try_from(certificate) else { return false };
     [without_brackets(host).to_owned(), format!("node-{node}")]

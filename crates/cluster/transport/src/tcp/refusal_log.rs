@@ -8,7 +8,7 @@ use crate::{HelloRefusal, NodeId};
 /// The maximum number of tracked rejections. On overflow, the set is cleared and rejections are logged again.
 const MAX_REMEMBERED: usize = 1024;
 
-/// Peer of a connection: its address, and its identity if that can be known.
+/// A connection's source address and, if known, its node ID.
 pub(super) type Caller = (IpAddr, Option<NodeId>);
 
 /// Distinguishes new or changed rejections from those repeated by retries.
@@ -18,7 +18,7 @@ pub(super) struct RefusalLog {
 }
 
 impl RefusalLog {
-    /// True if this refusal is another one than the last of the same caller.
+    /// Records a rejection. Returns whether it differs from the caller's previous one.
     pub(super) fn is_news(&mut self, caller: Caller, refusal: HelloRefusal) -> bool {
         if self.told.len() >= MAX_REMEMBERED && !self.told.contains_key(&caller) {
             self.told.clear();
@@ -26,7 +26,7 @@ impl RefusalLog {
         self.told.insert(caller, refusal) != Some(refusal)
     }
 
-    /// The caller is refused no more.
+    /// Clears the caller's last rejection.
     pub(super) fn end(&mut self, caller: Caller) {
         self.told.remove(&caller);
     }

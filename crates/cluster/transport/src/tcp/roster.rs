@@ -11,7 +11,7 @@ use crate::{HelloRefusal, Instance, Introduction, NodeId, PeerAddress};
 /// The maximum number of connections from one node. A node has several only until the dead ones are detected.
 const MAX_VISITS: usize = 4;
 
-/// Roster of the other nodes, and of those that are connected.
+/// The known peers and their inbound connections.
 #[derive(Debug)]
 pub(super) struct Roster {
     own: Introduction,
@@ -26,11 +26,11 @@ pub(super) struct Roster {
 enum Standing {
     Known {
         address: String,
-        /// The data that it must have; `None` while nobody said.
+        /// The required data directory ID, or `None` if none is registered.
         instance: Option<Instance>,
-        /// The data that it had when it last introduced itself.
+        /// The data directory ID in the node's last hello.
         introduced: Option<Instance>,
-        /// The cluster knows it. One that only introduced itself is known for as long as it is connected.
+        /// Whether the cluster registered the node. A node known only from its hello is removed when it disconnects.
         is_told: bool,
     },
     /// A removed node. It cannot reconnect with this instance, or with any instance if this is `None`.
@@ -48,15 +48,15 @@ struct Visit {
     _close: oneshot::Sender<()>,
 }
 
-/// A node that was let in.
+/// An admitted inbound connection.
 pub(super) struct Admitted {
-    /// Names the connection in [`Roster::leave`].
+    /// The connection ID to pass to [`Roster::leave`].
     pub(super) visit: u64,
-    /// Ends when the connection is to be closed.
+    /// Resolves when the connection must close.
     pub(super) closed: oneshot::Receiver<()>,
     /// Notified to request a liveness probe.
     pub(super) doubted: Arc<Notify>,
-    /// True if the node is now known at another address than before, or only now.
+    /// Whether the node is new or has changed its address.
     pub(super) has_moved: bool,
 }
 
@@ -68,7 +68,7 @@ impl Roster {
     /// Registers a node and returns whether it is new or has moved. Closes connections that use the same number with a
     /// different instance.
     pub(super) fn know(&mut self, node: NodeId, mut peer_address: PeerAddress) -> bool {
-        // A node that is connected has said itself where it is. The cluster may not have heard of its move yet.
+        // Prefer the address that a connected node advertised. The cluster's record may be stale.
         let is_same_data = |visit: &Visit| peer_address.instance.is_none_or(|instance| instance == visit.instance);
         if self.visits.get(&node).is_some_and(|visits| visits.iter().any(is_same_data))
             && let Some(address) = self.address(node)
@@ -78,7 +78,7 @@ impl Roster {
         self.note(node, peer_address, true)
     }
 
-    /// Notes where a node is, as the cluster tells it, or only the node itself.
+    /// Records a node's address. `is_told` is set if it comes from the cluster rather than from the node's hello.
     fn note(&mut self, node: NodeId, PeerAddress { address, instance }: PeerAddress, is_told: bool) -> bool {
         let (instance, introduced, has_moved, is_told) = match self.standings.get(&node) {
             Some(Standing::Known { address: before, instance: known, introduced, is_told: before_told }) => {
@@ -93,7 +93,7 @@ impl Roster {
         has_moved
     }
 
-    /// Where a node is, if it is known.
+    /// Returns a node's address, if known.
     pub(super) fn address(&self, node: NodeId) -> Option<String> {
         match self.standings.get(&node)? {
             Standing::Known { address, .. } => Some(address.clone()),
@@ -133,14 +133,14 @@ impl Roster {
         Ok(Admitted { visit: number, closed, doubted, has_moved })
     }
 
-    /// Closes all connections. Nodes that are known connect anew.
+    /// Closes all inbound connections, which forces peers to reconnect.
     pub(super) fn close_all(&mut self) {
         for visits in self.visits.values_mut() {
             visits.clear();
         }
     }
 
-    /// A connection of the node has ended; true if the node is unknown from here on.
+    /// Records a closed connection. Returns whether the node was removed from the roster as a result.
     pub(super) fn leave(&mut self, node: NodeId, number: u64) -> bool {
         let Some(visits) = self.visits.get_mut(&node) else { return false };
         visits.retain(|visit| visit.number != number);
@@ -148,7 +148,7 @@ impl Roster {
             return false;
         }
 
-        // Else invented nodes would keep real ones out.
+        // Remove unregistered nodes, so that made-up node IDs cannot fill the roster and lock out real ones.
         self.visits.remove(&node);
         let is_unknown = matches!(self.standings.get(&node), Some(Standing::Known { is_told: false, .. }));
         if is_unknown {

@@ -11,16 +11,16 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// The size of the authentication tag added to each chunk.
 pub(super) const TAG_BYTES: usize = 16;
 
-/// The most bytes that are sealed together.
+/// The maximum plaintext size of a chunk.
 const MAX_CHUNK_BYTES: usize = u16::MAX as usize - TAG_BYTES;
 
 const LENGTH_BYTES: usize = 2;
 
-/// The end of a protected connection that reads.
+/// The read half of an encrypted connection.
 pub(super) struct SealedReader {
     stream: OwnedReadHalf,
     session: Arc<StatelessTransportState>,
-    /// Read, and not opened yet.
+    /// Received ciphertext that is not decrypted yet.
     sealed: BytesMut,
     /// The nonce of the next chunk. A missing, repeated or reordered chunk makes decryption fail.
     number: u64,
@@ -31,7 +31,7 @@ impl SealedReader {
         Self { stream, session, sealed: BytesMut::new(), number: 0 }
     }
 
-    /// Appends the next chunk; 0 bytes when nothing more will come.
+    /// Appends decrypted bytes to `buffer`. Returns their count, or 0 at the end of the stream.
     pub(super) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         loop {
             if let Some(opened) = self.open(buffer)? {
@@ -44,7 +44,7 @@ impl SealedReader {
         }
     }
 
-    /// Opens all chunks that are there as a whole; `None` if there is none.
+    /// Decrypts all complete chunks into `buffer`. Returns `None` if there are none.
     fn open(&mut self, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
         let before = buffer.len();
         while let Some(length) = self.sealed.first_chunk().map(|length| usize::from(u16::from_le_bytes(*length)))
@@ -65,7 +65,7 @@ fn forged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "failed to decrypt peer data: corrupted in transit or forged")
 }
 
-/// The end of a protected connection that writes.
+/// The write half of an encrypted connection.
 pub(super) struct SealedWriter {
     stream: OwnedWriteHalf,
     session: Arc<StatelessTransportState>,

@@ -13,7 +13,7 @@ use super::sealed::{SealedReader, SealedWriter};
 use crate::HelloRefusal;
 use crate::frame::{self, FrameError};
 
-/// The largest frame before both sides know each other: a hello, with room for what later versions say in it.
+/// The maximum frame size during the handshake. It fits a hello, with headroom for later protocol versions.
 pub(super) const MAX_HELLO_BYTES: usize = 1024;
 
 /// Bytes read at a time, unless a frame is larger.
@@ -46,7 +46,7 @@ pub(super) enum ConnectionError {
     SentAway,
 }
 
-/// The end of a connection that reads.
+/// The read half of a connection.
 pub(super) enum ReadEnd {
     Plain(OwnedReadHalf),
     Sealed(SealedReader),
@@ -54,7 +54,7 @@ pub(super) enum ReadEnd {
 }
 
 impl ReadEnd {
-    /// Appends what has come; 0 bytes when nothing more will.
+    /// Appends received bytes to `buffer`. Returns their count, or 0 at the end of the stream.
     async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.read_buf(buffer).await,
@@ -64,7 +64,7 @@ impl ReadEnd {
     }
 }
 
-/// The end of a connection that writes.
+/// The write half of a connection.
 pub(super) enum WriteEnd {
     Plain(OwnedWriteHalf),
     Sealed(SealedWriter),
@@ -84,14 +84,14 @@ impl WriteEnd {
     }
 }
 
-/// Both ends of a connection.
+/// The read and write halves of a connection.
 pub(super) struct Ends {
     pub(super) reader: FrameReader,
     pub(super) writer: WriteEnd,
 }
 
 impl Ends {
-    /// A connection that nothing protects.
+    /// Wraps an unencrypted connection.
     pub(super) fn plain(stream: TcpStream, max_frame_bytes: usize) -> Self {
         let (reader, writer) = stream.into_split();
         Self { reader: FrameReader::new(ReadEnd::Plain(reader), max_frame_bytes), writer: WriteEnd::Plain(writer) }
@@ -102,13 +102,13 @@ impl Ends {
         Self { reader: FrameReader::new(ReadEnd::Tls(reader), max_frame_bytes), writer: WriteEnd::Tls(writer) }
     }
 
-    /// Writes all frames at once.
+    /// Sends all frames in a single write.
     pub(super) async fn write(&mut self, frames: impl IntoIterator<Item = Bytes>) -> io::Result<()> {
         write_frames(&mut self.writer, frames).await
     }
 }
 
-/// Frames out of a stream of bytes.
+/// Decodes frames from a byte stream.
 pub(super) struct FrameReader {
     stream: ReadEnd,
     buffer: BytesMut,
@@ -120,7 +120,7 @@ impl FrameReader {
         Self { stream, buffer: BytesMut::new(), max_frame_bytes }
     }
 
-    /// The next frame, or an error when there will be none.
+    /// Reads the next frame. Fails if the connection closes or the frame is invalid.
     pub(super) async fn next(&mut self) -> Result<Bytes, ConnectionError> {
         loop {
             if let Some(payload) = frame::decode(&mut self.buffer, self.max_frame_bytes)? {
@@ -140,12 +140,12 @@ impl FrameReader {
         }
     }
 
-    /// The largest frame from now on.
+    /// Sets the maximum size of later frames.
     pub(super) fn set_max_frame_bytes(&mut self, max_frame_bytes: usize) {
         self.max_frame_bytes = max_frame_bytes;
     }
 
-    /// Gives the end back, unless it protects what it reads, or more was read than asked for.
+    /// Returns the underlying read half, or `None` if it is encrypted or has buffered data.
     pub(super) fn into_plain(self) -> Option<OwnedReadHalf> {
         match self.stream {
             ReadEnd::Plain(stream) if self.buffer.is_empty() => Some(stream),
@@ -154,7 +154,7 @@ impl FrameReader {
     }
 }
 
-/// Writes all frames at once.
+/// Sends all frames in a single write.
 pub(super) async fn write_frames(writer: &mut WriteEnd, frames: impl IntoIterator<Item = Bytes>) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     frames.into_iter().for_each(|payload| frame::encode(&payload, &mut buffer));

@@ -22,9 +22,9 @@ use crate::{AddressError, HelloRefusal, Inbound, Introduction, NodeId, PeerAddre
 
 /// A [`Transport`] over TCP. Dropping it closes all connections.
 pub struct TcpTransport {
-    /// Where it listens, and the task that does; empty as long as it does not.
+    /// The bound address and the accept task. Unset until the transport listens.
     listening: OnceLock<(SocketAddr, AbortHandle)>,
-    /// For frames to this node itself.
+    /// Delivers the frames that this node sends to itself.
     inbound: mpsc::Sender<Received>,
     peers: Arc<Peers>,
     undeliverable: AtomicU64,
@@ -148,7 +148,7 @@ impl Transport for TcpTransport {
             return self.count_undeliverable();
         }
         if to == self.peers.own().node {
-            // As on the way to any node, a frame is lost when its receiver does not keep up.
+            // As with a remote node, drop the frame if the receiver falls behind.
             return drop(self.inbound.try_send(Received { from: to, frame }));
         }
         if !self.peers.push(to, frame) {
@@ -180,7 +180,7 @@ impl Transport for TcpTransport {
 
 impl Drop for TcpTransport {
     fn drop(&mut self) {
-        // Its connections hold the peers, and the peers the connections to them: all of them end with it.
+        // Aborting the accept task closes the inbound connections and releases `Peers`, which owns the outbound ones.
         if let Some((_, accepting)) = self.listening.get() {
             accepting.abort();
         }
@@ -194,7 +194,7 @@ async fn listen_on(listen: SocketAddr) -> Result<(TcpListener, SocketAddr), Bind
     Ok((listener, local_address))
 }
 
-/// The address with the port that is listened on, if it names none.
+/// Replaces port 0 in `address` with the listening port.
 fn with_port(address: &str, local_port: u16) -> Result<String, AddressError> {
     let address = match host_and_port(address)? {
         (host, 0) => format!("{host}:{local_port}"),

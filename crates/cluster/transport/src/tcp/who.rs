@@ -103,7 +103,7 @@ fn not_answered(address: &str, error: ConnectionError) -> ProbeError {
         }
         ConnectionError::RefusedThere(HelloRefusal::NotANode) => ProbeError::NotANode { address },
         ConnectionError::RefusedThere(refusal) => ProbeError::Refused { address, refusal },
-        // A node would have answered.
+        // A Tollgate node would have sent a valid response.
         ConnectionError::ClosedByPeer | ConnectionError::Frame(_) => ProbeError::NotANode { address },
         error => ProbeError::Failed { address, reason: error.to_string() },
     }
