@@ -46,7 +46,7 @@ pub struct Signed {
 /// An entry of the audit log.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct AuditEntry {
-    /// Counted from 1.
+    /// The sequence number, starting at 1.
     pub number: u64,
     /// Unix milliseconds, on the clock of the node that received the request.
     pub at_ms: i64,
@@ -54,16 +54,16 @@ pub struct AuditEntry {
     pub event: AuditEvent,
 }
 
-/// A change that was made.
+/// A change recorded in the audit log.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum AuditEvent {
-    /// A limit, before and after; `None` where there was none.
+    /// A limit changed. `before` is `None` for a creation, and `after` is `None` for a deletion.
     Limit { name: LimitName, before: Option<Box<Limit>>, after: Option<Box<Limit>> },
     /// A bucket was reset.
     Reset(BucketName),
-    /// A node is expected at an address.
+    /// A node's address was registered before it joined.
     NodeExpected(NodeId, String),
-    /// A node leaves.
+    /// A node's removal started.
     NodeRemoved(NodeId),
     /// A node's drain started (`true`) or ended (`false`).
     NodeDrained(NodeId, bool),
@@ -75,23 +75,23 @@ pub enum AuditEvent {
     TokenMade(String, String, Scopes),
     /// The API token with this id and name was revoked.
     TokenRevoked(String, String),
-    /// The provider of this id was added or changed.
+    /// The provider with this id was created or updated.
     ProviderPut(String),
     /// The provider with this id was deleted.
     ProviderDeleted(String),
-    /// The route of this name was added or changed.
+    /// The route with this name was created or updated.
     RoutePut(String),
     /// The route with this name was deleted.
     RouteDeleted(String),
     /// Cached LLM responses were invalidated.
     AnswersInvalidated(CacheScope),
-    /// A silence of some alerts was created.
+    /// An alert silence was created.
     Silenced(Box<Silence>),
     /// The silence with this id was ended.
     SilenceEnded(u64),
-    /// A mode was chosen, until a time in Unix milliseconds.
+    /// The cluster mode was overridden until the given time, in Unix milliseconds.
     ModeChosen(Mode, i64),
-    /// The sizes of calls are frozen, or adapt again.
+    /// Adaptive batch sizing was frozen (`true`) or resumed (`false`).
     SizesFrozen(bool),
 }
 
@@ -108,7 +108,7 @@ pub struct BucketName {
 pub struct Audit {
     /// Number of the latest entry.
     latest: u64,
-    /// Encoded bytes of the entries.
+    /// The encoded size of all entries.
     bytes: usize,
     entries: VecDeque<AuditEntry>,
 }
@@ -119,7 +119,7 @@ impl Audit {
         self.latest
     }
 
-    /// Entries in the order in which they were made.
+    /// Returns the entries, oldest first.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &AuditEntry> + ExactSizeIterator {
         self.entries.iter()
     }
@@ -152,9 +152,9 @@ impl AuditEntry {
 
 /// The state that the audit log needs from before a change.
 pub(crate) enum Before {
-    /// The limits that it may change.
+    /// The current values of the limits that the change may affect.
     Limits(BTreeMap<LimitName, Option<Box<Limit>>>),
-    /// The event follows from the change alone.
+    /// An event that does not depend on the resulting state.
     Event(Option<AuditEvent>),
 }
 

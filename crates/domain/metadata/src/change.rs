@@ -10,16 +10,16 @@ use crate::state::{Applied, MAX_LIMITS, MAX_NODES};
 /// Why a metadata change failed or has an unknown outcome.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ChangeError {
-    /// There is no limit of this name.
+    /// No limit has this name.
     #[error("no such limit")]
     UnknownLimit,
     /// The cluster has the maximum number of limits.
     #[error("the cluster has reached the maximum of {MAX_LIMITS} limits")]
     TooManyLimits,
-    /// There are as many inline limits as `inline_limits` allows.
+    /// The number of inline limits has reached `inline_limits`.
     #[error("the number of distinct inline limits has reached `inline_limits`")]
     TooManyInlineLimits,
-    /// There is no node of this number.
+    /// No node has this id.
     #[error("no such node")]
     UnknownNode,
     /// The cluster has the maximum number of nodes.
@@ -49,19 +49,19 @@ pub enum ChangeError {
     /// The join token has expired, or another node has used it.
     #[error("the join token has expired, or another node has used it")]
     TokenSpent,
-    /// The token of its author is revoked.
+    /// The author's token has been revoked.
     #[error("the token that authorized this change has been revoked")]
     TokenRevoked,
-    /// There is no token of this id.
+    /// No token has this id.
     #[error("no such token")]
     UnknownToken,
     /// The cluster has the maximum number of tokens.
     #[error("the cluster has reached the maximum of {MAX_TOKENS} tokens")]
     TooManyTokens,
-    /// There is no provider of this id.
+    /// No provider has this id.
     #[error("no such provider")]
     UnknownProvider,
-    /// There is no route of this name.
+    /// No route has this name.
     #[error("no such LLM route")]
     UnknownRoute,
     /// The cluster has the maximum number of providers or routes.

@@ -19,7 +19,7 @@ const FORGOTTEN_AFTER_MS: i64 = 600_000;
 pub struct ModeRecord {
     /// The current mode.
     pub status: ModeStatus,
-    /// When it began, in Unix milliseconds; 0 if it was never changed.
+    /// When the mode began, in Unix milliseconds; 0 if it has never changed.
     pub since_ms: i64,
     /// A manual override, which takes precedence over the rules.
     pub choice: Option<ModeChoice>,
@@ -30,18 +30,18 @@ pub struct ModeRecord {
 /// A manual override of the mode.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct ModeChoice {
-    /// When it ends, in Unix milliseconds.
+    /// When the override expires, in Unix milliseconds.
     pub until_ms: i64,
-    /// Author of the choice.
+    /// The author of the override.
     pub by: String,
 }
 
-/// A circuit breaker that is not closed.
+/// An open or half-open circuit breaker.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct BreakerRecord {
-    /// Its state.
+    /// The breaker's state.
     pub state: BreakerState,
-    /// Times that it has opened since it was closed.
+    /// The number of times that the breaker has opened since it was last closed.
     pub openings: u32,
     /// When this state ends, in Unix milliseconds.
     pub until_ms: i64,
@@ -56,37 +56,37 @@ pub enum GuardEntry {
     Chosen { mode: Mode, choice: ModeChoice, at_ms: i64 },
     /// Node load scales adaptive limits to this many thousandths.
     Load(u64),
-    /// The sizes of calls are frozen, or adapt again.
+    /// Freezes or resumes adaptive batch sizing.
     Sizes { are_frozen: bool, by: String, at_ms: i64 },
     /// The breaker of a lane has changed.
     Breaker { lane: String, to: BreakerRecord, calls: Calls, at_ms: i64 },
 }
 
-/// A change that was made.
+/// An entry in the history of mode, breaker and batch sizing changes.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct GuardChange {
-    /// When it was made, in Unix milliseconds.
+    /// The time of the change, in Unix milliseconds.
     pub at_ms: i64,
     /// Subject of the change, with its states before and after.
     pub subject: GuardSubject,
     /// The calls that triggered the change; empty for a manual change.
     pub calls: Calls,
-    /// Author of a choice; `None` for a change by the rules.
+    /// The author of a manual change; `None` for an automatic one.
     pub by: Option<String>,
 }
 
-/// The mode, the breaker of a lane, or the sizes of calls.
+/// The subject of a change: the mode, a lane's circuit breaker, or batch sizing.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum GuardSubject {
     /// The mode before and after.
     Mode(Mode, Mode),
     /// A lane, and the state of its breaker before and after.
     Breaker(String, BreakerState, BreakerState),
-    /// True if the sizes were frozen, false if they adapt again.
+    /// Adaptive batch sizing was frozen (`true`) or resumed (`false`).
     Sizes(bool),
 }
 
-/// The replicated state.
+/// The replicated cluster mode and circuit breakers, with their recent history.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Guard {
     mode: ModeRecord,
@@ -123,17 +123,17 @@ impl Guard {
         self.load.0
     }
 
-    /// The mode.
+    /// Returns the cluster mode.
     pub fn mode(&self) -> &ModeRecord {
         &self.mode
     }
 
-    /// The breakers that are not closed, by their lanes.
+    /// Returns the open and half-open breakers, keyed by lane.
     pub fn breakers(&self) -> &BTreeMap<String, BreakerRecord> {
         &self.breakers
     }
 
-    /// True if call sizes do not adapt.
+    /// Returns whether adaptive batch sizing is frozen.
     pub fn are_sizes_frozen(&self) -> bool {
         self.are_sizes_frozen
     }

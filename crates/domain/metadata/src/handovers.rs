@@ -13,7 +13,7 @@ const MOST_TO_SPREAD: usize = 4;
 /// A shard that this node leads.
 #[derive(Clone, Debug)]
 pub struct LedShard {
-    /// Its number.
+    /// The shard id.
     pub shard: ShardId,
     /// The other nodes that could take over immediately.
     pub successors: Vec<NodeId>,

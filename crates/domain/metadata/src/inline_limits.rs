@@ -14,7 +14,7 @@ const COUNTS_FOR_DAYS: u32 = 2;
 pub struct InlineLimitUse {
     /// The limit.
     pub limit: LimitId,
-    /// Number of days since 1970.
+    /// The day of use, in days since the Unix epoch.
     pub day: u32,
     /// Maximum number of distinct limits.
     pub most: u32,

@@ -15,7 +15,7 @@ use crate::NodeId;
 pub struct LimitFile {
     /// The limits, with unique names.
     pub limits: Vec<Limit>,
-    /// Modification time of the file in Unix milliseconds; `None` applies it whatever its age.
+    /// The file's modification time in Unix milliseconds. `None` applies the file regardless of its age.
     pub modified_ms: Option<i64>,
 }
 
@@ -39,7 +39,7 @@ struct AppliedFile {
     modified_ms: Option<i64>,
 }
 
-/// Changes of the cluster's limits that follow from a file.
+/// The limit changes that result from applying a file.
 #[derive(Debug, Default)]
 pub(crate) struct FileChanges {
     pub(crate) removed: Vec<LimitName>,
@@ -47,7 +47,7 @@ pub(crate) struct FileChanges {
 }
 
 impl LimitFiles {
-    /// Records the file of a node, and returns how it changes the `present` limits; `None` if it is too old to change them.
+    /// Records a node's file, and returns its changes to the `present` limits. Returns `None` if the file is stale.
     pub(crate) fn apply(&mut self, node: NodeId, file: &LimitFile, present: &Limits) -> Option<FileChanges> {
         let is_first = !self.applied.contains_key(&node);
         let empty = AppliedFile::default();
@@ -63,12 +63,12 @@ impl LimitFiles {
         let put = edited.filter(|limit| present(&limit.name).is_none_or(|held| !is_first && !holds_as(limit, held)));
         let changes = FileChanges { removed: removed.cloned().collect(), put: put.cloned().collect() };
 
-        // Copies of one edit have different times, so the age matters only if something would change.
+        // Copies of one file have different modification times, so check the age only if a limit would change.
         if !changes.removed.is_empty() || !changes.put.is_empty() {
             match file.modified_ms {
                 // Allows recovery from a modification time far in the future.
                 None if !is_first => self.newest_ms = None,
-                // The same file with other environment variables.
+                // The file is unchanged, so the difference comes from environment variables.
                 same if same == before.modified_ms => {}
                 older if older < self.newest_ms.max(before.modified_ms) => return None,
                 newer if !is_first => self.newest_ms = newer,
@@ -80,12 +80,12 @@ impl LimitFiles {
         Some(changes)
     }
 
-    /// True if some node's file defines the limit as it is now.
+    /// Returns whether any node's file matches the limit's current definition.
     pub(crate) fn define(&self, held: &Limit) -> bool {
         self.applied.values().filter_map(|file| file.limits.get(&held.name)).any(|written| holds_as(written, held))
     }
 
-    /// A limit of the file that a node applied last.
+    /// Returns a limit from the node's last applied file.
     pub(crate) fn recorded(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
         self.applied.get(&node)?.limits.get(name)
     }

@@ -24,11 +24,11 @@ pub enum Step {
         /// The next leader.
         to: NodeId,
     },
-    /// A shard's replicas, changed by the node that leads it.
+    /// Change a shard's replicas through its leader.
     MoveShard {
         /// The shard.
         shard: ShardId,
-        /// Its leader.
+        /// The shard's leader.
         leader: NodeId,
         /// The target replicas.
         replicas: BTreeSet<NodeId>,
@@ -69,7 +69,7 @@ impl StepRotation {
         due.into_iter().find(|step| !self.failed.contains(step))
     }
 
-    /// A step has failed, and is tried again after the others.
+    /// Defers a failed step until the others have been tried.
     pub fn postpone(&mut self, step: Step) {
         self.failed.push(step);
     }
@@ -78,7 +78,7 @@ impl StepRotation {
 /// The metadata group's membership, as seen by its leader.
 #[derive(Clone, Debug, Default)]
 pub struct MetaMembers {
-    /// The node that leads it.
+    /// The metadata leader.
     pub leader: NodeId,
     /// The nodes that vote.
     pub voters: BTreeSet<NodeId>,
@@ -88,10 +88,10 @@ pub struct MetaMembers {
     pub successors: Vec<NodeId>,
 }
 
-/// A shard as its leader describes it.
+/// A shard's membership, as reported by its leader.
 #[derive(Clone, Debug)]
 pub struct KeptShard {
-    /// The node that leads it.
+    /// The shard's leader.
     pub leader: NodeId,
     /// The nodes that host a replica, including those still joining.
     pub members: BTreeSet<NodeId>,

@@ -12,12 +12,12 @@ use crate::NodeId;
 /// The replicas of every shard.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Placement {
-    /// By shard, each list in the order of rank.
+    /// Indexed by shard. Each list is in rank order.
     replicas: Vec<Vec<NodeId>>,
 }
 
 impl Placement {
-    /// Places `shards` shards on `nodes`, each on `replication` of them, or on all where there are fewer.
+    /// Assigns each shard to `replication` of the `nodes`, or to all of them if there are fewer.
     pub fn new(nodes: &BTreeSet<NodeId>, shards: u32, replication: usize) -> Self {
         Self { replicas: (0..shards).map(|shard| ranked(nodes, shard, replication)).collect() }
     }
@@ -46,7 +46,7 @@ impl Placement {
     }
 }
 
-/// The first `replication` of `nodes` by their weight for `shard`.
+/// Returns the `replication` highest-ranked nodes for `shard`.
 pub fn ranked(nodes: &BTreeSet<NodeId>, shard: ShardId, replication: usize) -> Vec<NodeId> {
     let mut ranked: Vec<NodeId> = nodes.iter().copied().collect();
     ranked.sort_by_cached_key(|node| std::cmp::Reverse((weight(*node, shard), *node)));

@@ -11,12 +11,12 @@ use crate::NodeId;
 /// A provider before and after a change.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct ProviderUpdate {
-    /// `None` for one that is added.
+    /// The expected current value, or `None` for a new provider.
     pub before: Option<Provider>,
     pub after: Provider,
 }
 
-/// Why a change was not made.
+/// The reason why a change was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Refusal {
     TooManyLimits,
@@ -44,7 +44,7 @@ pub enum ProviderChange {
 }
 
 impl ProviderChange {
-    /// The limits that come with it.
+    /// Returns the provider limits that the change defines.
     pub(crate) fn limits(&self) -> &[Limit] {
         match self {
             Self::Put(_, _, limits) => limits,
@@ -60,7 +60,7 @@ impl ProviderChange {
     pub(crate) fn apply(&self, catalog: &mut Catalog, limits: &mut Limits, max_limits: usize) -> Result<bool, Refusal> {
         match self {
             Self::Put(id, update, own) => {
-                // Another change may have come first, and this one would undo it.
+                // Reject a stale update, which would overwrite a concurrent change.
                 let ProviderUpdate { before, after } = &**update;
                 if catalog.provider(id) != before.as_ref() && !Planted::LastChangeWins.is_made() {
                     return Err(Refusal::Superseded);

@@ -53,11 +53,11 @@ pub struct Member {
     pub http: Option<String>,
     /// Unique id of its data directory; `None` until the node announces it.
     pub instance: Option<u128>,
-    /// Duty of the node.
+    /// Whether the node is serving, draining or leaving.
     pub duty: Duty,
 }
 
-/// Duty of a node in the cluster.
+/// A node's role in hosting and leading shards.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Duty {
     /// The node hosts shards and may lead them.
@@ -89,7 +89,7 @@ pub enum Change {
     PutLimit(Limit),
     /// Removes a limit.
     DeleteLimit(LimitName),
-    /// The limits of a node's configuration file: see [`crate::limit_files`].
+    /// Applies the limits of a node's configuration file: see [`crate::limit_files`].
     ApplyFile(NodeId, LimitFile),
     /// Announces a node's addresses and instance id. An unknown node joins the cluster.
     Introduce { node: NodeId, peer: String, http: String, instance: u128 },
@@ -103,9 +103,9 @@ pub enum Change {
     PutSilence(Silence, i64),
     /// Ends the silence with this id. Carries the request time in Unix milliseconds.
     EndSilence(u64, i64),
-    /// The mode of the cluster, or the circuit breaker of a lane, changes.
+    /// Changes the cluster mode or a lane's circuit breaker.
     Guard(GuardEntry),
-    /// A request carries an inline limit.
+    /// Registers the use of an inline limit.
     UseInlineLimit(InlineLimitUse),
     /// Redeems a join token.
     UseJoinToken(JoinTokenUse),
@@ -117,7 +117,7 @@ pub enum Change {
     NoteTokenUse(String, i64),
     /// Records the creation of a join token in the audit log, and changes nothing else.
     NoteJoinToken(u128),
-    /// Audit entry of a bucket that its shard has reset; changes nothing else.
+    /// Records a bucket reset in the audit log, and changes nothing else.
     NoteReset(BucketName),
     /// Changes the LLM providers or routes.
     Provider(ProviderChange),
@@ -156,17 +156,17 @@ impl Change {
 pub enum Applied {
     /// The change was applied.
     Done,
-    /// A new limit or node was made.
+    /// The change created a new object, such as a limit or node.
     Created,
-    /// There is no limit of this name.
+    /// No limit has this name.
     UnknownLimit,
-    /// There are [`MAX_LIMITS`] already.
+    /// The cluster has reached [`MAX_LIMITS`].
     TooManyLimits,
     /// The inline limit registry is full.
     TooManyInlineLimits,
-    /// There is no node of this number.
+    /// No node has this id.
     UnknownNode,
-    /// There are [`MAX_NODES`] already.
+    /// The cluster has reached [`MAX_NODES`].
     TooManyNodes,
     /// The node id is registered with a different data directory.
     OtherData,
@@ -182,15 +182,16 @@ pub enum Applied {
     TokenSpent,
     /// The author's token has been revoked.
     TokenRevoked,
-    /// There is no token of this id.
+    /// No token has this id.
     UnknownToken,
-    /// There are [`MAX_TOKENS`](tollgate_auth::MAX_TOKENS) already.
+    /// The cluster has reached [`MAX_TOKENS`](tollgate_auth::MAX_TOKENS).
     TooManyTokens,
-    /// There is no provider of this id.
+    /// No provider has this id.
     UnknownProvider,
-    /// There is no route of this name.
+    /// No route has this name.
     UnknownRoute,
-    /// There are [`MAX_PROVIDERS`](tollgate_llm::MAX_PROVIDERS) or [`MAX_ROUTES`](tollgate_llm::MAX_ROUTES) already.
+    /// The cluster has reached [`MAX_PROVIDERS`](tollgate_llm::MAX_PROVIDERS) or
+    /// [`MAX_ROUTES`](tollgate_llm::MAX_ROUTES).
     TooManyProviders,
     /// The result of an alert ledger entry, including silences.
     Alerts(Ledgered),
@@ -322,12 +323,12 @@ impl ClusterState {
         self.files.has(node)
     }
 
-    /// Names of the limits that a node's configuration file had when it was applied last.
+    /// Returns the limit names in a node's last applied configuration file.
     pub(crate) fn names_in_file(&self, node: NodeId) -> impl Iterator<Item = &LimitName> {
         self.files.names(node)
     }
 
-    /// True if some node's configuration file defines the limit as it is now.
+    /// Returns whether any node's configuration file matches the limit's current definition.
     pub fn is_from_file(&self, limit: &Limit) -> bool {
         self.files.define(limit)
     }
@@ -342,17 +343,17 @@ impl ClusterState {
         &self.guard
     }
 
-    /// Agreed state of the alerts.
+    /// Returns the alert ledger.
     pub fn alerts(&self) -> &Ledger {
         &self.alerts
     }
 
-    /// True if this change is among the latest that were made.
+    /// Returns whether the change with this id was applied recently.
     pub fn has_made(&self, id: u128) -> bool {
         self.made.iter().rev().any(|(made, _)| *made == id)
     }
 
-    /// About how many bytes a snapshot takes.
+    /// Returns the approximate snapshot size in bytes.
     pub fn encoded_bytes(&self) -> usize {
         /// Estimated size of a limit or token.
         const BYTES_PER_LIMIT: usize = 256;
@@ -569,7 +570,7 @@ impl ClusterState {
     }
 }
 
-/// Gives `by` the order that it has in `model`, if both have the same labels.
+/// Reorders `by` to match `model`, if both have the same labels.
 fn order_labels_like(limit: &mut Limit, model: &Limit) {
     if limit.by.len() == model.by.len() && model.by.iter().all(|label| limit.by.contains(label)) {
         limit.by.clone_from(&model.by);
