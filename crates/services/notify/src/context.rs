@@ -13,7 +13,7 @@ use super::rendered::{kind, timestamp};
 const MOST_VALUE: usize = 200;
 
 /// Label names of the sample notifications that validate templates.
-const LABELS: [&str; 6] = ["endpoint", "key", "limit", "node", "shard", Signal::LABEL];
+const LABELS: [&str; 9] = ["endpoint", "key", "limit", "model", "node", "provider", "queue", "shard", Signal::LABEL];
 
 /// Template variables. Untrusted strings are sanitized and truncated. Fields of other notification kinds are absent.
 #[derive(Debug, Serialize)]

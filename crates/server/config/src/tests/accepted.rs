@@ -217,3 +217,10 @@ fn a_route_matches_by_patterns_and_those_who_can_be_told_are_known() {
     assert_eq!(matchers, [("endpoint", "a*|b".to_owned()), ("severity", "error".to_owned())]);
     assert_eq!((policy.receivers, &policy.routes[0].to), (vec!["slack".to_owned()], &vec!["slack".to_owned()]));
 }
+
+#[test]
+fn a_template_can_use_the_labels_of_job_and_llm_alerts() {
+    let template = "{{ labels.queue }} {{ labels.provider }} {{ labels.model }}";
+    let loaded = load_yaml(format!("alerts: {{rules: {{error_rate: {{template: '{template}'}}}}}}"));
+    assert_eq!(loaded.err(), None);
+}
