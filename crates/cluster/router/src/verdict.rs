@@ -146,7 +146,7 @@ pub enum AcquireError {
     #[error("not decided within cluster.deadline: the cluster is overloaded or electing a leader")]
     Overdue,
     /// A shard has no reachable leader.
-    #[error("no shard leader is available: the shard is starting, changing leaders or stopping")]
+    #[error("no shard leader is available: the shard has no quorum, or is starting, changing leaders or stopping")]
     Unavailable,
     /// The node began to shut down while the request was queued.
     #[error("the node is stopping: the queued request was cancelled and not charged")]

@@ -41,7 +41,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MoveMeta { voters, learners } => {
-                write!(f, "move the metadata group to voters {voters:?} and learners {learners:?}")
+                write!(f, "replicate cluster metadata to voting nodes {voters:?} and non-voting nodes {learners:?}")
             }
             Self::LeaveMeta { to } => write!(f, "transfer metadata leadership to node {to}"),
             Self::MoveShard { shard, leader, replicas } => {

@@ -46,7 +46,7 @@ impl Desk {
         self.directory.path().join(name)
     }
 
-    /// The report that `arguments` give, words of which begin with `@` are files here. The directory's name is left out.
+    /// Runs a replay and returns its report without this directory's path. An argument `@name` is a file in it.
     pub(super) fn replay(&self, arguments: &str) -> Result<String, String> {
         self.replay_on(arguments, PIPE)
     }

@@ -121,7 +121,7 @@ async fn a_limit_that_denies_or_allows_does_so_only_without_a_quorum() {
     }
 }
 
-/// A node that keeps no replica of a bucket goes by the last answer that it had about it.
+/// A node without a replica of a bucket falls back on the bucket's last reported state.
 #[tokio::test]
 async fn a_node_without_a_replica_admits_alone_no_more_than_it_was_told_to_be_left() {
     let cluster = Cluster::start(5, vec![limit("slow", Algorithm::FixedWindow(quota(10, HOUR), None))]).await;
