@@ -36,6 +36,7 @@ async fn every_failed_condition_is_named() {
         r#"shop: prefix is "app", expected "shop"; endpoint is "x", expected "a" or "b" or "c" or "d" or "e" or 2 more"#,
         "tokens: the request has no cost in tokens",
         "no limit matches, so this request is never denied",
+        r#"no limit names the tier "Pro""#,
         r#"no limit names the label "team""#,
         r#"no limit counts the unit "token"; did you mean "tokens"?"#,
     ];
@@ -87,6 +88,9 @@ fn the_flag_keeps_the_decision_and_its_exit_code() {
         assert!(text.ends_with("did you mean \"user\"?\n"), "{text}");
     }
 
+    let text = run(&node.url, "peek x --unit tokens --explain", 0);
+    assert!(text.contains("900/900 tokens") && text.contains("costs 0 tokens"), "{text}");
+
     let text = run(&node.url, "acquire x --label tier=pro --explain --json", 1);
     let output: Value = serde_json::from_str(&text).expect("one JSON document");
     assert_eq!((&output["allowed"], &output["explanation"]["limits"][0]["name"]), (&json!(false), &json!("pro")));
@@ -110,4 +114,11 @@ async fn a_tenant_learns_nothing_about_other_tenants() {
     assert!(!text.contains("blue") && !text.contains("shop"), "{text}");
     let text = run(&node.url, &format!("peek x --prefix shop --explain --json --token {token}"), 2);
     assert!(text.contains(r#""status":403"#), "{text}");
+}
+
+#[tokio::test]
+async fn a_provider_limit_points_to_the_proxy() {
+    let node = Home::with_config("{rate_limits: {}, providers: [{kind: openai, limits: {rpm: 5}}]}").start();
+    let lines = explain(&node, json!({"endpoint": "x"})).await;
+    assert!(lines[0].ends_with(": applies only to calls through the LLM proxy"), "{lines:?}");
 }

@@ -28,7 +28,7 @@ pub use arguments::{
     AcquireArguments, AlertsArguments, AlertsCommand, AnalyticsArguments, BucketArguments, BucketsCommand,
     ClusterArguments, ClusterCommand, Connection, Label, LimitsArguments, LimitsCommand, PeekArguments, PruneArguments,
     RedisCommand, RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments,
-    TokensCommand,
+    TokensCommand, UnitFigure,
 };
 pub use failure::Failure;
 pub use job_arguments::{
@@ -75,14 +75,11 @@ async fn execute_explained(command: &Command, connection: &Connection, is_termin
 
     // The explanation comes first, so that its failure cannot hide a charge or a reservation.
     let reply = connection.client(DEADLINE)?.send(&Call::explain(&request)).await?;
-    let mut explanation: Explanation = match reply.answer() {
+    let explanation: Explanation = match reply.answer() {
         Ok(explanation) => explanation,
         Err(error) if connection.json => return Ok(Outcome::failed(error).with_raw(&reply.body)),
         Err(error) => return Err(error.into()),
     };
-    if staleness::is_stale(&reply) {
-        explanation.warnings.push("this node has no quorum, so its limits may be stale".to_owned());
-    }
 
     let Outcome { text, verdict } = execute(command, connection, is_terminal).await;
     let text = if connection.json {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use tollgate_client::command::{self, AnalyticsArguments, Connection};
+use tollgate_client::command::{self, AcquireArguments, AnalyticsArguments, Connection, PeekArguments, UnitFigure};
 use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
@@ -12,6 +12,7 @@ use tollgate_replay::ReplayArgs;
 use crate::help;
 
 const EXPLAIN: &str = "explain";
+const UNIT: &str = "unit";
 
 /// A clustered rate limiter that decides from memory and keeps its limits through crashes and failovers
 #[derive(Parser)]
@@ -78,20 +79,36 @@ impl Cli {
     /// Parses the arguments of this process.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         let matches = parser().try_get_matches()?;
-        let explain = matches.subcommand().is_some_and(|(name, matches)| decides(name) && matches.get_flag(EXPLAIN));
-        Ok(Self { explain, ..Self::from_arg_matches(&matches)? })
+        let mut cli = Self::from_arg_matches(&matches)?;
+        let Some((_, flags)) = matches.subcommand().filter(|(name, _)| decides(name)) else { return Ok(cli) };
+        cli.explain = flags.get_flag(EXPLAIN);
+
+        // A peek is an acquire that costs 0 in each unit.
+        if let Some(Task::Client(task)) = &mut cli.task
+            && let command::Command::Peek(PeekArguments { endpoint, subject }) = task.clone()
+            && let Some(units) = flags.get_many::<String>(UNIT)
+        {
+            let costs = units.map(|unit| UnitFigure { unit: unit.clone(), figure: 0 }).collect();
+            *task = command::Command::Acquire(AcquireArguments { endpoint, subject, cost: 0, costs, wait_ms: 0 });
+        }
+        Ok(cli)
     }
 }
 
 /// Returns the parser, which also supplies the help, the completions and the manual pages.
 pub(crate) fn parser() -> Command {
-    // The flag is not a field of the client's public argument structs, because that would break their literals.
+    // These flags are not fields of the client's public argument structs, because that would break their literals.
     let explain = Arg::new(EXPLAIN)
         .long(EXPLAIN)
         .action(ArgAction::SetTrue)
         .help("Also show why each limit did or did not match");
+    let unit = Arg::new(UNIT)
+        .long(UNIT)
+        .value_name("UNIT")
+        .action(ArgAction::Append)
+        .help("Also check the limits that count this unit, such as tokens; repeatable");
     let add_flag = |command: Command| if decides(command.get_name()) { command.arg(&explain) } else { command };
-    help::arrange(Cli::command().mut_subcommands(add_flag))
+    help::arrange(Cli::command().mut_subcommand("peek", |peek| peek.arg(unit)).mut_subcommands(add_flag))
 }
 
 fn decides(command: &str) -> bool {

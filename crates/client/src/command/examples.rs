@@ -13,6 +13,7 @@ pub(super) const PEEK_EXAMPLES: &str = "\
 Examples:
   tollgate peek search --label user=42
   tollgate peek search --label user=42 --label tier=pro --explain
+  tollgate peek llm/chat/completions --label team=search --unit tokens
 
 Exit code: 0 would be allowed, 1 would be denied, 2 error";
 

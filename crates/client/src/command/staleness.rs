@@ -13,14 +13,10 @@ const STALE: &str = "tollgate-stale";
 /// Turns a success or a "not found" into an error if the response is marked as stale. The output is still printed.
 pub(super) fn check(outcome: Outcome, reply: &Reply) -> Outcome {
     let claims_state = matches!(outcome.verdict, Ok(Verdict::Yes)) || reply.status == StatusCode::NOT_FOUND;
-    if !claims_state || !is_stale(reply) {
+    if !claims_state || !reply.headers.contains_key(STALE) {
         return outcome;
     }
     let detail = "this node's state may be stale; use a node that is ready";
     let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE.as_u16(), "No quorum", detail);
     Outcome { verdict: Err(Error::Refused(problem).into()), ..outcome }
-}
-
-pub(super) fn is_stale(reply: &Reply) -> bool {
-    reply.headers.contains_key(STALE)
 }

@@ -46,6 +46,10 @@ impl Gateway {
         }
         limits.sort_by(|left, right| (!left.matched, &left.name).cmp(&(!right.matched, &right.name)));
 
-        Ok(Explanation { limits, warnings: warnings::find(grant, &request, sent, &matches, &others) })
+        let mut warnings = warnings::find(grant, &request, sent, &matches, &others);
+        if !self.node.has_lease() {
+            warnings.push("this node has no quorum, so its limits may be stale".to_owned());
+        }
+        Ok(Explanation { limits, warnings })
     }
 }

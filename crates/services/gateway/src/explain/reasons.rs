@@ -42,6 +42,10 @@ pub(super) fn for_match(matched: &Matched, request: &Request<'_>) -> Vec<String>
 
 /// Lists every condition that the request fails.
 pub(super) fn for_mismatch(limit: &Limit, request: &Request<'_>) -> Vec<String> {
+    if limit.name.provider().is_some() {
+        return vec!["applies only to calls through the LLM proxy".to_owned()];
+    }
+
     let mut reasons = Vec::new();
     if let Some(prefix) = limit.prefix.as_deref().filter(|prefix| *prefix != request.prefix) {
         reasons.push(format!("prefix is {:?}, expected {prefix:?}", request.prefix));

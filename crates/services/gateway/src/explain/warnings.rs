@@ -11,6 +11,8 @@ use crate::Grant;
 /// The least Jaro similarity, from 0 to 1, of a suggested name. `teir` scores 0.92 against `tier`, and `team` 0.67.
 const MIN_SIMILARITY: f64 = 0.8;
 
+const TIER_LABEL: &str = "tier";
+
 /// Returns the warnings for a request. `others` are the visible limits that it does not match.
 pub(super) fn find(
     grant: &Grant,
@@ -33,8 +35,17 @@ pub(super) fn find(
         warnings.push(format!("the label {label:?} is missing, and requests without it share a bucket"));
     }
 
+    let visible = || matches.iter().map(|matched| &*matched.limit).chain(others);
+    let tiers = || visible().flat_map(|limit| &limit.selectors).filter(|selector| selector.label == TIER_LABEL);
+    if let Some(tier) = request.label(TIER_LABEL)
+        && tiers().next().is_some()
+        && !tiers().any(|known| known.takes(tier))
+    {
+        warnings.push(format!("no limit names the tier {tier:?}"));
+    }
+
     let (mut labels, mut units) = (BTreeSet::from(["endpoint"]), BTreeSet::new());
-    for limit in matches.iter().map(|matched| &*matched.limit).chain(others) {
+    for limit in visible() {
         labels.extend(limit.selectors.iter().map(|selector| selector.label.as_str()));
         labels.extend(limit.groupings().map(|by| by.label));
         units.insert(limit.unit.as_str());
