@@ -21,8 +21,8 @@ ip link set lo up
 touch http-errors
 curl() {
     command curl --dump-header headers "$@" || return
-    # The pages wait for the mock provider with a request that has no route.
-    [[ $* == *:9555 ]] || awk '/^HTTP/ && $2 >= 400 {print $2}' headers >> http-errors
+    # The pages wait for their mock servers with a request that has no route.
+    [[ $* == *:9??? ]] || awk '/^HTTP/ && $2 >= 400 {print $2}' headers >> http-errors
 }
 "#;
 
@@ -55,7 +55,7 @@ examples! {
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
     replay: "docs/guides/replay.md", after [], prints ["20 allowed", "10 denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
-    monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches"], errors [];
+    monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
     security: "docs/operations/security.md", after [], prints [r#""name":"basic""#], errors ["401"];
 }
 

@@ -50,7 +50,7 @@ pub struct Alerts {
 pub struct AlertRule {
     /// Set to `false` to disable the rule. If omitted, the rule is enabled.
     pub enabled: Option<bool>,
-    /// Metric to evaluate, such as `usage_spike`. Required for a custom rule, and not allowed for a built-in rule.
+    /// One of the alert metrics below. Required for a custom rule, and not allowed for a built-in rule.
     pub metric: Option<String>,
     /// Value above which the rule fires, in the metric's unit: 0 to 10^12, and below the metric's maximum. Required for
     /// a custom rule. If omitted, a built-in rule keeps its threshold.

@@ -69,6 +69,7 @@ pub(super) struct Document {
     limits: Vec<LimitDocument>,
     /// Upstream LLM APIs, each with a unique ID. A node applies only the entries that changed since it last applied its
     /// configuration, so changes made through the API survive a restart.
+    /// A provider with an `api_key` needs a master key in `secrets`.
     providers: Vec<ProviderDocument>,
     /// Named routes that distribute LLM calls among the entries of `providers`.
     routes: Vec<RouteDocument>,
@@ -203,6 +204,9 @@ impl Document {
 
         let limits = self.limits.iter().enumerate().map(|(index, document)| {
             let path = format!("limits[{index}]");
+            if document.name.is_empty() {
+                return Err(FieldError::new("name", "is missing").within(&path));
+            }
             limit_from_document(document).map_err(|error| error.within(&path)).map(|limit| (path, limit))
         });
 
@@ -235,7 +239,7 @@ fn tier_error(path: &str, error: FieldError) -> FieldError {
 /// Records the limit's name, and rejects a duplicate.
 fn only_of_its_name(paths: &mut BTreeMap<LimitName, String>, path: String, limit: Limit) -> Result<Limit, FieldError> {
     if let Some(earlier) = paths.get(&limit.name) {
-        let problem = format!("is already used by `{earlier}`: tier and limit names must be unique");
+        let problem = format!("is already used by `{earlier}`: names must be unique, including built-in tiers");
         return Err(FieldError::new(format!("{path}.name"), problem));
     }
     paths.insert(limit.name.clone(), path);

@@ -51,7 +51,11 @@ impl Queue {
             in_range(&format!("weights.{tier}"), weight, &(1..=1_000))?;
         }
         if !(1..=self.max_size).contains(&self.batch_size) {
-            let problem = format!("must be from 1 to `max_size`, which is {}", self.max_size);
+            let problem = format!(
+                "must be from 1 to `max_size`, which is {}; `batch_size` defaults to {}",
+                self.max_size,
+                Self::default().batch_size
+            );
             return Err(FieldError::new("batch_size", problem));
         }
         Ok(())

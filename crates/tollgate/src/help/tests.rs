@@ -119,7 +119,10 @@ fn section(command: &Command) -> Vec<String> {
 fn argument_table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
     let row = |argument: &Arg| {
         let help = argument.get_long_help().or(argument.get_help()).expect("an argument has a description");
-        let mut text = help.to_string().split("\n\n").map(sentence).collect::<Vec<_>>().join(" ");
+        // A default that clap does not apply is written into the help, in clap's notation.
+        let help = help.to_string().replace(" [default: ", ". Default: ");
+        let help = help.strip_suffix(']').filter(|text| !text.contains('[')).unwrap_or(&help);
+        let mut text = help.split("\n\n").map(sentence).collect::<Vec<_>>().join(" ");
         if argument.get_action().takes_values() {
             let defaults = argument.get_default_values().iter().filter(|value| !value.is_empty());
             let facts = [

@@ -136,10 +136,16 @@ fn values_out_of_range_are_told_with_the_range() {
             "modes.emergency: must not have lower thresholds than `reduced`",
         ),
         ("queue: {max_size: 0}", "queue.max_size: must be from 1 to 10000000"),
-        ("queue: {max_size: 5}", "queue.batch_size: must be from 1 to `max_size`, which is 5"),
+        (
+            "queue: {max_size: 5}",
+            "queue.batch_size: must be from 1 to `max_size`, which is 5; `batch_size` defaults to 10",
+        ),
         ("metrics: {retention: 1h}", "metrics.retention: must be from 1d to 3650d"),
         ("queue: {weights: {pro: 0}}", "queue.weights.pro: must be from 1 to 1000"),
-        ("queue: {batch_size: 0}", "queue.batch_size: must be from 1 to `max_size`, which is 1000"),
+        (
+            "queue: {batch_size: 0}",
+            "queue.batch_size: must be from 1 to `max_size`, which is 1000; `batch_size` defaults to 10",
+        ),
         ("alerts: {queue_full_threshold: 100.5}", "alerts.queue_full_threshold: must be from 0 to 100"),
         ("alerts: {circuit_trips_threshold: 0}", "alerts.circuit_trips_threshold: must be from 1 to 1000000000"),
         ("alerts: {rules: {r: {for: 2d}}}", "alerts.rules.r.for: must be from 0s to 1d"),
@@ -283,10 +289,7 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
             "  - name: b\n    rate: 5",
             "t.yaml:3:5: limits[1].per: is missing: set the period of `rate`, such as `per: 1s`",
         ),
-        (
-            "  - requests_per_minute: 5",
-            "t.yaml:3:5: limits[1].name: must be 1 to 64 characters of A-Z a-z 0-9 _ . - and not start with a dot",
-        ),
+        ("  - requests_per_minute: 5", "t.yaml:3:5: limits[1].name: is missing"),
         (
             "  - name: b\n    requests_per_minute: 5\n    match:\n      user: \"\\a\"",
             "t.yaml:6:7: limits[1].match.user: must not contain control characters",
@@ -302,11 +305,11 @@ fn limits_that_cannot_be_are_told_where_they_stand() {
         ),
         (
             "  - requests_per_minute: 5\n    name: a",
-            "t.yaml:4:5: limits[1].name: is already used by `limits[0]`: tier and limit names must be unique",
+            "t.yaml:4:5: limits[1].name: is already used by `limits[0]`: names must be unique, including built-in tiers",
         ),
         (
             "  - requests_per_minute: 5\n    name: pro",
-            "t.yaml:4:5: limits[1].name: is already used by `rate_limits.pro`: tier and limit names must be unique",
+            "t.yaml:4:5: limits[1].name: is already used by `rate_limits.pro`: names must be unique, including built-in tiers",
         ),
         ("  - [a, b]", "t.yaml:3:5: limits[1]: must be a limit: an object with `name` and a rate"),
         ("  -", "t.yaml:3:4: limits[1]: has no value: set one or remove the key"),

@@ -3,7 +3,8 @@
 mod keys;
 
 use serde_json::Value;
-use tollgate_test_support::generated::{assert_page, table};
+use tollgate_alerts::Signal;
+use tollgate_test_support::generated::{assert_page, code_list, table};
 
 use self::keys::Key;
 use super::Files;
@@ -33,6 +34,9 @@ fn the_reference_is_current() {
         blocks.extend([format!("## `{}`", section.path), section.description.clone()]);
         blocks.extend(section.default.iter().map(|default| format!("Default: `{default}`.")));
         blocks.push(key_table(&section.descendants()));
+        if section.path == "alerts" {
+            blocks.push(format!("The alert metrics are {}.", code_list(Signal::ALL.map(Signal::name))));
+        }
     }
 
     let aliases = environment::ALIASES.map(|(name, path)| (name.to_owned(), path));
@@ -47,10 +51,11 @@ fn key_table(keys: &[&Key]) -> String {
     let row = |key: &&Key| {
         let default = match &key.default {
             Some(value) => format!("`{value}`"),
-            None if key.is_required => "required".to_owned(),
+            // The API can take a name from the URL path, so its type does not require one.
+            None if key.is_required || key.path.ends_with("[].name") => "required".to_owned(),
             None => String::new(),
         };
-        [format!("`{}`", key.path), key.type_name.clone(), default, key.description.clone()]
+        [format!("`{}`", key.path), key.type_name.clone(), default, key.description.replace(" Required.", "")]
     };
     table(["Key", "Type", "Default", "Description"], keys.iter().map(row))
 }

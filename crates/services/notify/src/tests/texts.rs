@@ -20,7 +20,7 @@ fn a_summary_says_in_a_line_what_happened() {
     let expected = [
         "[FIRING] error_rate: 7.2 % (limit=search)",
         "[FLAPPING] error_rate: 7.2 % (limit=search)",
-        "[RESOLVED] error_rate: 7.2 % +3 more",
+        "[RESOLVED] error_rate: was 7.2 % +3 more",
         "[FIRING] error_rate +3 more",
         "[UNDELIVERED] slack could not be notified of error_rate: returned 404",
         "[DIGEST] 2023-11-13: 1 rule fired, 2 not delivered",
