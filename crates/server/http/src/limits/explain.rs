@@ -34,6 +34,7 @@ pub(crate) async fn post(
     Raw(body): Raw,
 ) -> Response {
     let turn = TURN.acquire().await.expect("the semaphore is never closed");
+    #[expect(clippy::disallowed_methods, reason = "the simulation has no HTTP server")]
     let work = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         explain(&gateway, &grant, &body).unwrap_or_else(IntoResponse::into_response)
