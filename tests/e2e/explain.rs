@@ -90,6 +90,7 @@ fn the_flag_keeps_the_decision_and_its_exit_code() {
 
     let text = run(&node.url, "peek x --unit tokens --explain", 0);
     assert!(text.contains("900/900 tokens") && text.contains("costs 0 tokens"), "{text}");
+    assert!(run(&node.url, "peek x --unit tokens=5", 2).contains("--unit takes a name"));
 
     let text = run(&node.url, "acquire x --label tier=pro --explain --json", 1);
     let output: Value = serde_json::from_str(&text).expect("one JSON document");
@@ -118,7 +119,8 @@ async fn a_tenant_learns_nothing_about_other_tenants() {
 
 #[tokio::test]
 async fn a_provider_limit_points_to_the_proxy() {
-    let node = Home::with_config("{rate_limits: {}, providers: [{kind: openai, limits: {rpm: 5}}]}").start();
+    let node = Home::with_config("rate_limits: {}").start();
+    assert_eq!(node.post("/v1/providers", json!({"kind": "openai", "limits": {"rpm": 5}})).await.status, 201);
     let lines = explain(&node, json!({"endpoint": "x"})).await;
     assert!(lines[0].ends_with(": applies only to calls through the LLM proxy"), "{lines:?}");
 }

@@ -49,7 +49,7 @@ async fn the_default_tiers_are_those_of_the_older_systems() {
 }
 
 /// All calls of the API.
-const PATHS: [&str; 66] = [
+const PATHS: [&str; 67] = [
     "/health",
     "/metrics",
     "/ready",
@@ -76,6 +76,7 @@ const PATHS: [&str; 66] = [
     "/v1/cluster/nodes/{id}/drain",
     "/v1/cluster/tokens",
     "/v1/drain",
+    "/v1/explain",
     "/v1/limits",
     "/v1/limits/{name}",
     "/v1/llm/cache",

@@ -28,7 +28,7 @@ pub use arguments::{
     AcquireArguments, AlertsArguments, AlertsCommand, AnalyticsArguments, BucketArguments, BucketsCommand,
     ClusterArguments, ClusterCommand, Connection, Label, LimitsArguments, LimitsCommand, PeekArguments, PruneArguments,
     RedisCommand, RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments,
-    TokensCommand, UnitFigure,
+    TokensCommand,
 };
 pub use failure::Failure;
 pub use job_arguments::{

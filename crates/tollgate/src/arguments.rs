@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use tollgate_client::command::{self, AcquireArguments, AnalyticsArguments, Connection, PeekArguments, UnitFigure};
+use tollgate_client::command::{self, AcquireArguments, AnalyticsArguments, Connection, PeekArguments};
 use tollgate_daemon::{CheckArgs, ServeArgs};
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
@@ -88,7 +89,9 @@ impl Cli {
             && let command::Command::Peek(PeekArguments { endpoint, subject }) = task.clone()
             && let Some(units) = flags.get_many::<String>(UNIT)
         {
-            let costs = units.map(|unit| UnitFigure { unit: unit.clone(), figure: 0 }).collect();
+            let costs: Result<_, _> = units.map(|unit| format!("{unit}=0").parse()).collect();
+            let costs =
+                costs.map_err(|_| parser().error(ErrorKind::InvalidValue, "--unit takes a name, such as tokens"))?;
             *task = command::Command::Acquire(AcquireArguments { endpoint, subject, cost: 0, costs, wait_ms: 0 });
         }
         Ok(cli)
