@@ -159,8 +159,18 @@ impl Arena {
         let load = Load::start(&cluster).await;
         for user in 0..SAVED {
             let body = json!({"endpoint": "saved", "labels": {"user": user.to_string()}, "cost": SPENT});
-            let answer = cluster.post(user % 3 + 1, "/v1/acquire", body).await;
-            assert_eq!((answer.status, &answer.body["degraded"]), (200, &json!(false)), "{answer:?}");
+            let is_spent = async || {
+                let answer = cluster.post(user % 3 + 1, "/v1/acquire", body.clone()).await;
+                let is_exact = answer.status == 200
+                    && answer.body["degraded"] == false
+                    && answer.body["remaining"] == SAVED_BURST - SPENT;
+                // The first commit can miss the deadline, and the request may still have been charged.
+                if !is_exact {
+                    cluster.call(1, Method::DELETE, &format!("/v1/buckets/saved?user={user}"), Value::Null).await;
+                }
+                is_exact
+            };
+            until("the bucket is charged once", HANDED_OVER, is_spent).await;
         }
         let probes = Probes::start(&cluster).await;
         Some(Self { cluster, load, probes, network, machines, disk })
