@@ -6,11 +6,12 @@ use std::process::{Command, Output};
 
 use serde_json::json;
 use tollgate_test_support::binary::tollgate;
-use tollgate_test_support::cluster::{Cluster, Place, READY, places};
+use tollgate_test_support::cluster::{Cluster, Place, READY, patient_places};
 
 /// A node that is alone, and two others that are not started yet; none has a key.
 async fn alone() -> (Cluster, Vec<Place>) {
-    let places: Vec<_> = places(3).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__KEY_FILE", "")).collect();
+    let places: Vec<_> =
+        patient_places(3).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__KEY_FILE", "")).collect();
     let mut cluster = Cluster::at(&[]);
     let first = cluster.add(&places[0], &[]);
     cluster.start(first);
