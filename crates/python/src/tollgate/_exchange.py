@@ -30,6 +30,7 @@ from tollgate._failover import RETRY_DELAY, BadGateway
 from tollgate._fallback import is_decision
 from tollgate._http_request import DIRECT_ROUTES
 from tollgate._json import dumps, dumps_body, loads
+from tollgate._matching import GUARD
 from tollgate._retries import MAX_CREDIT, Backoff, CircuitBreaker, RetryBudget
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Send, Step
 from tollgate.errors import (
@@ -42,7 +43,15 @@ from tollgate.errors import (
     Unavailable,
     UnexpectedAnswer,
 )
-from tollgate.models import AcquireAnswer, AcquireManyAnswer, ClusterAnswer, LimitList, RenewAnswer, SettleAnswer
+from tollgate.models import (
+    AcquireAnswer,
+    AcquireManyAnswer,
+    ClusterAnswer,
+    LimitList,
+    RenewAnswer,
+    ResetAnswer,
+    SettleAnswer,
+)
 
 logger = logging.getLogger("tollgate")
 T = TypeVar("T")
@@ -153,6 +162,8 @@ class Exchange:
             return self._decider.settlements.settle(call.body or {}, steps)
         if call.answer is RenewAnswer:
             return self._decider.settlements.renew(call.body or {}, steps)
+        if call.answer is ResetAnswer:
+            return self._decider.settlements.reset(call.body or {}, steps)
         return steps
 
     def is_routine(self, body: Mapping[str, Any]) -> bool:
@@ -220,7 +231,7 @@ class Exchange:
             self._view.observe(node, None, self._clock())
             if type(answer) is ClusterAnswer and self._settings.discovers:
                 self._view.learn_map(answer, self._clock())
-            elif key is not None and type(answer) is AcquireAnswer and answer.limits:
+            elif key is not None and type(answer) is AcquireAnswer and _names_shard(answer):
                 self._view.learn_shard(key, answer.limits[0].shard)
 
     def ask(self, call: Call[T], began: float) -> Generator[Step, Outcome, T]:
@@ -299,6 +310,11 @@ class Exchange:
 def _key(body: Mapping[str, Any]) -> Hashable:
     """Returns the shard cache key of a request. Identical requests go to the same shard."""
     return body["endpoint"], body.get("prefix"), frozenset((body.get("labels") or {}).items())
+
+
+def _names_shard(answer: AcquireAnswer) -> bool:
+    """True if a decision reports the shard of a bucket. A guard has no bucket."""
+    return bool(answer.limits) and not answer.limits[0].name.startswith(GUARD)
 
 
 def _understood(call: Call[T], node: str, reply: Reply) -> Union[T, TollgateError]:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Callable, Literal, TypeVar, Union, cast
+from typing import Any, Callable, Literal, Optional, TypeVar, Union, cast
 
 from tollgate._call import Call, Policy, present
 from tollgate._ledger import local_id
 from tollgate._local_limits import LocalLimits, Observation
 from tollgate._local_response import undecided
-from tollgate._matching import Request, cost_in
+from tollgate._matching import GUARD, Request, cost_in
 from tollgate.models import (
     AcquireAnswer,
     AcquireBatchAnswer,
     AcquireManyAnswer,
     AcquireRequest,
     AcquireResult,
+    HoldReason,
     LimitAnswer,
 )
 
@@ -48,6 +49,10 @@ class Fallback:
                 if result.limits is not None:
                     self.limits.observe(Observation(request, _states(request, result), sent, now, result.reservation))
         elif isinstance(answer, AcquireBatchAnswer):
+            is_guarded = answer.reason in ("breaker_open", "penalty")
+            self.limits.observe_guard(
+                body, f"{GUARD}{answer.reason}" if is_guarded else None, answer.retry_after_ms, now
+            )
             costs = {unit: cost * answer.granted for unit, cost in body.get("costs", {}).items()}
             total = {**body, "cost": sum(_item_costs(body)[: answer.granted]), "costs": costs}
             self.limits.observe_batch(total, answer.retry_after_ms if answer.reason == "rate_limited" else None, now)
@@ -88,11 +93,11 @@ class Fallback:
         return AcquireManyAnswer(results=results)
 
     def _decide_batch(self, body: Request, mode: Mode, now: float) -> AcquireBatchAnswer:
-        granted, retry_after_ms = 0, None
+        granted, retry_after_ms, reason = 0, None, None
         for cost in _item_costs(body):
             answer = self._decide({**body, "cost": cost}, mode, now)
             if not answer:
-                retry_after_ms = answer.retry_after_ms
+                retry_after_ms, reason = answer.retry_after_ms, _hold_reason(answer)
                 break
             granted += 1
         return AcquireBatchAnswer(
@@ -100,8 +105,16 @@ class Fallback:
             batch_size=max(granted, 1),
             granted=granted,
             queue_length=0,
+            reason=reason,
             retry_after_ms=retry_after_ms,
         )
+
+
+def _hold_reason(denial: AcquireAnswer) -> Optional[HoldReason]:
+    if not denial.limits:
+        return None
+    name = denial.limits[0].name
+    return cast(HoldReason, name.removeprefix(GUARD)) if name.startswith(GUARD) else "rate_limited"
 
 
 def _states(request: Request, answer: Union[AcquireAnswer, AcquireResult]) -> list[LimitAnswer]:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import uuid
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Optional
 
 from tollgate._matching import Request
+from tollgate._permits import Permit, Permits
 
 #: Maximum number of reservations, about 1 kB each. Beyond it, the oldest one is evicted with its permits.
 MAX_RESERVATIONS = 10_000
@@ -18,18 +20,6 @@ LOCAL = "local:"
 def local_id() -> str:
     """Generates a reservation ID that is unique across nodes and processes."""
     return LOCAL + uuid.uuid4().hex
-
-
-@dataclass
-class Permit:
-    """Units of a concurrency limit that this process holds."""
-
-    units: int
-    #: Lifetime in seconds, which a renewal restarts.
-    ttl: float
-    expires: float
-    #: Time from which the cluster is known to count the permit. Infinite if the fallback granted it.
-    counted_from: float
 
 
 @dataclass
@@ -51,7 +41,7 @@ class Ledger:
 
     def __init__(self) -> None:
         self.entries: OrderedDict[str, Entry] = OrderedDict()
-        self._permits: dict[int, dict[str, Permit]] = {}
+        self._permits: dict[int, Permits] = {}
 
     def open(self, reservation: str, request: Request, now: float) -> Entry:
         """Records a reservation, or replaces the request of a known one."""
@@ -64,13 +54,21 @@ class Ledger:
 
     def hold(self, reservation: str, key: int, permit: Permit) -> None:
         """Adds a permit to an open reservation."""
-        self.entries[reservation].permits[key] = self._permits.setdefault(key, {})[reservation] = permit
+        self.entries[reservation].permits[key] = permit
+        self._permits.setdefault(key, Permits()).add(reservation, permit)
 
-    def permits(self, key: int, now: float) -> list[tuple[str, Permit]]:
-        """The unexpired permits of a bucket, each with its reservation."""
-        for reservation in [name for name, permit in self._permits.get(key, {}).items() if permit.expires <= now]:
-            self._unindex(reservation, key)
-        return list(self._permits.get(key, {}).items())
+    def permits(self, key: int, now: float) -> Optional[Permits]:
+        """The unexpired permits of a bucket; None if there are none."""
+        held = self._permits.get(key)
+        if held is None:
+            return None
+        held.prune(now)
+        return held if held.units else None
+
+    def reset(self, key: int) -> None:
+        """Expires the permits of a bucket."""
+        for permit in self._permits.pop(key, Permits()).by_holder.values():
+            permit.expires = -math.inf
 
     def renew(self, reservation: str, now: float) -> Optional[float]:
         """Renews the unexpired permits. Returns the shortest lifetime; None if one has expired or the id is unknown."""
@@ -78,10 +76,11 @@ class Ledger:
         if entry is None:
             return None
         self.entries.move_to_end(reservation)
-        live = [permit for permit in entry.permits.values() if now < permit.expires]
-        for permit in live:
+        live = {key: permit for key, permit in entry.permits.items() if now < permit.expires}
+        for key, permit in live.items():
             permit.expires = now + permit.ttl
-        return min((permit.ttl for permit in live), default=0.0) if len(live) == len(entry.permits) else None
+            self.hold(reservation, key, permit)
+        return min((permit.ttl for permit in live.values()), default=0.0) if len(live) == len(entry.permits) else None
 
     def release(self, reservation: str) -> None:
         """Releases the permits of an open reservation."""
@@ -97,6 +96,7 @@ class Ledger:
             del self.entries[reservation]
 
     def _unindex(self, reservation: str, key: int) -> None:
-        held = self._permits.get(key, {})
-        if held.pop(reservation, None) and not held:
-            del self._permits[key]
+        if held := self._permits.get(key):
+            held.remove(reservation)
+            if not held.units:
+                del self._permits[key]

@@ -6,11 +6,12 @@ import math
 from typing import NamedTuple
 
 from tollgate._matching import period, permit_ttl
+from tollgate._window import SLICES, Use, Uses, freed_at, spend, unexpired
 from tollgate.models import LimitAnswer, LimitDocument
 
 
 class Refill(NamedTuple):
-    """How a bucket refills: one unit at a time for a token bucket, all at once for a window."""
+    """How a bucket refills: one unit at a time for a token bucket, all at once for a fixed window."""
 
     #: Units in a full bucket; 0 for a ban.
     capacity: int
@@ -18,6 +19,8 @@ class Refill(NamedTuple):
     step: int
     #: Seconds between refills.
     interval: float
+    #: True if each unit refills one interval after its own use.
+    is_sliding: bool = False
 
     @classmethod
     def of(cls, limit: LimitDocument) -> Refill:
@@ -30,7 +33,7 @@ class Refill(NamedTuple):
         if limit.algorithm == "concurrency":
             return cls(rate, rate, permit_ttl(limit))
         if limit.algorithm in ("fixed_window", "sliding_window"):
-            return cls(rate, rate, period(limit))
+            return cls(rate, rate, period(limit), is_sliding=limit.algorithm == "sliding_window")
         return cls(limit.burst_limit or rate, 1, period(limit) / rate)
 
     @classmethod
@@ -52,6 +55,8 @@ class Bucket(NamedTuple):
     refills_at: float = -math.inf
     #: Time of the response that the usage is based on.
     observed_at: float = -math.inf
+    #: Usage of a sliding window by slice. If empty, all usage expires at `refills_at`.
+    uses: Uses = ()
 
     @classmethod
     def reported(cls, state: LimitAnswer, refill: Refill, cost: int, now: float) -> Bucket:
@@ -71,12 +76,18 @@ class Bucket(NamedTuple):
         """The bucket after the refills that are due."""
         if not self.used or now < self.refills_at:
             return self
+        if refill.is_sliding:
+            return self._with(unexpired(self.uses, now))
         count = 1 + int((now - self.refills_at) / refill.interval)
         used = max(self.used - count * refill.step, 0)
         return Bucket(used, self.refills_at + count * refill.interval, self.observed_at)
 
     def take(self, refill: Refill, cost: int, now: float) -> Bucket:
         """The bucket after a charge."""
+        if not cost:
+            return self
+        if refill.is_sliding:
+            return self._with(spend(self._slices(), Use(now + refill.interval, cost, now * SLICES // refill.interval)))
         return Bucket(self.used + cost, self.refills_at if self.used else now + refill.interval, self.observed_at)
 
     def wait(self, refill: Refill, units: int, now: float) -> float:
@@ -84,4 +95,21 @@ class Bucket(NamedTuple):
         missing = self.used + units - refill.capacity
         if missing <= 0:
             return 0.0
-        return math.inf if units > refill.capacity else self.refills_at - now + refill.delay(missing)
+        if units > refill.capacity:
+            return math.inf
+        if refill.is_sliding:
+            return freed_at((use[:2] for use in self._slices()), missing, now) - now
+        return self.refills_at - now + refill.delay(missing)
+
+    def exhausted(self, refill: Refill, wait: float, now: float) -> Bucket:
+        """The bucket after a denial that reported only the wait for one more request."""
+        if refill.is_sliding:
+            # Other clients may have spent the remaining units just now.
+            return self.take(refill, max(refill.capacity - self.used, 0), now)
+        return Bucket(refill.capacity, now + wait)
+
+    def _slices(self) -> Uses:
+        return self.uses if self.uses or not self.used else (Use(self.refills_at, self.used, -math.inf),)
+
+    def _with(self, uses: Uses) -> Bucket:
+        return Bucket(sum(use.units for use in uses), uses[0].until if uses else -math.inf, self.observed_at, uses)

@@ -8,24 +8,37 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, Optional, TypeVar
 
-from tollgate._ledger import Ledger, Permit, local_id
+from tollgate._ledger import Ledger, local_id
+from tollgate._limit_index import LimitIndex
 from tollgate._local_bucket import Bucket, Refill
 from tollgate._local_response import UNAVAILABLE_RETRY, Ruling, response
-from tollgate._matching import Request, bucket_key, cost_in, inline_key, inline_limits, matches, request_key
+from tollgate._matching import (
+    GUARD,
+    INLINE,
+    MAX_DEBT_BURSTS,
+    Request,
+    bucket_key,
+    cost_in,
+    inline_key,
+    inline_limits,
+    is_peek,
+    prefix_of,
+    request_key,
+)
+from tollgate._permits import Permit
 from tollgate.models import AcquireAnswer, LimitAnswer, LimitDocument
 
 T = TypeVar("T")
 
-#: Maximum number of buckets, about 300 bytes each. Beyond it, the least recently used one is evicted.
+#: Maximum number of buckets, about 300 bytes each plus 150 per slice of a sliding window.
+#: Beyond it, the least recently used one is evicted.
 MAX_BUCKETS = 100_000
 #: Maximum number of responses that name limits without a known definition; evicted in the same way.
 MAX_UNLISTED = 10_000
 #: Seconds between refreshes of the limit definitions.
 REFRESH_INTERVAL = 10.0
-#: Name prefix of inline limits in responses.
-INLINE = "request/"
-#: Default of `max_debt` for a token bucket, in bursts. It also bounds the default for a window.
-MAX_DEBT_BURSTS = 10
+#: Maximum number of open circuit breakers and penalties. Beyond it, the oldest one is evicted.
+MAX_GUARDS = 10_000
 
 
 class Observation(NamedTuple):
@@ -52,8 +65,7 @@ class _Match(NamedTuple):
 class LocalLimits:
     """Enforces the last known limits in this process, starting from the last known usage.
 
-    A sliding window counts as a fixed one. The bucket of a concurrency limit stores the permits of other clients, and
-    the ledger stores those of this one.
+    The bucket of a concurrency limit stores the permits of other clients, and the ledger stores those of this one.
     """
 
     def __init__(self) -> None:
@@ -62,13 +74,18 @@ class LocalLimits:
         self.ledger = Ledger()
         self._limits: dict[str, LimitDocument] = {}
         self._refills: dict[str, Refill] = {}
+        self._index = LimitIndex()
+        #: End of each open circuit breaker and penalty.
+        self._guards: OrderedDict[int, float] = OrderedDict()
         self._buckets: OrderedDict[int, Bucket] = OrderedDict()
         self._unlisted: OrderedDict[int, Observation] = OrderedDict()
 
     def learn(self, limits: Sequence[LimitDocument], now: float = 0.0) -> None:
         """Replaces the limit definitions, and applies the responses that arrived before them."""
-        self._limits = {limit.name or "": limit for limit in limits}
-        self._refills = {name: Refill.of(limit) for name, limit in self._limits.items()}
+        by_name = {limit.name or "": limit for limit in limits}
+        if by_name != self._limits:
+            self._limits, self._index = by_name, LimitIndex(limits)
+            self._refills = {name: Refill.of(limit) for name, limit in by_name.items()}
         self.is_loaded = True
 
         for reservation, entry in self.ledger.entries.items():
@@ -88,20 +105,42 @@ class LocalLimits:
 
     def observe(self, seen: Observation) -> None:
         """Records the bucket states and the reservation in a response."""
+        if seen.states and seen.states[0].name.startswith(GUARD):
+            self.observe_guard(seen.request, seen.states[0].name, seen.states[0].retry_after_ms, seen.received)
+            return
+        if self._guards and not is_peek(seen.request):
+            self.observe_guard(seen.request, None, None, seen.received)
+
         if seen.reservation is not None:
             entry = self.ledger.open(seen.reservation, seen.request, seen.received)
-            entry.unlisted = {state.name for state in seen.states if state.name not in self._limits}
+            configured = (state.name for state in seen.states if not state.name.startswith(INLINE))
+            entry.unlisted = {name for name in configured if name not in self._limits}
             listed = [self._listed(state.name, seen.request) for state in seen.states]
             for match in filter(None, [*listed, *self._inline(seen.request)]):
                 self._hold(seen.reservation, match, seen.received)
         self._apply(seen)
+
+    def observe_guard(self, request: Request, name: Optional[str], retry_after_ms: Optional[int], now: float) -> None:
+        """Records the guard that denied a request. `name` is None if no guard did."""
+        for guard, key in _guard_keys(request).items():
+            if guard == name:
+                _store(self._guards, key, now + (retry_after_ms or 0) / 1000, MAX_GUARDS)
+            elif name is None:
+                self._guards.pop(key, None)
+
+    def reset(self, request: Request) -> None:
+        """Clears the buckets of a request's inline limits."""
+        for limit in inline_limits(request):
+            key = inline_key(limit, request)
+            self._buckets.pop(key, None)
+            self.ledger.reset(key)
 
     def _apply(self, seen: Observation) -> None:
         request, unlisted = seen.request, []
         inline = list(self._inline(request)) if "limit" in request or "limits" in request else []
         if len(inline) > 1:
             # A node orders inline limits with the same name by refill time.
-            inline.sort(key=lambda match: match.refill.delay(match.refill.capacity))
+            inline.sort(key=lambda match: match.refill.delay(match.refill.capacity) + match.refill.interval)
         for state in [state for state in seen.states if not state.shadow]:
             match = (
                 _pop_described(inline, state) if state.name.startswith(INLINE) else self._listed(state.name, request)
@@ -127,7 +166,7 @@ class LocalLimits:
     def _own_share(self, match: _Match, seen: Observation) -> int:
         """Returns the units of this client's permits that a response is known to include."""
         held = self.ledger.permits(match.key, seen.received)
-        return sum(each.units for name, each in held if name == seen.reservation or each.counted_from <= seen.sent)
+        return held.counted(seen.sent, seen.reservation) if held else 0
 
     def _hold(self, reservation: str, match: _Match, counted_from: float) -> None:
         entry, ttl = self.ledger.entries[reservation], match.refill.interval
@@ -175,12 +214,15 @@ class LocalLimits:
         states = []
         for match, cost in self._matching(request, is_inline_only=False):
             bucket = self._bucket(match, now)
-            bucket = bucket.take(match.refill, max(min(cost, match.refill.capacity - bucket.used), 0), now)
+            # Units in a sliding window outlast the older ones, so all of them must count.
+            room = cost if match.refill.is_sliding else max(match.refill.capacity - bucket.used, 0)
+            bucket = bucket.take(match.refill, min(cost, room), now)
             _store(self._buckets, match.key, bucket, MAX_BUCKETS)
             states.append((match.refill.capacity - bucket.used, match))
         if states and retry_after_ms:
             _, match = min(states, key=lambda state: state[0])
-            _store(self._buckets, match.key, Bucket(match.refill.capacity, now + retry_after_ms / 1000), MAX_BUCKETS)
+            bucket = self._bucket(match, now).exhausted(match.refill, retry_after_ms / 1000, now)
+            _store(self._buckets, match.key, bucket, MAX_BUCKETS)
 
     def acquire(
         self,
@@ -196,7 +238,7 @@ class LocalLimits:
         An admitted request is recorded under `reservation`, or under a new id if there is none and it takes permits.
         """
         matching = list(self._matching(request, is_inline_only=is_inline_only))
-        rulings = [self._rule(match, cost, now) for match, cost in matching]
+        rulings = self._guarded(request, now) or [self._rule(match, cost, now) for match, cost in matching]
         if is_dry_run or not rulings or any(ruling.wait for ruling in rulings):
             return response(rulings, now)
 
@@ -215,14 +257,22 @@ class LocalLimits:
         answer = response(rulings, now)
         return answer if reservation is None else replace(answer, reservation=reservation)
 
+    def _guarded(self, request: Request, now: float) -> list[Ruling]:
+        """The denial by an open circuit breaker or a penalty, if there is one."""
+        if self._guards and not is_peek(request):
+            for name, key in _guard_keys(request).items():
+                if (wait := self._guards.get(key, now) - now) > 0:
+                    return [Ruling(name, Refill(0, 1, wait), Bucket(), wait)]
+        return []
+
     def _rule(self, match: _Match, cost: int, now: float) -> Ruling:
         name, limit, _, refill = match
         if limit.on_unavailable == "deny" and refill.capacity:
             return Ruling(name, refill, Bucket(refill.capacity, now + UNAVAILABLE_RETRY), UNAVAILABLE_RETRY)
         bucket = self._bucket(match, now)
-        if held := [permit for _, permit in self.ledger.permits(match.key, now)]:
-            expires = min(bucket.refills_at if bucket.used else math.inf, *(permit.expires for permit in held))
-            bucket = Bucket(bucket.used + sum(permit.units for permit in held), expires)
+        if held := self.ledger.permits(match.key, now):
+            expires = min(bucket.refills_at if bucket.used else math.inf, held.first_expiry())
+            bucket = Bucket(bucket.used + held.units, expires)
         # A peek (cost 0) is decided like a request for one unit.
         return Ruling(name, refill, bucket, bucket.wait(refill, max(cost, 1), now))
 
@@ -236,7 +286,7 @@ class LocalLimits:
         """The limits that can deny a request, each with the cost in its unit."""
         found: list[Optional[_Match]] = []
         if not is_inline_only:
-            found += [self._listed(name, request) for name, limit in self._limits.items() if matches(limit, request)]
+            found += [self._listed(name, request) for name in self._index.matching(request)]
             if seen := self._unlisted.get(request_key(request)):
                 found += [_inferred(state, request) for state in seen.states]
 
@@ -257,6 +307,13 @@ class LocalLimits:
         for limit in inline_limits(request):
             if not limit.shadow and cost_in(request, limit.unit) is not None:
                 yield _Match(INLINE + (limit.name or "limit"), limit, inline_key(limit, request), Refill.of(limit))
+
+
+def _guard_keys(request: Request) -> dict[str, int]:
+    """Keys by guard name. A breaker covers an endpoint, and a penalty covers one of its users."""
+    lane = prefix_of(request), request["endpoint"]
+    user = (request.get("labels") or {}).get("user", request_key(request))
+    return {GUARD + "penalty": hash((*lane, user)), GUARD + "breaker_open": hash(lane)}
 
 
 def _pop_described(inline: list[_Match], state: LimitAnswer) -> Optional[_Match]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Mapping
-from fnmatch import fnmatchcase
 from typing import Any, Optional, Union
 
 from tollgate._json import dumps
@@ -15,6 +14,14 @@ Request = Mapping[str, Any]
 
 #: Seconds per period unit. A month counts as 31 days, so that a bucket never refills early.
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo": 31 * 86_400}
+#: Name prefix of inline limits in responses.
+INLINE = "request/"
+#: Name prefix of the entry with which a circuit breaker or a penalty denies a request.
+GUARD = "guard/"
+#: Default of `max_debt`, as a multiple of the capacity.
+MAX_DEBT_BURSTS = 10
+#: Default lifetime of a reservation in seconds.
+RESERVATION_TTL = 600
 #: Maximum number of cached identities of inline limits. Beyond it, the cache is emptied.
 MAX_IDENTITIES = 256
 
@@ -24,8 +31,8 @@ _identities: dict[int, tuple[LimitDocument, list[str], bytes]] = {}
 
 def matches(limit: LimitDocument, request: Request) -> bool:
     """True if a configured limit applies to the prefix and labels of a request."""
-    return limit.prefix in (None, _prefix(request)) and all(
-        _fits(_grouped(request, label), patterns) for label, patterns in (limit.match or {}).items()
+    return limit.prefix in (None, prefix_of(request)) and all(
+        _fits(label_value(request, label), patterns_of(limit, label)) for label in limit.match or ()
     )
 
 
@@ -36,6 +43,11 @@ def cost_in(request: Request, unit: Optional[str]) -> Optional[int]:
     return None if cost is None else int(cost)
 
 
+def is_peek(request: Request) -> bool:
+    """True if a request costs nothing in any unit."""
+    return not cost_in(request, None) and not any((request.get("costs") or {}).values())
+
+
 def inline_limits(request: Request) -> list[LimitDocument]:
     """The limits that a request carries."""
     limits = [request.get("limit"), *(request.get("limits") or ())]
@@ -44,33 +56,39 @@ def inline_limits(request: Request) -> list[LimitDocument]:
 
 def bucket_key(limit: LimitDocument, request: Request) -> int:
     """Key of the bucket of a configured limit. Keys are hashes, so their size does not depend on the labels."""
-    return hash((limit.name, _prefix(request), *(_grouped(request, label) for label in limit.by or ())))
+    return hash((limit.name, prefix_of(request), *(label_value(request, label) for label in limit.by or ())))
 
 
 def inline_key(limit: LimitDocument, request: Request) -> int:
-    """Key of the bucket of an inline limit. Every field except rate and burst is part of it."""
-    labels = [(label, _grouped(request, label)) for label in sorted(limit.by or request.get("labels") or ())]
-    return hash((_identity(limit), _prefix(request), request["endpoint"], *labels))
+    """Key of the bucket of an inline limit. With `match`, all endpoints share the bucket."""
+    names = limit.by or [name for name in request.get("labels") or () if name != "endpoint"]
+    labels = [(name, label_value(request, name)) for name in sorted(names)]
+    return hash((identity(limit), prefix_of(request), None if limit.match else request["endpoint"], *labels))
 
 
-def _identity(limit: LimitDocument) -> bytes:
+def identity(limit: LimitDocument) -> bytes:
+    """The fields of an inline limit that select its buckets, in a canonical form. Rate and burst are not among them."""
     by = sorted(limit.by or ())
     known = _identities.get(id(limit))
     # The limit is frozen, but its list is not.
     if known is not None and known[1] == by:
         return known[2]
 
-    identity = {
+    is_of_permits = limit.algorithm == "concurrency"
+    canonical = {
         **vars(limit),
-        **dict.fromkeys(("rate", "requests_per_minute", "burst_limit")),
+        **dict.fromkeys(("rate", "requests_per_minute", "burst_limit", "adaptive", "source")),
         "algorithm": limit.algorithm or "token_bucket",
         "by": by,
         "consistency": limit.consistency or "exact",
+        "match": bool(limit.match),
+        "name": limit.name or "limit",
         "on_unavailable": limit.on_unavailable or "local",
-        "per": period(limit),
+        "per": permit_ttl(limit) if is_of_permits else period(limit),
+        "ttl": None if is_of_permits else seconds(limit.ttl or RESERVATION_TTL),
         "unit": limit.unit or "requests",
     }
-    fields = dumps([None if value is False else value for value in identity.values()])
+    fields = dumps([None if value is False else value for value in canonical.values()])
     if len(_identities) >= MAX_IDENTITIES:
         _identities.clear()
     _identities[id(limit)] = limit, by, fields
@@ -79,47 +97,70 @@ def _identity(limit: LimitDocument) -> bytes:
 
 def request_key(request: Request) -> int:
     """Key shared by requests with the same prefix, endpoint and labels."""
-    return hash((_prefix(request), request["endpoint"], *sorted((request.get("labels") or {}).items())))
+    return hash((prefix_of(request), request["endpoint"], *sorted((request.get("labels") or {}).items())))
 
 
 def period(limit: LimitDocument) -> float:
     """Returns the period of a limit in seconds."""
-    return _seconds(limit.per or 60)
+    return seconds(limit.per or 60)
 
 
 def permit_ttl(limit: LimitDocument) -> float:
     """Lifetime of a permit in seconds."""
-    return _seconds(limit.ttl or 60)
+    return seconds(limit.ttl or limit.per or 60)
 
 
-def _seconds(duration: Union[str, float]) -> float:
+def seconds(duration: Union[str, float]) -> float:
+    """Converts a period such as `"5m"` to seconds."""
     if not isinstance(duration, str):
         return float(duration)
     count = duration.rstrip("abcdefghijklmnopqrstuvwxyz")
     return float(count) * UNITS[duration[len(count) :] or "s"]
 
 
-def _prefix(request: Request) -> str:
+def prefix_of(request: Request) -> str:
+    """The namespace of a request."""
     return str(request.get("prefix", "app"))
 
 
-def _fits(value: Optional[str], patterns: Union[str, list[str]]) -> bool:
+def patterns_of(limit: LimitDocument, label: str) -> list[str]:
+    """The patterns of a label in `match`, with addresses normalised."""
+    patterns = (limit.match or {})[label]
     several = [patterns] if isinstance(patterns, str) else patterns
-    # Only `*` is a wildcard, so escape the other `fnmatch` metacharacters.
-    escaped = (pattern.replace("[", "[[]").replace("?", "[?]") for pattern in several)
-    return value is not None and any(fnmatchcase(value, pattern) for pattern in escaped)
+    return [_network(pattern, 128) for pattern in several] if label == "ip" else several
 
 
-def _grouped(request: Request, label: str) -> Optional[str]:
+def _fits(value: Optional[str], patterns: list[str]) -> bool:
+    return isinstance(value, str) and (value in patterns or any(_fits_wildcards(value, each) for each in patterns))
+
+
+def _fits_wildcards(value: str, pattern: str) -> bool:
+    if "*" not in pattern:
+        return False
+    head, *middle, tail = pattern.split("*")
+    start = len(head)
+    for part in middle:
+        found = value.find(part, start)
+        if found < 0:
+            return False
+        start = found + len(part)
+    return value.startswith(head) and value.endswith(tail, start)
+
+
+def label_value(request: Request, label: str) -> Optional[str]:
     """Value of a label in `by`; `ip` is normalised, and `ip/64` groups addresses by network."""
     name, _, bits = label.partition("/")
     value: Optional[str] = request["endpoint"] if name == "endpoint" else (request.get("labels") or {}).get(name)
-    if name != "ip" or value is None:
+    return value if name != "ip" or value is None else _network(value, int(bits or 128))
+
+
+def _network(value: str, bits: int) -> str:
+    # A node does not parse an address with a zone.
+    if (bits >= 32 and ":" not in value) or "%" in value:
         return value
     try:
         address = ipaddress.ip_address(value.strip("[]"))
     except ValueError:
         return value
     address = getattr(address, "ipv4_mapped", None) or address
-    length = min(int(bits or 128), address.max_prefixlen)
-    return str(ipaddress.ip_network((address, length), strict=False).network_address)
+    return str(ipaddress.ip_network((address, min(bits, address.max_prefixlen)), strict=False).network_address)

@@ -1,4 +1,4 @@
-"""Applies the client's settlements and renewals to the local fallback. No I/O."""
+"""Applies the client's settlements, renewals and resets to the local fallback. No I/O."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tollgate._ledger import LOCAL, Entry
 from tollgate._local_limits import LocalLimits
 from tollgate._matching import Request, cost_in
 from tollgate._steps import Outcome, Step
-from tollgate.errors import Refused
+from tollgate.errors import Refused, Unavailable
 from tollgate.models import RenewAnswer, SettleAnswer, SettledUnits
 
 Steps = Generator[Step, Outcome, Any]
@@ -64,6 +64,18 @@ class Settlements:
         if ttl is None:
             raise Refused(410, "reservation: a permit has expired or was released", "reservation")
         return RenewAnswer(reservation, round(ttl * 1000))
+
+    def reset(self, body: Request, send: Steps) -> Steps:
+        """Resets the buckets of inline limits, unless a node rejects the call. An outage still raises."""
+        try:
+            answer = yield from send
+        except Unavailable:
+            with self._lock:
+                self._limits.reset(body)
+            raise
+        with self._lock:
+            self._limits.reset(body)
+        return answer
 
 
 def _actuals(body: Request) -> dict[str, int]:

@@ -1,0 +1,123 @@
+"""The local fallback with sliding windows, guards, resets, and large tables."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from random import Random
+from typing import Any
+
+import pytest
+from scene import ACQUIRE, DOWN, QUOTA, Scene, decided, problem, state
+
+from tollgate import TollgateError, calls
+from tollgate._limit_index import LimitIndex
+from tollgate._local_limits import LocalLimits, Observation
+from tollgate._steps import Outcome, Reply
+from tollgate.models import LimitDocument
+
+SLIDING = replace(QUOTA, algorithm="sliding_window")
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_no_span_of_a_sliding_window_exceeds_the_limit(seed: int) -> None:
+    random, local, now = Random(seed), LocalLimits(), 0.0
+    spent: list[float] = []
+    for _ in range(500):
+        now, cost = now + random.expovariate(1 / 80), random.randint(1, 3)
+        if local.acquire({"endpoint": "a", "cost": cost, "limit": SLIDING}, now):
+            spent += [now] * cost
+            assert sum(now - each < 1000 for each in spent) <= 10
+        else:
+            assert sum(now - each < 1000 * 33 / 32 for each in spent) + cost > 10
+
+
+def test_reported_and_local_usage_of_a_sliding_window_expire_separately() -> None:
+    scene = Scene().learn(SLIDING)
+    scene.run(ACQUIRE, decided(state(7)))
+    for scene.now, expected in ((290, 7), (330, 3), (1280, 0), (1300, 7)):
+        assert scene.admitted() == expected
+
+
+def test_a_partly_denied_batch_does_not_shorten_a_sliding_window() -> None:
+    scene, batch = Scene(), calls.acquire_batch("search", count=20, limits=[SLIDING])
+    grant = {"allowed_items": [], "batch_size": 9, "granted": 9, "queue_length": 0, "reason": "rate_limited"}
+    scene.run(batch, decided(state(0), retry_after_ms=1000, **grant))
+    for scene.now, expected in ((2, 0), (1001, 10)):
+        answer = scene.run(batch, DOWN)
+        assert (answer.granted, answer.reason) == (expected, "rate_limited")
+
+
+def test_an_inline_limit_with_match_spans_endpoints() -> None:
+    scene, shared = Scene(), replace(QUOTA, match={"endpoint": "*"})
+    scene.run(calls.acquire("a", limit=shared), decided(state(4, name="request/quota")))
+    assert [scene.admitted(calls.acquire(each, limit=shared)) for each in "bc"] == [4, 0]
+    assert scene.admitted(calls.acquire("a", limit=QUOTA)) == 10
+
+
+@pytest.mark.parametrize("limit", [SLIDING, replace(QUOTA, algorithm="concurrency")])
+@pytest.mark.parametrize(("reply", "expected"), [(Reply(200, {}, b'{"buckets":1}'), 10), (DOWN, 10), (problem(403), 0)])
+def test_a_reset_clears_the_bucket_unless_it_is_rejected(limit: LimitDocument, reply: Outcome, expected: int) -> None:
+    scene, call = Scene(), calls.acquire("a", limit=limit)
+    assert scene.admitted(call) == 10
+    with contextlib.suppress(TollgateError):
+        scene.run(calls.reset("a", limit=limit), reply)
+    assert scene.admitted(call) == expected
+
+
+@pytest.mark.parametrize(("name", "of_other_user"), [("guard/breaker_open", 0), ("guard/penalty", 20)])
+def test_a_guard_holds_until_its_end_and_is_not_a_limit(name: str, of_other_user: int) -> None:
+    scene, call = Scene(), calls.acquire("a", labels={"user": "1"})
+    scene.run(call, decided(state(0, 60_000, name=name, limit=1)))
+    assert scene.admitted(call) == 0
+    assert scene.admitted(calls.acquire("a", labels={"user": "2"})) == of_other_user
+    assert scene.run(calls.acquire("a", labels={"user": "1"}, cost=0), DOWN)
+    scene.now = 61
+    assert scene.admitted(call) == 20
+
+
+def test_the_index_finds_exactly_the_matching_limits() -> None:
+    random = Random(1)
+
+    def texts(alphabet: str) -> dict[str, Any]:
+        labels = random.sample("xy", random.randint(0, 2))
+        return {label: "".join(random.choices(alphabet, k=random.randint(0, 4))) for label in labels}
+
+    patterns = {str(number): texts("ab*") for number in range(200)}
+    index = LimitIndex(LimitDocument(name=name, match=match) for name, match in patterns.items())
+    for labels in (texts("ab") for _ in range(200)):
+        assert index.matching({"endpoint": "a", "labels": labels}) == [
+            name
+            for name, match in patterns.items()
+            if all(label in labels and fnmatchcase(labels[label], match[label]) for label in match)
+        ]
+
+
+def steps_per_decision(size: int) -> int:
+    """Counts the interpreter's trace events, with `size` users, limits and permits."""
+    local, events = LocalLimits(), []
+    permits = LimitDocument(name="permits", algorithm="concurrency", burst_limit=10**6)
+    own = [replace(SLIDING, name=f"u{each}", match={"endpoint": "a", "user": str(each)}) for each in range(size)]
+    local.learn([permits, *own])
+    for user in range(size):
+        request = {"endpoint": "a", "labels": {"user": str(user)}}
+        local.acquire(request, 0)
+
+    def trace(*event: object) -> Any:
+        events.append(event[1])
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        local.acquire(request, 1)
+        local.observe(Observation(request, [state(5, name="permits")], 2, 3, "r"))
+    finally:
+        sys.settrace(previous)
+    return len(events)
+
+
+def test_the_work_of_a_decision_does_not_grow_with_the_tables() -> None:
+    assert steps_per_decision(2000) < 2 * steps_per_decision(5)
