@@ -10,7 +10,7 @@ from processes import PATIENCE, Node, running
 
 from tollgate import Client
 
-pytest_plugins = ["skips"]
+pytest_plugins = ["skips", "tollgate.testing"]
 
 #: Makes names that no other test uses, so that all can share a node.
 _numbers = itertools.count(1)

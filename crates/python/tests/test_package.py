@@ -12,15 +12,19 @@ import venv
 from pathlib import Path
 
 import pytest
-from processes import Node
+from processes import Node, free_port
 
 ROOT = Path(__file__).parent.parent
-GUIDE = ROOT.parent.parent / "docs/guides/python.md"
+GUIDES = ROOT.parent.parent / "docs/guides"
+PAGES = [
+    ROOT / "README.md",
+    *(GUIDES / f"{name}.md" for name in ("python", "python-middleware", "python-limiter", "optimiser")),
+]
 
 
 def test_the_table_of_imports_is_true() -> None:
     imports = r"^\| `from (\S+) import (\w+)` \| `from (\S+) import (\w+)` \|$"
-    rows = re.findall(imports, GUIDE.read_text(), re.MULTILINE)
+    rows = re.findall(imports, (GUIDES / "migration.md").read_text(), re.MULTILINE)
     assert len(rows) >= 6
     for old_module, old_name, new_module, new_name in rows:
         shim = importlib.import_module(f"tollgate.compat.{old_module}")
@@ -36,7 +40,7 @@ def examples(page: Path) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "example", examples(ROOT / "README.md") + examples(GUIDE), ids=lambda text: text.split("\n")[0]
+    "example", [example for page in PAGES for example in examples(page)], ids=lambda text: text.split("\n")[0]
 )
 def test_the_documented_examples_run(example: str, node: Node) -> None:
     environment = {**os.environ, "TOLLGATE_URL": node.url, "RATE_LIMIT_DELAY": "0"}
@@ -59,9 +63,20 @@ import importlib.resources
 import tollgate.asgi, tollgate.llm, tollgate.wsgi, tollgate.compat.src.utils.rate_limiter
 
 assert tollgate.Client().acquire("users")
+assert tollgate.Client("memory://").acquire("users", labels={"tier": "basic"}).remaining == 19
 assert (importlib.resources.files(tollgate) / "py.typed").is_file()
 """
-    subprocess.run([python, "-I", "-c", program], env={"TOLLGATE_URL": node.url}, check=True)
+    subprocess.run([python, "-I", "-c", program], env={"TOLLGATE_URL": node.url}, cwd=tmp_path, check=True)
+
+    # Borrow pytest from this environment. Its directory comes last, so the wheel's package and entry point are used.
+    (packages,) = (tmp_path / "empty").glob("lib/*/site-packages")
+    (packages / "borrowed.pth").write_text(str(Path(pytest.__file__).parent.parent))
+    (example,) = (each for each in examples(GUIDES / "python.md") if "tollgate_clock" in each)
+    (tmp_path / "test_guide.py").write_text(
+        f"{example}\nimport tollgate\nassert tollgate.__file__.startswith({str(packages)!r})\n"
+    )
+    command = [python, "-I", "-m", "pytest", "-q", "-W", "error", "-p", "no:locust", "test_guide.py"]
+    subprocess.run(command, env={"TOLLGATE_URL": f"http://127.0.0.1:{free_port()}"}, cwd=tmp_path, check=True)
 
 
 def test_the_load_test_runs_without_failures(node: Node, tmp_path: Path) -> None:

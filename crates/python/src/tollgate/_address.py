@@ -8,7 +8,9 @@ from typing import Optional, Union
 from urllib.parse import urlsplit
 
 DEFAULT_URL = "http://127.0.0.1:8080"
-_EXPECTED = f"expected a URL such as {DEFAULT_URL}"
+#: Decides in the process, without a server.
+MEMORY_URL = "memory://"
+_EXPECTED = f"expected a URL such as {DEFAULT_URL}, or {MEMORY_URL}"
 _NO_CREDENTIALS = "url: must not contain a username or password; use `token` or TOLLGATE_TOKEN"
 
 
@@ -23,12 +25,16 @@ def parse_urls(urls: Union[str, Sequence[str], None]) -> tuple[str, ...]:
     parsed = tuple(dict.fromkeys(_parse_url(url) for url in given))
     if not parsed:
         raise ValueError(f"url: must not be empty; {_EXPECTED}")
+    if MEMORY_URL in parsed and len(parsed) > 1:
+        raise ValueError(f"url: {MEMORY_URL} cannot be combined with other URLs")
     return parsed
 
 
 def _parse_url(url: str) -> str:
     if not isinstance(url, str):
         raise TypeError(f"url: must be a string, not {type(url).__name__}")
+    if url.strip().lower() == MEMORY_URL:
+        return MEMORY_URL
     # Text before an `@` may be a password, and the parser's errors quote it too.
     has_credentials = "@" in url
     try:

@@ -11,9 +11,11 @@ from collections.abc import Sequence
 from random import Random
 from typing import Optional, Union
 
+from tollgate._address import MEMORY_URL
 from tollgate._blocking import BlockingDriver
 from tollgate._call import Call, Policy
 from tollgate._exchange import Exchange
+from tollgate._memory.registry import registry
 from tollgate._settings import settings, tls_context
 from tollgate._slices import Slices, boot_time
 from tollgate.errors import TollgateError
@@ -46,7 +48,7 @@ class BaseClient:
         Args:
             url: One or more node URLs, such as `http://127.0.0.1:8080`. One is enough to discover the cluster. List
                 several so that the client can start while a node is down. Default: TOLLGATE_URL (comma-separated), or a
-                node on localhost.
+                node on localhost. `memory://` decides in this process, without a server.
             token: API token. Default: TOLLGATE_TOKEN.
             timeout: Total timeout per call in seconds, including retries. The requested queueing time (`wait_ms`) is
                 added. The timeout applies even if a node hangs or responds slowly.
@@ -71,6 +73,7 @@ class BaseClient:
         self._settings = settings(url, token, timeout, attempts, fallback, breaker, discover, failover_timeout)
         self._tls = ssl_context or tls_context(self._settings.urls, ca_file)
         self._uses_slices = slices
+        self._memory = registry.shared if self._settings.urls == (MEMORY_URL,) else None
         self._start()
 
     def __repr__(self) -> str:
@@ -85,6 +88,14 @@ class BaseClient:
         self._slices = Slices(self._exchange, settle, boot_time, is_on=self._uses_slices)
         # Set last, so that no other thread in a forked child uses the parent's slices.
         self._pid = os.getpid()
+
+    def _now(self) -> float:
+        """Returns the monotonic time in seconds. Use it with `_sleep`, so that a test clock governs the wait."""
+        return registry.monotonic()
+
+    def _is_in_memory(self) -> bool:
+        """True if calls reach no server, because of `memory://` or the test fixture."""
+        return bool(registry.captor or self._memory)
 
     def _own_exchange(self) -> Exchange:
         """Returns the client state for this process, resetting it after a fork.

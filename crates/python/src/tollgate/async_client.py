@@ -22,6 +22,7 @@ from tollgate._call import Call
 from tollgate._exchange import connection_failed, deadline_exceeded, failure, is_event_stream
 from tollgate._http_request import Origin
 from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
+from tollgate._memory.registry import registry
 from tollgate._reservation import Reserved, warn_unsettled
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
@@ -113,6 +114,8 @@ def _acquiring(
 
     @functools.wraps(call)
     async def method(client: AsyncClient, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
+        if registry.captor or client._memory:
+            return await client.send(call_with_body(acquire_body(endpoint, labels, others)))
         if client._slices.was_granted:
             client._own_exchange()
             # Unpacking keywords is slow, even if there are none.
@@ -188,12 +191,21 @@ class AsyncClient(BaseClient):
 
     async def send(self, call: Call[T]) -> T:
         """Sends a call built by `tollgate.calls`. The API methods are shortcuts for this method."""
+        if memory := registry.captor or self._memory:
+            return await memory.send_async(call)
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             task = asyncio.create_task(self._finish(exchange.refresh(refresh)))
             self._refreshes.add(task)
             task.add_done_callback(self._refreshes.discard)
         return await self._finish(self._slices.run(call))
+
+    async def _sleep(self, seconds: float) -> None:
+        """Waits on the clock of `_now`."""
+        if clock := registry.test_clock:
+            await clock.wait_async(clock.after(seconds))
+        else:
+            await asyncio.sleep(seconds)
 
     async def _finish(self, steps: Generator[Step, Outcome, T]) -> T:
         """Runs the steps to completion and returns the result."""
@@ -295,6 +307,8 @@ class AsyncClient(BaseClient):
     explain = _method(calls.explain)
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)
+    report_outcomes = _method(calls.report_outcomes)
+    reset = _method(calls.reset)
     settle = _method(calls.settle)
     renew = _method(calls.renew)
     limits = _method(calls.limits)

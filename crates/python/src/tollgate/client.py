@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import threading
+import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar
 
@@ -14,6 +15,7 @@ from tollgate import calls
 from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
+from tollgate._memory.registry import registry
 from tollgate._reservation import Reserved, warn_unsettled
 from tollgate._streams import batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
@@ -41,6 +43,8 @@ def _acquiring(call: Callable[P, Call[AcquireAnswer]]) -> Callable[Concatenate[C
 
     @functools.wraps(call)
     def method(client: Client, /, endpoint: str, *, labels: Any = None, **others: Any) -> AcquireAnswer:
+        if registry.captor or client._memory:
+            return client.send(call_with_body(acquire_body(endpoint, labels, others)))
         if client._slices.was_granted:
             client._own_exchange()
             # Unpacking keywords is slow, even if there are none.
@@ -100,6 +104,8 @@ class Client(BaseClient):
 
     def send(self, call: Call[T]) -> T:
         """Sends a call built by `tollgate.calls`. The API methods are shortcuts for this method."""
+        if memory := registry.captor or self._memory:
+            return memory.send(call)
         exchange = self._own_exchange()
         for refresh in exchange.due_refreshes(call):
             steps = exchange.refresh(refresh)
@@ -108,6 +114,13 @@ class Client(BaseClient):
             with contextlib.suppress(RuntimeError):
                 thread.start()
         return self._blocking.finish(self._slices.run(call))
+
+    def _sleep(self, seconds: float) -> None:
+        """Waits on the clock of `_now`."""
+        if clock := registry.test_clock:
+            clock.wait(clock.after(seconds))
+        else:
+            time.sleep(seconds)
 
     def batch_events(self, batch: str) -> Iterator[BatchProgress]:
         """Yields the progress of a batch immediately, then every second until the batch ends.
@@ -141,6 +154,8 @@ class Client(BaseClient):
     explain = _method(calls.explain)
     acquire_batch = _method(calls.acquire_batch)
     report = _method(calls.report)
+    report_outcomes = _method(calls.report_outcomes)
+    reset = _method(calls.reset)
     settle = _method(calls.settle)
     renew = _method(calls.renew)
     limits = _method(calls.limits)

@@ -1,0 +1,90 @@
+"""The calls that manage configured limits and their buckets."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from tollgate._labels import label_text
+from tollgate._matching import Request, bucket_key
+from tollgate._memory.clock import millis
+from tollgate._memory.limiter import Limiter, Match
+from tollgate._memory.rule import Rule
+from tollgate._memory.validation import Body, check_scope, parse_rule, require
+from tollgate.errors import Refused
+from tollgate.models import BucketAnswer, LimitDocument, LimitList
+
+#: Maximum number of configured limits, as in a cluster.
+MAX_LIMITS = 10_000
+#: The limits of a node without a configuration.
+TIERS = [
+    Rule.of(
+        name, LimitDocument(name=name, match={"tier": name}, by=["user"], requests_per_minute=rate, burst_limit=burst)
+    )
+    for name, rate, burst in (("basic", 100, 20), ("pro", 500, 100), ("enterprise", 1000, 200))
+]
+
+
+class Definitions:
+    """Serves `/v1/limits` and `/v1/buckets`."""
+
+    def __init__(self, limiter: Limiter) -> None:
+        self._limiter = limiter
+
+    def listing(self) -> LimitList:
+        """All limits, by name."""
+        rules = (rule for _, rule in sorted(self._limiter.rules.items()))
+        return LimitList([replace(rule.canonical(), source="file" if rule in TIERS else "api") for rule in rules])
+
+    def find(self, name: str) -> Rule:
+        """The limit of a name. Raises `Refused` if there is none."""
+        if name not in self._limiter.rules:
+            raise Refused(404, f'limit "{name}" not found')
+        return self._limiter.rules[name]
+
+    def put(self, name: str, fields: Body, now: int) -> LimitDocument:
+        """Adds or replaces a limit. Without `prefix`, `match` and `by`, it keeps its scope."""
+        old, scope = self._limiter.rules.get(name), ("prefix", "match", "by")
+        if old and all(fields.get(field) in (None, {}, []) for field in scope):
+            fields = {**fields, **{field: getattr(old.document, field) for field in scope}}
+        rule = parse_rule({**fields, "name": name})
+        require(not rule.document.shared_strict, "shared_strict", "needs a Tollgate server with Redis, not memory://")
+        if old is None and len(self._limiter.rules) >= MAX_LIMITS:
+            raise Refused(409, f"memory:// has reached its maximum of {MAX_LIMITS} limits")
+
+        # Another order of the same labels would select other buckets.
+        if old and set(old.document.by or ()) == set(rule.document.by or ()):
+            rule = replace(rule, document=replace(rule.document, by=old.document.by))
+        self._limiter.put(rule, now)
+        return rule.canonical()
+
+    def delete(self, name: str) -> None:
+        """Removes a limit."""
+        self._limiter.delete(self.find(name).name)
+
+    def bucket(self, name: str, query: Request, now: int) -> BucketAnswer:
+        """The state of one bucket."""
+        match, scope = self._select(name, query)
+        status = self._limiter.check(match, now).status
+        return BucketAnswer(
+            name=name,
+            limit=status.limit,
+            remaining=status.remaining,
+            reset_after_ms=millis(status.reset),
+            retry_after_ms=status.wait and millis(status.wait),
+            **scope,
+        )
+
+    def reset_bucket(self, name: str, query: Request) -> None:
+        """Clears the usage of one bucket."""
+        self._limiter.reset(self._select(name, query)[0].key)
+
+    def _select(self, name: str, query: Request) -> tuple[Match, dict[str, Any]]:
+        rule = self.find(name).scaled(self._limiter.permille)
+        by = [label.partition("/")[0] for label in rule.document.by or ()]
+        labels = {label: str(label_text(value)) for label, value in query.items()}
+        scope = {"prefix": "app" if "prefix" in by else labels.pop("prefix", "app"), "labels": labels}
+        for label in labels:
+            require(label in by, label, f"limit {name} is keyed by: {', '.join(by)}")
+        check_scope(scope)
+        return Match(rule, bucket_key(rule.document, {**scope, "endpoint": labels.get("endpoint")}), 0), scope

@@ -1,0 +1,166 @@
+"""Matches requests to buckets, and charges all of them or none."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple, Optional
+
+from tollgate._limit_index import LimitIndex
+from tollgate._matching import Request, bucket_key, inline_key
+from tollgate._memory.buckets import Bucket, Status, bucket_type
+from tollgate._memory.clock import Wait
+from tollgate._memory.queues import Queues
+from tollgate._memory.rule import Rule
+from tollgate._memory.table import Table
+
+#: Maximum number of buckets that are not full. Beyond it, requests for new buckets are rejected.
+MAX_BUCKETS = 1_000_000
+
+
+class Match(NamedTuple):
+    """A limit that applies to a request."""
+
+    rule: Rule
+    key: int
+    cost: int
+
+    @property
+    def never_fits(self) -> bool:
+        """True if the cost exceeds the capacity of an enforced limit in every mode."""
+        return self.cost > self.rule.full_capacity and not self.rule.is_ban and not self.rule.is_shadow
+
+
+class Ruling(NamedTuple):
+    """The result of one limit for a request."""
+
+    match: Match
+    status: Status
+    #: The bucket that was charged, if any, and its receipt.
+    bucket: Optional[Bucket] = None
+    receipt: int = 0
+
+    @property
+    def fits(self) -> bool:
+        """True if the bucket has capacity for the request."""
+        return self.status.wait == 0 and self.match.cost <= self.match.rule.capacity
+
+    @property
+    def denies(self) -> bool:
+        """True if the limit stops the request."""
+        return self.status.wait != 0 and not self.match.rule.is_shadow
+
+    @property
+    def delay(self) -> float:
+        """Time until the limit stops denying the request; infinite if it never does."""
+        return 0 if not self.denies else math.inf if self.status.wait is None else self.status.wait
+
+
+def longest_denial(rulings: Sequence[Ruling]) -> Optional[Ruling]:
+    """The limit that delays a request most; None if the request is allowed."""
+    return max((ruling for ruling in rulings if ruling.denies), key=lambda ruling: ruling.delay, default=None)
+
+
+class Limiter:
+    """The configured limits, and the buckets of all limits."""
+
+    def __init__(self) -> None:
+        self.rules: dict[str, Rule] = {}
+        self.queues = Queues()
+        #: Share of adaptive limits in the current mode.
+        self.permille = 1000
+        self._index: Optional[LimitIndex] = None
+        self._buckets: Table[Bucket] = Table("buckets in use", MAX_BUCKETS)
+
+    def put(self, rule: Rule, now: int) -> None:
+        """Adds or replaces a limit. Usage is preserved unless the kind of bucket changes."""
+        old = self.rules.get(rule.name)
+        if old and rule.is_ban and old.algorithm == rule.algorithm:
+            # Buckets refill at their previous rate during a ban.
+            rule = replace(rule, capacity=old.capacity, rate=old.rate, period=old.period, zone=old.zone)
+        if old and bucket_type(old) is not bucket_type(rule):
+            self.delete(rule.name)
+        self.rules[rule.name], self._index = rule, None
+        if old and old != rule:
+            self._apply({rule.name: rule}, now)
+
+    def delete(self, name: str) -> None:
+        """Removes a limit and its usage."""
+        del self.rules[name]
+        self._index = None
+        for key in [key for key, bucket in self._buckets.entries.items() if bucket.rule.name == name]:
+            del self._buckets.entries[key]
+        self.queues.wake_all()
+
+    def scale(self, permille: int, now: int) -> None:
+        """Sets the share of adaptive limits. An inline limit follows with its next request."""
+        if permille != self.permille:
+            self.permille = permille
+            self._apply({name: rule for name, rule in self.rules.items() if rule.document.adaptive}, now)
+
+    def _apply(self, changed: dict[str, Rule], now: int) -> None:
+        scaled = {name: rule.scaled(self.permille) for name, rule in changed.items()}
+        for bucket in self._buckets.entries.values() if scaled else ():
+            if rule := scaled.get(bucket.rule.name):
+                bucket.adopt(rule, now)
+        self.queues.wake_all()
+
+    def matching(self, request: Request, inline: Sequence[Rule]) -> list[Match]:
+        """The limits of a request, in the order of a response. All its costs must be in `costs`."""
+        if self._index is None:
+            self._index = LimitIndex(rule.document for rule in self.rules.values())
+        configured, costs = (self.rules[name] for name in self._index.matching(request)), request["costs"]
+        keyed = [(rule, bucket_key(rule.document, request)) for rule in configured]
+        keyed += [(rule, inline_key(rule.document, request)) for rule in inline]
+        found = [Match(rule.scaled(self.permille), key, costs[rule.unit]) for rule, key in keyed if rule.unit in costs]
+        return sorted(found, key=lambda match: (match.rule.name, match.rule.fill_time))
+
+    def check(self, match: Match, now: int, ticket: float = math.inf) -> Ruling:
+        """Decides one limit without charging it. A cost of 0 is decided like one unit."""
+        rule, key, cost = match
+        if rule.is_shadow and cost > rule.capacity:
+            cost = 0
+        if rule.is_ban or cost > rule.capacity:
+            return Ruling(match, Status(0 if rule.is_ban else rule.capacity, 0, None, 0))
+        bucket = self.stored(key) or bucket_type(rule)(rule)
+        bucket.adopt(rule, now)
+        return Ruling(match, bucket.status(max(cost, 1), self.queues.ahead(key, ticket), now))
+
+    def decide(self, matches: Sequence[Match], now: int, ticket: float = math.inf) -> list[Ruling]:
+        """Charges every limit that has capacity, unless one denies the request."""
+        rulings = [self.check(match, now, ticket) for match in matches]
+        if longest_denial(rulings):
+            return rulings
+        self._buckets.make_room(sum(1 for match in matches if match.cost and not self.stored(match.key)), now)
+        return [self.charge(each.match, now) if each.match.cost and each.fits else each for each in rulings]
+
+    def charge(self, match: Match, now: int) -> Ruling:
+        """Charges a bucket, even beyond its capacity."""
+        bucket = self._buckets.entries[match.key] = self.stored(match.key) or bucket_type(match.rule)(match.rule)
+        receipt = bucket.take(match.cost, now)
+        return Ruling(match, bucket.status(0, 0, now)._replace(wait=0), bucket, receipt)
+
+    def queue(self, denial: Ruling, ticket: int, until: int, now: int) -> Optional[Wait]:
+        """Queues a denied request if its turn can come by `until`."""
+        (rule, key, cost), wait = denial.match, denial.status.wait
+        ahead = self.queues.ahead(key, ticket)
+        if wait is None or (now + wait > until and not (rule.is_of_permits and now < until)):
+            return None
+        if rule.algorithm == "leaky_bucket" and ahead + cost > rule.capacity:
+            return None
+        wake = self.queues.join(key, ticket, cost)
+        if wake is None:
+            return None
+        if ahead:
+            return Wait(until, wake, "turn")
+        return Wait(min(now + wait, until), wake, "permit" if rule.is_of_permits else "time")
+
+    def stored(self, key: int) -> Optional[Bucket]:
+        """The bucket of a key; None if it has no usage."""
+        return self._buckets.entries.get(key)
+
+    def reset(self, key: int) -> None:
+        """Clears the usage of a bucket, including its permits."""
+        self._buckets.entries.pop(key, None)
+        self.queues.wake(key)
