@@ -1,0 +1,125 @@
+"""Converts limits as applications write them, such as `"5/minute; 100/day"`, to inline limits."""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+import math
+import re
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Any, Optional, Union
+
+from tollgate._limit_validation import PERIOD, UNIT_MS, InvalidLimit, validate_limit
+from tollgate.models import LimitDocument, SlicesDocument
+
+_Single = Union[int, str, Mapping[str, Any], LimitDocument]
+#: Requests per minute, a string such as `"5/minute; 100/day"`, the fields of a limit, or a list of these.
+Figures = Union[_Single, Sequence[_Single]]
+
+#: A period in words, as a multiple of an API unit. A month has 30 days and a year 360, as in the `limits` package.
+_WORDS = {
+    word: length
+    for words, length in (
+        ("ms msec millisecond milliseconds", (1, "ms")),
+        ("s sec secs second seconds", (1, "s")),
+        ("m min mins minute minutes", (1, "m")),
+        ("h hr hrs hour hours", (1, "h")),
+        ("d day days", (1, "d")),
+        ("w week weeks", (1, "w")),
+        ("mo month months", (30, "d")),
+        ("y yr year years", (360, "d")),
+    )
+    for word in words.split()
+}
+#: The `limits` package also accepts a colon before a separator.
+_SEPARATOR = re.compile(r":?[,;|]")
+_RATE = re.compile(r"([0-9]+)\s*(?:/|per)(.*)", re.DOTALL)
+_DURATION = re.compile(r"([0-9]*)\s*([a-z]+)")
+_FIELDS = [field.name for field in dataclasses.fields(LimitDocument)]
+
+
+def parse_limits(figures: Figures) -> list[LimitDocument]:
+    """Returns one or more valid inline limits, in the order and with the names given.
+
+    A number is a token bucket of that many requests per minute. Each rate in a string is a sliding window.
+
+    Raises:
+        InvalidLimit: A limit is invalid, or there is none.
+    """
+    documents = _documents(figures)
+    for document in documents:
+        validate_limit(document, is_inline=True)
+    return documents
+
+
+def _documents(figures: object) -> list[LimitDocument]:
+    if isinstance(figures, int):
+        return [LimitDocument(requests_per_minute=figures)]
+    if isinstance(figures, str):
+        return [_window(rate) for rate in _SEPARATOR.split(figures)]
+    if isinstance(figures, LimitDocument):
+        return [_document(vars(figures))]
+    if isinstance(figures, Mapping):
+        return [_document(figures)]
+    if isinstance(figures, Sequence) and not isinstance(figures, (bytes, bytearray)) and figures:
+        return [document for single in figures for document in _documents(single)]
+    expected = 'requests per minute, a string such as "5/minute", the fields of a limit, or a non-empty list of these'
+    raise InvalidLimit("limit", f"must be {expected}, not {figures!r}")
+
+
+def _window(text: str) -> LimitDocument:
+    rate = _RATE.fullmatch(text.strip().lower())
+    duration = _duration(rate[2]) if rate else None
+    if rate is None or duration is None:
+        raise InvalidLimit("rate", f'cannot parse {text!r}: write a rate such as "5/minute" or "10 per 2 hours"')
+    count, word = duration
+    # The `limits` package reads "5/0 minutes" as "5/minute".
+    return LimitDocument(algorithm="sliding_window", rate=int(rate[1]), per=_period_of_words(count or 1, word))
+
+
+def _duration(text: str) -> Optional[tuple[int, str]]:
+    """Splits a duration such as `minute` or `2 hours` into its count and its word."""
+    parts = _DURATION.fullmatch(text.strip().lower())
+    return (int(parts[1] or 1), parts[2]) if parts and parts[2] in _WORDS else None
+
+
+def _period_of_words(count: int, word: str) -> str:
+    multiple, unit = _WORDS[word]
+    return f"{count * multiple}{unit}"
+
+
+def _document(written: Mapping[str, Any]) -> LimitDocument:
+    for name in written:
+        if name not in _FIELDS:
+            similar = difflib.get_close_matches(str(name), _FIELDS, n=1)
+            advice = f"did you mean `{similar[0]}`?" if similar else f"use {', '.join(_FIELDS)}"
+            raise InvalidLimit(str(name), f"is not a field of a limit: {advice}")
+    has_calendar = written.get("calendar") is not None
+    return LimitDocument(**{name: _field(name, value, has_calendar=has_calendar) for name, value in written.items()})
+
+
+def _field(name: str, value: Any, *, has_calendar: bool) -> Any:
+    """Returns the API's spelling of a value. An unknown spelling is left for the validation to report."""
+    if name in ("per", "ttl"):
+        return _period(value, has_calendar=has_calendar)
+    if name == "algorithm" and isinstance(value, str):
+        return re.sub(r"[- ]", "_", value.lower()).replace("moving_window", "sliding_window")
+    if name == "by" and isinstance(value, (str, list, tuple)):
+        return [value] if isinstance(value, str) else list(value)
+    if name == "slices" and isinstance(value, Mapping) and set(value) <= {"max_share", "ttl"}:
+        return SlicesDocument(max_share=value.get("max_share"), ttl=_period(value.get("ttl"), has_calendar=False))
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _period(value: Any, *, has_calendar: bool) -> Any:
+    if isinstance(value, str) and not PERIOD.fullmatch(value) and (duration := _duration(value)):
+        count, word = duration
+        return f"{count}mo" if has_calendar and word.startswith("mo") else _period_of_words(count, word)
+
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, float) and 0 < seconds < 2**64:
+        # Rounding up keeps the rate at or below the declared one.
+        length_ms = math.ceil(round(seconds * 1000, 6))
+        return next(f"{length_ms // unit_ms}{unit}" for unit, unit_ms in UNIT_MS.items() if length_ms % unit_ms == 0)
+    return value
