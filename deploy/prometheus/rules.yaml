@@ -83,16 +83,16 @@ groups:
 
       - alert: TollgateBatchFailures
         expr: |
-          100 * sum by (job) (rate(tollgate_batches_total{outcome=~"partial|failed"}[1m]))
-            / sum by (job) (rate(tollgate_batches_total[1m])) > 10
+          100 * sum by (job) (rate(tollgate_batch_items_total{outcome="failed"}[1m]))
+            / sum by (job) (rate(tollgate_batch_items_total{outcome!="throttled"}[1m])) > 10
         for: 30s
         keep_firing_for: 1m
         labels: {severity: error, rule: batch_failures, signal: batch_failures}
         annotations:
           runbook_url: docs/operations/runbook.md#batch_failures
-          summary: '{{ $value | printf "%.1f" }}% of batches in {{ $labels.job }} were not fully granted'
-          description: Some or all items of these `acquire_batch` requests were not granted.
-          action: Check for exhausted limits with `tollgate stats`, and for open circuit breakers with `tollgate mode`.
+          summary: '{{ $value | printf "%.1f" }}% of batch items in {{ $labels.job }} failed'
+          description: Clients reported these items as failed. Denied and throttled items do not count.
+          action: Find the endpoint with `tollgate analytics`, and check its upstream service and the failed items.
 
       # Circuit breakers and Redis.
 
@@ -391,6 +391,7 @@ groups:
                 8),
             0, 40)
             and count_over_time(job_endpoint:tollgate_endpoint_requests:rate20s[2h]) >= 180
+      # Only the built-in rule also detects spikes of single keys.
       - alert: TollgateUsageSpike
         expr: job_endpoint:tollgate_usage_spike:sum > 20
         keep_firing_for: 1m

@@ -83,16 +83,16 @@ tests:
         expr: count by (alertname, alertstate, job) (ALERTS)
         exp_samples: [{labels: '{alertname="TollgateQueueFull", alertstate="firing", job="tollgate-above"}', value: 1}]
 
-  - name: more than 10 % of batches that failed or did half fire after 30 s, 10 % do not
+  - name: over 10 % of failed batch items fire after 30 s, and throttled items do not count
     interval: 5s
     input_series:
       - {series: 'up{job="tollgate-at"}', values: '1x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-at",instance="1",outcome="successful"}', values: '0+90x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-at",instance="1",outcome="partial"}', values: '0+5x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-at",instance="1",outcome="failed"}', values: '0+5x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-above",instance="1",outcome="successful"}', values: '0+89x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-above",instance="1",outcome="partial"}', values: '0+6x60'}
-      - {series: 'tollgate_batches_total{job="tollgate-above",instance="1",outcome="failed"}', values: '0+5x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-at",instance="1",outcome="succeeded"}', values: '0+90x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-at",instance="1",outcome="failed"}', values: '0+10x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-at",instance="1",outcome="throttled"}', values: '0+50x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-above",instance="1",outcome="succeeded"}', values: '0+89x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-above",instance="1",outcome="failed"}', values: '0+11x60'}
+      - {series: 'tollgate_batch_items_total{job="tollgate-above",instance="1",outcome="throttled"}', values: '0+50x60'}
     promql_expr_test:
       - eval_time: 30s
         expr: count by (alertname, alertstate, job) (ALERTS)

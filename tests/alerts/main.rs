@@ -5,6 +5,7 @@ mod mail;
 mod scene;
 
 mod alertmanager;
+mod batches;
 mod breaches;
 mod crashes;
 mod disks;

@@ -262,7 +262,12 @@ impl Ledger {
         }
         let digested =
             |(rule, (fired, firing)): (&str, (u64, u64))| DigestedRule { rule: rule.to_owned(), fired, firing };
-        Digest { day: day.to_owned(), rules: rules.into_iter().map(digested).collect(), undelivered: self.given_up }
+        Digest {
+            day: day.to_owned(),
+            rules: rules.into_iter().map(digested).collect(),
+            undelivered: self.given_up,
+            traffic: None,
+        }
     }
 
     fn change(&mut self, transition: &Transition, at_ms: i64) {

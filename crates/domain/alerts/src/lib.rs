@@ -26,6 +26,7 @@ mod schedule;
 mod severity;
 mod signal;
 mod spike;
+pub mod traffic;
 mod watch;
 mod window;
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, Severity, Signal};
+use crate::traffic::TrafficSummary;
 
 /// Maximum number of alerts listed in a notification. The rest are only counted.
 pub const MOST_NAMED: usize = 10;
@@ -92,6 +93,9 @@ pub struct Digest {
     pub rules: Vec<DigestedRule>,
     /// Number of permanent delivery failures during the day.
     pub undelivered: u64,
+    /// The cluster's traffic. It is not replicated: the node that delivers the digest adds it, if it has counted any.
+    #[serde(skip)]
+    pub traffic: Option<Box<TrafficSummary>>,
 }
 
 /// A rule's entry in a digest.

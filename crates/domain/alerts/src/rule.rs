@@ -34,7 +34,7 @@ pub struct Thresholds {
     pub circuit_trips: f64,
     /// The 99th percentile of the response time, in milliseconds.
     pub response_time: f64,
-    /// Failed batches, in percent.
+    /// Failed batch items, in percent.
     pub batch_failures: f64,
     /// The latency of Redis, in milliseconds.
     pub redis_latency: f64,

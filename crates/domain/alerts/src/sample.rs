@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::Values;
+
 /// Upper bounds of the decision latency histogram, in microseconds. The last histogram bucket is unbounded. Each alert
 /// threshold is one of these bounds.
 pub const LATENCY_BOUNDS_US: [u64; 14] =
@@ -46,6 +48,33 @@ pub struct Sample {
     pub job_queues: BTreeMap<String, JobQueue>,
     /// The machine's CPU utilization, 0 to 1.
     pub processor: f64,
+    /// Reported outcomes of batch items. Peers receive them through [`Sample::for_alerts`].
+    #[serde(skip)]
+    pub batch_items: BatchItems,
+    /// Spike scores of the cluster's keys, or `None` if unknown. Every node computes them, so they are not sent.
+    #[serde(skip)]
+    pub key_spikes: Option<Values>,
+}
+
+impl Sample {
+    /// Returns the sample as the alert evaluator needs it: without idle endpoints, and with `batches` counting
+    /// reported items, so that rate limiting is not a failure.
+    #[must_use]
+    pub fn for_alerts(&self) -> Self {
+        let BatchItems { succeeded, failed } = self.batch_items;
+        let mut sample = Self { batches: Batches { successful: succeeded, partial: 0, failed }, ..self.clone() };
+        sample.endpoints.retain(|_, requests| *requests != Requests::default());
+        sample
+    }
+}
+
+/// Batch items by reported outcome.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct BatchItems {
+    /// Items that succeeded.
+    pub succeeded: u64,
+    /// Items that failed, excluding throttled ones.
+    pub failed: u64,
 }
 
 /// Request counts by outcome, and decision latencies.
@@ -77,11 +106,11 @@ pub struct DeniedKey {
 /// Batch counts by outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Batches {
-    /// Batches with all items granted.
+    /// Batches in which all items succeeded.
     pub successful: u64,
-    /// Batches with some items granted.
+    /// Batches in which some items succeeded.
     pub partial: u64,
-    /// Batches with no items granted.
+    /// Batches in which no item succeeded.
     pub failed: u64,
 }
 

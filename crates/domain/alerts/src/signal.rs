@@ -42,7 +42,7 @@ pub enum Signal {
     CircuitTrips,
     /// The 99th percentile of decision latency, in milliseconds.
     ResponseTime,
-    /// Percentage of batches that were not fully granted.
+    /// Percentage of reported batch items that failed. Throttled items are excluded.
     BatchFailures,
     /// The highest Redis latency on any node, in milliseconds.
     RedisLatency,
@@ -52,7 +52,7 @@ pub enum Signal {
     Breaches,
     /// Denials per minute, per limit and key. Covers only the keys with the most denials.
     KeyDenials,
-    /// Deviation of the request rate from its history, per endpoint. See [`Spike`](super::Spike).
+    /// Deviation of the request rate from its history, per endpoint and per key. See [`Spike`](super::Spike).
     UsageSpike,
     /// Seconds of the last minute with degraded decisions, on the worst node.
     Degraded,

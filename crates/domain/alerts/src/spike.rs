@@ -9,10 +9,10 @@ const FORGETTING: f64 = 0.002;
 
 /// Sustained deviation above the mean that is tolerated, in standard deviations. A smaller slack would alert on an
 /// ordinary midday peak.
-const SLACK: f64 = 2.0;
+pub(crate) const SLACK: f64 = 2.0;
 
 /// Maximum contribution of one value, so that a single outlier is not a spike.
-const MOST: f64 = 8.0;
+pub(crate) const MOST: f64 = 8.0;
 
 /// Score threshold of a spike: about four extreme values, or twenty at three standard deviations above the mean.
 pub(crate) const FIRE: f64 = 20.0;
@@ -22,7 +22,7 @@ pub(crate) const CEILING: f64 = 2.0 * FIRE;
 
 /// Minimum standard deviation, relative to the mean and absolute. A small rise in a constant rate is not a spike.
 const LEAST_SHARE: f64 = 0.1;
-const LEAST: f64 = 1.0;
+pub(crate) const LEAST: f64 = 1.0;
 
 /// A spike detector for one rate.
 #[derive(Clone, Debug, Default, PartialEq)]

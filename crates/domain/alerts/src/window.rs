@@ -114,9 +114,17 @@ impl Window {
         let partial = if is_whole { BTreeSet::new() } else { rates.keys().copied().collect() };
         let mut values = rates;
         values.extend(self.states(now_ms));
-        let spikes = self.spikes(now_ms);
+        let mut spikes = self.spikes(now_ms);
         let learns_for_ms = i64::from(WARM_UP) * SPIKE_STEP_MS;
-        if self.begun_ms.is_some_and(|begun_ms| now_ms - begun_ms > learns_for_ms) {
+        let has_learned = self.begun_ms.is_some_and(|begun_ms| now_ms - begun_ms > learns_for_ms);
+        if !has_learned {
+            spikes.values_mut().for_each(|score| *score = None);
+        }
+
+        // Keys have their own warm-up. They wait only until the active endpoints are known, whose alerts must not resolve.
+        let keys = self.nodes.values().find_map(|heard| heard.samples.back()?.1.key_spikes.clone());
+        if has_learned || (is_whole && keys.is_some()) {
+            spikes.extend(keys.unwrap_or_default());
             values.insert(Signal::UsageSpike, spikes);
         }
 
@@ -275,7 +283,7 @@ fn percent(part: u64, all: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample::{DeniedKey, Disk, Redis};
+    use crate::sample::{BatchItems, DeniedKey, Disk, Redis};
 
     /// Values of a signal after each of these nodes has measured this a second ago; `…` where it is not known.
     fn shown(signal: Signal, samples: &[(u64, Sample)]) -> String {
@@ -341,6 +349,22 @@ mod tests {
         for (signal, samples, expected) in cases {
             assert_eq!(shown(signal, &samples), expected, "{signal:?} of {samples:?}");
         }
+    }
+
+    #[test]
+    fn batch_failures_count_reported_items_and_ignore_denied_batches() {
+        for (succeeded, failed, expected) in [(1, 9, "=90"), (99, 1, "=1"), (0, 0, "=0")] {
+            let batches = Batches { successful: 1, partial: 20, failed: 30 };
+            let sample = Sample { batches, batch_items: BatchItems { succeeded, failed }, ..Sample::default() };
+            assert_eq!(shown(Signal::BatchFailures, &[(1, sample.for_alerts())]), expected);
+        }
+    }
+
+    #[test]
+    fn key_spikes_do_not_wait_for_the_warm_up_of_endpoints() {
+        let key_spikes = Some(map_of([(labels([("key", "user=42")]), Some(24.0))]));
+        let samples = [(1, Sample::default()), (2, Sample { key_spikes, ..Sample::default() })];
+        assert_eq!(shown(Signal::UsageSpike, &samples), "user=42=24");
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub struct Alerts {
     /// 99th percentile of decision latency above which the `response_time` rule fires, 1 to 999 milliseconds. Default:
     /// `500`.
     pub response_time_threshold: u64,
-    /// Percentage of failed batches above which the `batch_failures` rule fires, 0 to 100. Default: `10`.
+    /// Percentage of failed batch items above which the `batch_failures` rule fires, 0 to 100. Default: `10`.
     pub batch_failure_threshold: f64,
     /// Redis latency above which the `redis_latency` rule fires, 1 to 1,000,000,000 milliseconds. Default: `100`.
     pub redis_latency_threshold: u64,

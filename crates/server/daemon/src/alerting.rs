@@ -5,8 +5,7 @@ use std::sync::{Arc, Weak};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tollgate_alerts::sample::{Requests, Sample};
-use tollgate_alerts::{Attempt, Delivery, Severity};
+use tollgate_alerts::{Attempt, Content, Delivery, Severity};
 use tollgate_config::Alerts;
 use tollgate_node::{Clock, Node, Notifier};
 use tollgate_notify::{Receivers, ReceiversError, Settings};
@@ -63,16 +62,9 @@ async fn pass_on(mut samples: Samples, node: Weak<Node>, telemetry: Arc<Telemetr
     while let Some(sample) = samples.next().await
         && let Some(node) = node.upgrade()
     {
-        node.observe(busy(&sample));
+        node.observe(sample.for_alerts());
         show(&node, &telemetry);
     }
-}
-
-/// Removes idle endpoints from a sample. A missing endpoint counts as idle.
-fn busy(sample: &Sample) -> Sample {
-    let mut sample = sample.clone();
-    sample.endpoints.retain(|_, requests| *requests != Requests::default());
-    sample
 }
 
 /// Updates the gauges of firing alerts and pending notifications.
@@ -109,11 +101,15 @@ pub(crate) fn settings(alerts: &Alerts, client_url: Option<String>) -> Settings<
     }
 }
 
-/// A notifier that counts each delivery attempt in the metrics.
+/// A notifier that counts each delivery attempt in the metrics, and adds the day's traffic to digests.
 pub(crate) struct CountingNotifier(pub(crate) Arc<Alerting>);
 
 impl Notifier for CountingNotifier {
-    fn deliver(&self, delivery: Delivery) -> BoxFuture<'static, Attempt> {
+    fn deliver(&self, mut delivery: Delivery) -> BoxFuture<'static, Attempt> {
+        if let Content::Digest(digest) = &mut delivery.message.content {
+            digest.traffic = self.0.telemetry.digest_traffic(&digest.day).map(Box::new);
+        }
+
         let kind = ReceiverKind::named(&delivery.message.receiver);
         let (delivering, telemetry) =
             (self.0.receivers.deliver(delivery, self.0.clock.wall_ms()), Arc::clone(&self.0.telemetry));

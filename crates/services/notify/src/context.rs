@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use minijinja::Value;
 use serde::Serialize;
+use tollgate_alerts::traffic::{TrafficKey, TrafficSummary};
 use tollgate_alerts::{Alerts, Content, Delivery, Digest, Labels, Message, Named, Severity, Signal, Status};
 
 use super::printable::one_line;
@@ -13,7 +14,8 @@ use super::rendered::{kind, timestamp};
 const MOST_VALUE: usize = 200;
 
 /// Label names of the sample notifications that validate templates.
-const LABELS: [&str; 9] = ["endpoint", "key", "limit", "model", "node", "provider", "queue", "shard", Signal::LABEL];
+const LABELS: [&str; 10] =
+    ["endpoint", "key", "limit", "model", "node", "prefix", "provider", "queue", "shard", Signal::LABEL];
 
 /// Template variables. Untrusted strings are sanitized and truncated. Fields of other notification kinds are absent.
 #[derive(Debug, Serialize)]
@@ -95,6 +97,18 @@ struct DigestContext {
     day: String,
     rules: Vec<DigestLine>,
     undelivered: u64,
+    traffic: Option<TrafficContext>,
+}
+
+#[derive(Debug, Serialize)]
+struct TrafficContext {
+    minutes: u64,
+    requests: u64,
+    allowed: u64,
+    denied: u64,
+    failed: u64,
+    keys: Vec<(String, u64)>,
+    denied_keys: Vec<(String, u64)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -180,6 +194,25 @@ impl DigestContext {
             day: short(&digest.day),
             rules: digest.rules.iter().map(line).collect(),
             undelivered: digest.undelivered,
+            traffic: digest.traffic.as_deref().map(TrafficContext::new),
+        }
+    }
+}
+
+impl TrafficContext {
+    fn new(traffic: &TrafficSummary) -> Self {
+        let TrafficSummary { observed_ms, allowed, denied, failed, .. } = *traffic;
+        let line = |(TrafficKey { prefix, limit, key }, count): &(TrafficKey, u64)| {
+            (format!("{} (limit {}, prefix {})", short(key), short(limit), short(prefix)), *count)
+        };
+        Self {
+            minutes: observed_ms.saturating_add(30_000) / 60_000,
+            requests: allowed.saturating_add(denied).saturating_add(failed),
+            allowed,
+            denied,
+            failed,
+            keys: traffic.keys.iter().map(line).collect(),
+            denied_keys: traffic.denied_keys.iter().map(line).collect(),
         }
     }
 }

@@ -69,9 +69,12 @@ fn decide(telemetry: &Telemetry, verdict: &Verdict, labels: &Labels) {
 
 fn metrics_of_a_decision(criterion: &mut Criterion) {
     let (one, many) = (vec![labels(1)], (0..USERS).map(labels).collect::<Vec<_>>());
-    for (name, allowed, users) in
-        [("allowed", true, &one), ("denied, one key", false, &one), ("denied, many keys", false, &many)]
-    {
+    for (name, allowed, users) in [
+        ("allowed", true, &one),
+        ("allowed, many keys", true, &many),
+        ("denied, one key", false, &one),
+        ("denied, many keys", false, &many),
+    ] {
         let (telemetry, verdict) = (telemetry(), verdict(allowed));
         let mut next = users.iter().cycle();
         criterion.bench_function(name, |bencher| {

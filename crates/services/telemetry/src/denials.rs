@@ -28,7 +28,7 @@ const ONE_BY_ONE: u64 = 1_000;
 const SAMPLING: u64 = 8;
 
 /// Maximum length of a key's text, in bytes.
-const MAX_KEY_BYTES: usize = 256;
+pub(super) const MAX_KEY_BYTES: usize = 256;
 
 /// Text shown for a `by` label that the request lacks.
 const ABSENT: &str = "-";
@@ -109,11 +109,7 @@ impl Stripe {
             return 1;
         }
 
-        // The finalizer of SplitMix64 (Steele, Lea, Flood 2014).
-        let mut mixed = self.seen;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        if (mixed ^ (mixed >> 31)).is_multiple_of(SAMPLING) { SAMPLING } else { 0 }
+        sampled_weight(self.seen, SAMPLING)
     }
 
     fn take(&mut self, limits: &mut BTreeMap<String, u64>, keys: &mut BTreeMap<(String, String), u64>) {
@@ -125,6 +121,16 @@ impl Stripe {
             *keys.entry((name(key.limit.as_ref()), key.text)).or_default() += denials;
         }
     }
+}
+
+/// Returns `one_in`, a power of two, for a pseudorandom one in that many sequence numbers, and 0 for the others.
+#[inline]
+pub(super) fn sampled_weight(sequence: u64, one_in: u64) -> u64 {
+    // The finalizer of SplitMix64 (Steele, Lea, Flood 2014).
+    let mut mixed = sequence;
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    if (mixed ^ (mixed >> 31)) & (one_in - 1) == 0 { one_in } else { 0 }
 }
 
 fn name(limit: Option<&Arc<Limit>>) -> String {
@@ -154,7 +160,7 @@ fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Optio
     }
 }
 
-fn printable(character: char) -> char {
+pub(super) fn printable(character: char) -> char {
     // A character with a Unicode escape is unprintable, or combines with the preceding one.
     let is_odd = character.is_control() || character.escape_debug().len() > 2;
     if is_odd { char::REPLACEMENT_CHARACTER } else { character }

@@ -2,7 +2,8 @@
 //!
 //! Each decision is counted once in its endpoint's latency histogram (`request_counts`), and once for its tier.
 //! Exported request metrics derive from these counts: the node's totals are sums over its endpoints. A denial is also
-//! counted by limit and key (`denials`). Metric handles are created once. No label contains a bucket's key.
+//! counted by limit and key (`denials`), and a sample of all decisions by key (`key_counts`). Metric handles are
+//! created once. No label contains a bucket's key.
 //!
 //! ```text
 //! decisions ─► counters ─► MetricsActor ─► Sample ─► history (/v1/stats), subscribers
@@ -16,10 +17,12 @@ mod denials;
 mod histogram;
 mod history;
 mod jobs;
+mod key_counts;
 mod llm;
 mod metrics_actor;
 mod names;
 mod parts;
+mod pending_batches;
 mod process;
 mod registry;
 mod request_counts;
@@ -28,6 +31,8 @@ mod space_saving;
 mod stream;
 mod striped;
 mod text;
+mod traffic_exchange;
+mod traffic_file;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +43,7 @@ use arc_swap::ArcSwap;
 use cluster::{ClusterMetrics, SECONDS};
 use denials::Denials;
 use jobs::JobMetrics;
+use key_counts::KeyCounts;
 use llm::LlmMetrics;
 use metrics::{Counter, Gauge};
 use parking_lot::{Mutex, MutexGuard};
@@ -48,7 +54,8 @@ use series::Series;
 use stream::Stream;
 use tokio::time::Instant;
 use tollgate_adaptive::{BreakerState, Mode};
-use tollgate_alerts::sample::Sample;
+use tollgate_alerts::sample::{BatchItems, Sample};
+use tollgate_alerts::traffic::{DailyTraffic, TrafficSummary};
 use tollgate_alerts::{DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
 use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
@@ -73,6 +80,8 @@ pub struct Telemetry {
     sliced_requests: Counter,
     degraded: Counter,
     denials: Denials,
+    keys: KeyCounts,
+    daily_traffic: Mutex<DailyTraffic>,
     gauges: Gauges,
     cluster: ClusterMetrics,
     parts: Parts,
@@ -131,6 +140,8 @@ impl Telemetry {
             sliced_requests: registry.counter(&names::SLICED_REQUESTS),
             degraded: registry.counter(&names::DEGRADED),
             denials: Denials::default(),
+            keys: KeyCounts::new(),
+            daily_traffic: Mutex::default(),
             gauges: Gauges::new(&registry),
             cluster: ClusterMetrics::new(&registry),
             parts: Parts::new(&registry, legacy_names),
@@ -190,6 +201,7 @@ impl Telemetry {
                 }
                 _ => run.replace((kind, 1, cost)).into_iter().for_each(count),
             }
+            self.keys.decided(request, verdict);
             if verdict.limits.iter().any(|limit| !limit.allowed) {
                 self.count_denials(request, verdict);
             }
@@ -251,6 +263,11 @@ impl Telemetry {
         self.history.lock()
     }
 
+    /// Returns the cluster's traffic for the committed digest of `day`, or `None` if this node has not counted it.
+    pub fn digest_traffic(&self, day: &str) -> Option<TrafficSummary> {
+        self.daily_traffic.lock().close(day).cloned()
+    }
+
     /// Returns the status of the node's components.
     pub fn parts(&self) -> PartsStatus {
         self.parts.status()
@@ -289,6 +306,16 @@ impl Telemetry {
     /// Records a batch with `size` granted items. `utilization` is the fraction of items granted, 0 to 1.
     pub fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
         self.parts.batch(outcome, size, utilization);
+    }
+
+    /// Records the item outcomes of a reported call, which counts as a batch in place of its grant.
+    pub fn batch_reported(&self, succeeded: u64, failed: u64, throttled: u64) {
+        self.parts.batch_reported(BatchItems { succeeded, failed }, throttled);
+    }
+
+    /// Excludes a call that retried `items` items to isolate a bad one from the batch counts.
+    pub fn batch_isolated(&self, items: u64) {
+        self.parts.match_report(items);
     }
 
     /// Sets the length and capacity of the fullest decision queue. A fuller lane queue takes precedence.

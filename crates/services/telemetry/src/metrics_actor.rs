@@ -16,6 +16,8 @@ use tollgate_storage::StorageHealth;
 use super::Telemetry;
 use super::request_counts::Totals;
 use crate::process::ProcessorTime;
+use crate::traffic_exchange::TrafficExchange;
+use crate::traffic_file::TrafficFile;
 
 /// Interval at which a sample is taken.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -27,6 +29,7 @@ pub struct MetricsActor {
     data: PathBuf,
     started: Instant,
     sampler: Sampler,
+    traffic: TrafficExchange,
     /// The last measured disk usage, and the measurement in flight.
     fill: Option<f64>,
     filling: Option<JoinHandle<Option<f64>>>,
@@ -55,11 +58,12 @@ impl MetricsActor {
     /// Spawns the actor. It monitors the disk that holds the `data` directory.
     pub fn spawn(telemetry: Arc<Telemetry>, node: &Arc<Node>, data: PathBuf) {
         let sampler = Sampler::default();
-        let node = Arc::downgrade(node);
 
         // Blocking is safe here, because the node has just read from this disk.
         let fill = fill(&data);
-        let actor = Self { telemetry, node, data, started: Instant::now(), sampler, fill, filling: None };
+        let traffic = TrafficExchange::start(&telemetry, node, TrafficFile::new(&data));
+        let node = Arc::downgrade(node);
+        let actor = Self { telemetry, node, data, started: Instant::now(), sampler, traffic, fill, filling: None };
         tokio::spawn(actor.run());
     }
 
@@ -107,7 +111,8 @@ impl MetricsActor {
         self.telemetry.queue(queue.length, queue.limit);
 
         self.telemetry.mode(node.mode());
-        let sample = self.sampler.sample(&self.telemetry, &now);
+        let mut sample = self.sampler.sample(&self.telemetry, &now);
+        sample.key_spikes = Some(self.traffic.tick(&self.telemetry, node, &now.status.nodes, &sample.requests));
         self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0);
         self.telemetry.tell(whole_seconds(now.at - self.started), sample);
     }
@@ -135,6 +140,7 @@ impl Sampler {
         });
 
         let denied = telemetry.denials.take();
+        telemetry.parts.count_unreported_batches();
         let parts = telemetry.parts.status();
 
         // Convert the total to the change since the last sample.
@@ -154,6 +160,8 @@ impl Sampler {
             slow_models: telemetry.llm.slow(),
             job_queues: telemetry.jobs.take(),
             processor: now.processor.share_since(std::mem::replace(&mut self.processor, now.processor)),
+            batch_items: telemetry.parts.take_batch_items(),
+            key_spikes: None,
         }
     }
 
@@ -186,7 +194,7 @@ impl Sampler {
 
 #[cfg(test)]
 mod tests {
-    use tollgate_alerts::sample::Redis;
+    use tollgate_alerts::sample::{BatchItems, Redis};
     use tollgate_node::ShardStatus;
 
     use super::*;
@@ -227,6 +235,7 @@ mod tests {
         let (telemetry, mut sampler) = (Telemetry::new(true), Sampler::default());
         telemetry.refused("e", &tollgate_node::AcquireError::NoRoom);
         telemetry.batch(BatchOutcome::Partial, 7, 0.7);
+        telemetry.batch_reported(1, 4, 2);
         telemetry.queue(30, 40);
         telemetry.breakers(BreakerState::Open, 1);
         telemetry.mode(Mode::Emergency);
@@ -245,6 +254,7 @@ mod tests {
             requests: failed(1),
             endpoints: [("other".to_owned(), failed(1))].into(),
             batches: Batches { partial: 1, ..Batches::default() },
+            batch_items: BatchItems { succeeded: 1, failed: 4 },
             circuit_trips: 1,
             ..steady.clone()
         };

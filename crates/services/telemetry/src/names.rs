@@ -123,8 +123,11 @@ pub(crate) const NODES_ALIVE: Metric =
 // Metrics of optional components. They stay at 0 if the component is absent.
 pub(crate) const BATCHES: Metric = metric(
     "tollgate_batches_total",
-    "`acquire_batch` requests by outcome: `successful` (all items granted), `partial` (some) or `failed` (none).",
+    "Batches by outcome: `successful` (all items were granted and succeeded), `partial` (some) or `failed` (none). \
+     Each report counts as a batch. Without a report for 5 s, granted items count as succeeded.",
 );
+pub(crate) const BATCH_ITEMS: Metric =
+    metric("tollgate_batch_items_total", "Batch items by reported outcome: `succeeded`, `failed` or `throttled`.");
 pub(crate) const BATCH_SIZE: Metric = metric("tollgate_batch_size", "Items granted per `acquire_batch` request.");
 pub(crate) const BATCH_UTILIZATION: Metric = metric(
     "tollgate_batch_utilization_ratio",

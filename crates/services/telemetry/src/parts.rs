@@ -9,23 +9,24 @@ use metrics::{Counter, Gauge};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_adaptive::{BreakerState, Mode};
-use tollgate_alerts::sample::{Batches, Redis};
+use tollgate_alerts::sample::{BatchItems, Batches, Redis};
 
 use super::histogram::{Histogram, Scale};
 use super::registry::MetricRegistry;
 use crate::names;
+use crate::pending_batches::PendingBatches;
 
 /// Batch size bounds: powers of two, up to the maximum number of items per request.
 static BATCH_SIZES: Scale = Scale { unit: 1.0, bounds: &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024] };
 
-/// Outcome of a batch.
+/// Outcome of a batch. Without a report, granted items count as succeeded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum BatchOutcome {
-    /// All items were granted.
+    /// All items succeeded.
     Successful,
-    /// Some items were granted.
+    /// Some items succeeded.
     Partial,
-    /// No items were granted.
+    /// No item succeeded.
     Failed,
 }
 
@@ -42,6 +43,9 @@ struct State {
     successful: AtomicU64,
     partial: AtomicU64,
     failed: AtomicU64,
+    pending: Mutex<PendingBatches>,
+    /// Items reported since the last sample.
+    items: Mutex<BatchItems>,
     queue_length: AtomicU64,
     queue_limit: AtomicU64,
     /// The last reported fullest lane queue.
@@ -61,6 +65,9 @@ struct Shown {
     successful: Counter,
     partial: Counter,
     failed: Counter,
+    succeeded_items: Counter,
+    failed_items: Counter,
+    throttled_items: Counter,
     batch_utilization: Gauge,
     queue_length: Gauge,
     queue_limit: Gauge,
@@ -130,6 +137,50 @@ impl Parts {
     }
 
     pub(super) fn batch(&self, outcome: BatchOutcome, size: u64, utilization: f64) {
+        self.batch_size.record(size);
+        self.shown.batch_utilization.set(utilization);
+        if size == 0 {
+            return self.count_batch(outcome);
+        }
+        self.state.pending.lock().granted(outcome, size, Instant::now());
+        self.count_unreported_batches();
+    }
+
+    pub(super) fn batch_reported(&self, BatchItems { succeeded, failed }: BatchItems, throttled: u64) {
+        let items = succeeded.saturating_add(failed).saturating_add(throttled);
+        if items == 0 {
+            return;
+        }
+        let outcome = match self.match_report(items) {
+            _ if succeeded == 0 => BatchOutcome::Failed,
+            _ if succeeded < items => BatchOutcome::Partial,
+            of_grant => of_grant.unwrap_or(BatchOutcome::Successful),
+        };
+        self.count_batch(outcome);
+
+        self.shown.succeeded_items.increment(succeeded);
+        self.shown.failed_items.increment(failed);
+        self.shown.throttled_items.increment(throttled);
+        let mut sum = self.state.items.lock();
+        sum.succeeded = sum.succeeded.saturating_add(succeeded);
+        sum.failed = sum.failed.saturating_add(failed);
+    }
+
+    /// See [`PendingBatches::reported`].
+    pub(super) fn match_report(&self, items: u64) -> Option<BatchOutcome> {
+        self.state.pending.lock().reported(items, Instant::now())
+    }
+
+    /// Returns and resets the counts of reported items.
+    pub(super) fn take_batch_items(&self) -> BatchItems {
+        std::mem::take(&mut *self.state.items.lock())
+    }
+
+    pub(super) fn count_unreported_batches(&self) {
+        self.state.pending.lock().expire(Instant::now(), |outcome| self.count_batch(outcome));
+    }
+
+    fn count_batch(&self, outcome: BatchOutcome) {
         let (count, shown) = match outcome {
             BatchOutcome::Successful => (&self.state.successful, &self.shown.successful),
             BatchOutcome::Partial => (&self.state.partial, &self.shown.partial),
@@ -137,8 +188,6 @@ impl Parts {
         };
         count.fetch_add(1, Ordering::Relaxed);
         shown.increment(1);
-        self.batch_size.record(size);
-        self.shown.batch_utilization.set(utilization);
     }
 
     pub(super) fn lane_queue(&self, length: u64, limit: u64) {
@@ -239,10 +288,14 @@ impl State {
 impl Shown {
     fn new(registry: &MetricRegistry, legacy_names: bool) -> Self {
         let batches = |outcome| registry.counter_of(&names::BATCHES, &[("outcome", outcome)]);
+        let items = |outcome| registry.counter_of(&names::BATCH_ITEMS, &[("outcome", outcome)]);
         Self {
             successful: batches("successful"),
             partial: batches("partial"),
             failed: batches("failed"),
+            succeeded_items: items("succeeded"),
+            failed_items: items("failed"),
+            throttled_items: items("throttled"),
             batch_utilization: registry.gauge(&names::BATCH_UTILIZATION),
             queue_length: registry.gauge(&names::QUEUE_LENGTH),
             queue_limit: registry.gauge(&names::QUEUE_LIMIT),
@@ -262,6 +315,29 @@ impl Shown {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn batches_count_by_their_reports_or_else_by_their_grant() {
+        use BatchOutcome::{Failed, Partial, Successful};
+        for (claim, (outcome, size), reports, expected) in [
+            ("nine of ten failed", (Successful, 10), &[(1, 9)][..], [0, 1, 0]),
+            ("all failed", (Successful, 10), &[(0, 10)], [0, 0, 1]),
+            ("all succeeded", (Successful, 10), &[(10, 0)], [1, 0, 0]),
+            ("two calls", (Successful, 10), &[(4, 0), (0, 4)], [1, 0, 1]),
+            ("granted in part", (Partial, 5), &[(5, 0)], [0, 1, 0]),
+            ("never reported", (Successful, 10), &[], [1, 0, 0]),
+            ("reports of other nodes offset grants", (Successful, 10), &[(0, 20)], [0, 0, 1]),
+            ("denied", (Failed, 0), &[], [0, 0, 1]),
+        ] {
+            let parts = Parts::new(&MetricRegistry::new(), true);
+            parts.batch(outcome, size, 1.0);
+            reports.iter().for_each(|&(succeeded, failed)| parts.batch_reported(BatchItems { succeeded, failed }, 0));
+            tokio::time::advance(Duration::from_secs(5)).await;
+            parts.count_unreported_batches();
+            let Batches { successful, partial, failed } = parts.status().batches;
+            assert_eq!([successful, partial, failed], expected, "{claim}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_redis_is_there_once_it_was_spoken_to() {

@@ -39,13 +39,27 @@ impl<T: Default> SpaceSaving<T> {
         self.hashes.push(0);
         self.counts.push(0);
         self.errors.push(0);
-        self.elements.push(T::default());
+        if self.elements.len() < self.hashes.len() {
+            self.elements.push(T::default());
+        }
         self.hashes.len() - 1
     }
 
     fn least(&self) -> usize {
         let counts = self.counts.iter().enumerate();
         counts.min_by_key(|(_, count)| **count).map_or(0, |(place, _)| place)
+    }
+
+    /// Returns the most that any element's count may lack.
+    pub(super) fn error(&self) -> u64 {
+        self.errors.iter().copied().max().unwrap_or(0)
+    }
+
+    /// Like [`SpaceSaving::take`], but retains the elements' buffers for reuse.
+    pub(super) fn reset(&mut self) -> impl Iterator<Item = (&T, u64)> {
+        self.hashes.clear();
+        let counts = self.counts.drain(..).zip(self.errors.drain(..));
+        self.elements.iter().zip(counts.map(|(count, error)| count - error))
     }
 
     /// Drains all elements, each with a lower bound on its count.

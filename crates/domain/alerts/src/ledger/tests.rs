@@ -227,7 +227,7 @@ fn a_digest_says_what_fired_since_the_last() {
     fixture.change(0, &[("busy", "1", Fired), ("busy", "2", Fired), (NODE_DOWN, "3", Fired)]);
     fixture.change(1, &[("busy", "1", Resolved)]);
     let said = |ledger: &Ledger| {
-        let Digest { day, rules, undelivered } = ledger.digest("2026-11-23");
+        let Digest { day, rules, undelivered, .. } = ledger.digest("2026-11-23");
         let rules = rules.iter().map(|DigestedRule { rule, fired, firing }| format!("{rule} {fired}/{firing}"));
         format!("{day}: {}, {undelivered} undelivered", rules.collect::<Vec<_>>().join(", "))
     };

@@ -78,7 +78,7 @@ fn every_kind(receiver: &str) -> Vec<Delivery> {
         Content::Alerts(Alerts { more: 3, ..alerts(Status::Resolved, &[]) }),
         Content::Alerts(Alerts { named: Vec::new(), more: 3, ..alerts(Status::Firing, &[]) }),
         Content::Undelivered { receiver: "slack".to_owned(), rule, reason },
-        Content::Digest(Digest { day: "2023-11-13".to_owned(), rules, undelivered: 2 }),
+        Content::Digest(Digest { day: "2023-11-13".to_owned(), rules, undelivered: 2, traffic: None }),
         Content::Digest(Digest::default()),
         Content::Test,
     ];

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_alerts::{Alerts, Content, Status};
+use tollgate_alerts::traffic::{TrafficKey, TrafficSummary};
+use tollgate_alerts::{Alerts, Content, Digest, Status};
 
 use super::{alerts, delivery, every_kind, hostile};
 use crate::text::Templates;
@@ -69,4 +70,21 @@ fn values_are_written_as_people_do() {
         let said = summary(&[], Content::Alerts(alerts));
         assert!(said.starts_with(&format!("[FIRING] error_rate: {expected}")), "{said}");
     }
+}
+
+#[test]
+fn digest_lists_traffic_denials_and_top_keys() {
+    let key = |key: &str| TrafficKey { prefix: "app".to_owned(), limit: "api".to_owned(), key: key.to_owned() };
+    let (keys, denied_keys) = (vec![(key("user=42"), 70)], vec![(key("user=<b>"), 9)]);
+    let traffic = TrafficSummary { observed_ms: 86_399_000, allowed: 90, denied: 9, failed: 1, keys, denied_keys };
+    let digest = Content::Digest(Digest { traffic: Some(Box::new(traffic)), ..Digest::default() });
+    let text = Templates::new(&BTreeMap::new()).render(&delivery("email", digest), None, None);
+    for expected in [
+        "Cluster traffic (24 h 0 min observed): 100 requests\nAllowed: 90\nDenied: 9\nFailed: 1\n",
+        "Top keys by requests (estimated):\n• user=42 (limit api, prefix app): 70\n",
+        "Top keys by denials (estimated):\n• user=<b> (limit api, prefix app): 9\n",
+    ] {
+        assert!(text.details.contains(expected), "{}", text.details);
+    }
+    assert!(text.page.contains("user=&lt;b&gt;"), "{}", text.page);
 }

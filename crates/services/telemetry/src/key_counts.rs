@@ -1,0 +1,257 @@
+//! Counts the requests and denials of the busiest keys in bounded memory.
+//!
+//! Under load, most decisions only advance their thread's sampling counter. Sampled ones update a table whose text
+//! buffers are reused.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tollgate_alerts::traffic::{TrafficKey, TrafficReport};
+use tollgate_limiter::Limit;
+use tollgate_node::{Request, VerdictView};
+
+use crate::denials::{MAX_KEY_BYTES, printable, sampled_weight};
+use crate::space_saving::SpaceSaving;
+use crate::striped::Striped;
+
+/// Keys per set of a table. Small sets keep the scan short and the locks uncontended.
+const SET_SIZE: usize = 8;
+
+/// Keys counted by requests, and by denials. Beyond these, the most frequent are retained.
+const KEYS: usize = 4_096;
+const DENIED_KEYS: usize = 512;
+
+/// A report lists the highest counts of a table, up to this fraction of its capacity.
+const REPORTED_ONE_IN: usize = 16;
+
+/// Decisions counted individually per stripe and report. The sampling rate then halves whenever their number doubles.
+const EXACT_DECISIONS: u64 = 2_048;
+
+/// The traffic by key since the last report.
+pub(super) struct KeyCounts {
+    decisions: Striped<AtomicU64>,
+    /// Varies the sampled positions between reports, so that periodic traffic is not sampled alike each time.
+    offset: AtomicU64,
+    requests: Table,
+    denials: Table,
+}
+
+impl KeyCounts {
+    pub(super) fn new() -> Self {
+        let (requests, denials) = (Table::new(KEYS), Table::new(DENIED_KEYS));
+        Self { decisions: Striped::default(), offset: AtomicU64::new(0), requests, denials }
+    }
+
+    #[inline]
+    pub(super) fn decided(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
+        let number = self.decisions.mine().fetch_add(1, Ordering::Relaxed);
+        let weight = sampled_weight(number.wrapping_add(self.offset.load(Ordering::Relaxed)), one_in(number));
+        if weight > 0 {
+            self.count(request, verdict, weight);
+        }
+    }
+
+    #[cold]
+    fn count(&self, request: &Request<'_>, verdict: VerdictView<'_>, weight: u64) {
+        for (index, decided) in verdict.limits.iter().enumerate() {
+            let key = RequestKey { request, limit: decided.limit };
+            let Some(hash) = key.fingerprint() else { continue };
+
+            // Inline limits may share a name and a key, for which the request counts once.
+            let earlier = verdict.limits[..index].iter();
+            let mut twins =
+                earlier.filter(|other| other.limit.name == key.limit.name && other.limit.by == key.limit.by);
+            if twins.clone().next().is_none() {
+                self.requests.offer(hash, weight, key);
+            }
+            if !decided.allowed && !key.limit.shadow && twins.all(|twin| twin.allowed || twin.limit.shadow) {
+                self.denials.offer(hash, weight, key);
+            }
+        }
+    }
+
+    /// Moves the counts into `report`.
+    pub(super) fn take(&self, report: &mut TrafficReport) {
+        let decisions = self.decisions.iter().map(|count| count.swap(0, Ordering::Relaxed)).max().unwrap_or(0);
+        self.offset.fetch_add(decisions, Ordering::Relaxed);
+        (report.keys, report.error) = self.requests.take();
+        report.error = report.error.max(one_in(decisions) - 1);
+        (report.denied_keys, _) = self.denials.take();
+    }
+}
+
+/// Returns the inverse of the sampling rate after this many decisions.
+#[inline]
+fn one_in(decisions: u64) -> u64 {
+    (decisions / EXACT_DECISIONS + 1).next_power_of_two()
+}
+
+/// Space-Saving summaries, of which a key's hash selects one.
+struct Table(Vec<Mutex<SpaceSaving<TrafficKey>>>);
+
+impl Table {
+    fn new(capacity: usize) -> Self {
+        Self((0..capacity / SET_SIZE).map(|_| Mutex::new(SpaceSaving::new(SET_SIZE))).collect())
+    }
+
+    fn offer(&self, hash: u64, weight: u64, key: RequestKey<'_>) {
+        self.0[(hash % self.0.len() as u64) as usize].lock().offer(hash, weight, |slot| key.write(slot));
+    }
+
+    /// Resets the table. Returns its highest counts, and the number that a count may lack.
+    fn take(&self) -> (Vec<(TrafficKey, u64)>, u64) {
+        let (mut counts, mut error) = (Vec::new(), 0);
+        for set in &self.0 {
+            let mut set = set.lock();
+            error = set.error().max(error);
+            counts.extend(set.reset().map(|(key, count)| (key.clone(), count)));
+        }
+
+        let reported = self.0.len() * SET_SIZE / REPORTED_ONE_IN;
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        let highest_omitted = counts.drain(reported.min(counts.len())..).next().map_or(0, |(_, count)| count);
+        counts.shrink_to_fit();
+        (counts, error.max(highest_omitted))
+    }
+}
+
+/// A request's key under one limit.
+#[derive(Clone, Copy)]
+struct RequestKey<'a> {
+    request: &'a Request<'a>,
+    limit: &'a Limit,
+}
+
+impl<'a> RequestKey<'a> {
+    fn prefix(self) -> &'a str {
+        if self.limit.spans_prefixes { "*" } else { self.request.prefix }
+    }
+
+    /// Returns the labels that select the bucket. No other label may appear in an alert.
+    fn labels(self) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
+        let Self { request, limit } = self;
+        let by = limit.groupings().filter_map(move |by| Some((by.label, by.value(|name| request.label(name))?)));
+
+        // An inline limit is also keyed by the labels of a bound token, or by all labels if it has no `by`.
+        let is_inline = request.inline.iter().any(|inline| **inline == *limit);
+        let implied = request.labels.iter().filter(move |(name, _)| {
+            is_inline && (limit.by.is_empty() || limit.selectors.iter().any(|selector| selector.label == **name))
+        });
+        by.chain(implied.map(|(name, value)| (&**name, Cow::Borrowed(&**value))))
+    }
+
+    /// Returns the key's hash, or `None` if no label selects the bucket.
+    fn fingerprint(self) -> Option<u64> {
+        let mut labels = self.labels().peekable();
+        labels.peek()?;
+        let mut hasher = DefaultHasher::new();
+        (self.prefix(), self.limit.name.as_str()).hash(&mut hasher);
+        labels.for_each(|label| label.hash(&mut hasher));
+        Some(hasher.finish())
+    }
+
+    fn write(self, slot: &mut TrafficKey) {
+        self.prefix().clone_into(&mut slot.prefix);
+        self.limit.name.as_str().clone_into(&mut slot.limit);
+        slot.key.clear();
+        for (name, value) in self.labels() {
+            let separator = if slot.key.is_empty() { "" } else { " " };
+            for character in [separator, name, "=", &value].into_iter().flat_map(str::chars).map(printable) {
+                if slot.key.len() + character.len_utf8() > MAX_KEY_BYTES {
+                    return;
+                }
+                slot.key.push(character);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use tollgate_alerts::traffic::KeySpikes;
+    use tollgate_api::LimitDocument;
+    use tollgate_limiter::{BucketStatus, Costs};
+    use tollgate_node::{InlineLimit, LimitVerdict, Verdict};
+
+    use super::*;
+
+    fn limit(by: &[&str]) -> Limit {
+        let by = by.iter().map(|label| (*label).to_owned()).collect();
+        let document = LimitDocument { name: "api".to_owned(), by, requests_per_minute: Some(1), ..Default::default() };
+        tollgate_config::limit_from_document(&document).expect("a valid limit")
+    }
+
+    fn verdict(limits: &[Limit], allowed: bool) -> Verdict {
+        let status = BucketStatus { limit: 1, remaining: 0, retry_after_ns: 1, reset_after_ns: 1 };
+        let decided = |limit| LimitVerdict { limit: Arc::new(limit), allowed, status, is_undecided: false, shard: 0 };
+        Verdict::new(allowed, limits.iter().cloned().map(decided).collect())
+    }
+
+    fn decide(counts: &KeyCounts, user: &str, verdict: &Verdict, inline: &[InlineLimit]) {
+        let labels = &[("plan".into(), "pro".into()), ("user".into(), user.into())];
+        let (costs, patience) = (Costs::of_requests(1), Duration::ZERO);
+        let request =
+            Request { prefix: "app", endpoint: "e", labels, costs, inline, tenant: None, patience, reserve: None };
+        verdict.view(|verdict| counts.decided(&request, verdict));
+    }
+
+    fn take(counts: &KeyCounts) -> TrafficReport {
+        let mut report = TrafficReport { span_ms: 10_000, ..TrafficReport::default() };
+        counts.take(&mut report);
+        report
+    }
+
+    #[test]
+    fn key_has_only_the_labels_of_its_bucket() {
+        let counts = KeyCounts::new();
+        for (limits, is_inline, user, expected) in [
+            (vec![limit(&["user"])], false, "42", Some("user=42")),
+            (vec![limit(&["user"])], false, "a\nb", Some("user=a\u{fffd}b")),
+            (vec![limit(&[])], false, "42", None),
+            (vec![limit(&[])], true, "42", Some("plan=pro user=42")),
+            (vec![limit(&["user"]); 2], true, "42", Some("user=42")),
+        ] {
+            let inline: Vec<InlineLimit> = limits.iter().filter(|_| is_inline).cloned().map(Into::into).collect();
+            for allowed in [true, true, false] {
+                decide(&counts, user, &verdict(&limits, allowed), &inline);
+            }
+            let key = |key: &str| TrafficKey { prefix: "app".to_owned(), limit: "api".to_owned(), key: key.to_owned() };
+            let counted = |count| Vec::from_iter(expected.map(|text| (key(text), count)));
+            let report = take(&counts);
+            assert_eq!((report.keys, report.denied_keys, report.error), (counted(3), counted(1), 0));
+        }
+    }
+
+    #[test]
+    fn only_the_spiking_key_fires_among_a_million_one_off_keys() {
+        let (counts, mut spikes) = (KeyCounts::new(), KeySpikes::default());
+        let allowed = verdict(&[limit(&["user"])], true);
+        let mut fired = Vec::new();
+        for step in 0..22 {
+            let is_flood = step >= 12;
+            for number in (0..112_000).step_by(if is_flood { 1 } else { 10 }) {
+                let user = match number % 100 {
+                    1 if step >= 17 => "42".to_owned(),
+                    rest if rest % 10 == 0 => "heavy".to_owned(),
+                    _ => format!("{step}-{number}"),
+                };
+                decide(&counts, &user, &allowed, &[]);
+            }
+            (0..400).for_each(|number| decide(&counts, &(40 + number % 20).to_string(), &allowed, &[]));
+
+            let report = take(&counts);
+            assert!(report.keys.len() <= KEYS / REPORTED_ONE_IN);
+            spikes.record(1, report);
+            let firing = spikes.step().into_iter().filter(|(_, score)| *score > Some(20.0));
+            fired.extend(firing.map(|(labels, _)| labels["key"].clone()));
+        }
+        fired.dedup();
+        assert_eq!(fired, ["user=42"]);
+    }
+}
