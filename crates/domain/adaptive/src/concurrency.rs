@@ -30,6 +30,8 @@ struct Round {
     calls: u32,
     latency_s: f64,
     missed: u32,
+    /// Sum of the fractions of failed items in partly successful calls.
+    lost: f64,
 }
 
 impl Concurrency {
@@ -50,6 +52,13 @@ impl Concurrency {
 
     /// Records a call that completed at `now`. `is_done` is false if it failed or was rejected.
     pub fn observe(&mut self, latency: Duration, is_done: bool, now: Duration) {
+        self.observe_items(latency, f64::from(u8::from(is_done)), now);
+    }
+
+    /// Records a call that completed at `now`. `success_rate` is the fraction of its items that succeeded, 0 to 1.
+    pub fn observe_items(&mut self, latency: Duration, success_rate: f64, now: Duration) {
+        let is_done = success_rate > 0.0;
+        self.round.lost += if is_done { 1.0 - success_rate.min(1.0) } else { 0.0 };
         self.round.calls += 1;
         self.round.latency_s += latency.as_secs_f64();
         self.round.missed += u32::from(!is_done || latency > self.latency);
@@ -71,12 +80,15 @@ impl Concurrency {
 
         // Scaling latency by the square root of the concurrency makes goodput the square root of power.
         let latency_s = round.latency_s / f64::from(round.calls) * f64::from(at_once).sqrt();
+
+        // Goodput counts only items that succeeded. The floor lets the bandit forget a bad round quickly.
+        let busy_s = latency_s / (1.0 - round.lost / f64::from(round.calls)).max(0.05);
         self.controller.observe(&Outcome {
             items: at_once,
             returned: if is_missed { at_once } else { 0 },
             in_time: if is_missed { 0 } else { at_once },
             latency_s,
-            busy_s: latency_s,
+            busy_s,
             is_cut_short: at_once < self.advised,
         });
         let advised = self.controller.next().size;

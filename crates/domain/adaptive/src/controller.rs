@@ -28,7 +28,7 @@ pub struct Outcome {
     pub items: u32,
     /// Items to retry: those that the upstream rejected, or all of them if the call failed.
     pub returned: u32,
-    /// Items completed within the latency target.
+    /// Items that succeeded within the latency target.
     pub in_time: u32,
     /// Latency of the call, in seconds.
     pub latency_s: f64,
@@ -42,6 +42,11 @@ impl Outcome {
     /// Returns the number of items that the upstream accepted.
     pub(crate) fn taken(&self) -> u32 {
         self.items.saturating_sub(self.returned)
+    }
+
+    /// Returns the number of accepted items that failed. It is unknown for a late call, which counts as 0.
+    pub(crate) fn failed(&self, limits: &LaneLimits) -> u32 {
+        if self.latency_s > limits.latency_s { 0 } else { self.taken().saturating_sub(self.in_time) }
     }
 
     /// True if the call was late or any items must be retried.
@@ -80,7 +85,7 @@ pub enum Reason {
     Growth,
     /// A smaller size, to measure how latency depends on size.
     Look,
-    /// A smaller size, to diagnose a slowdown.
+    /// A smaller size, to diagnose a slowdown or failed items.
     Test,
     /// A bisection step between a good size and one that is too large.
     Bisection,

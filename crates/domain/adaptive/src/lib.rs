@@ -24,6 +24,7 @@ pub mod normal;
 mod penalty;
 mod sage;
 mod sizing;
+mod success_ceiling;
 mod unimodal_bandit;
 mod vegas;
 

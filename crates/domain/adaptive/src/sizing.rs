@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use crate::success_ceiling::{Factory, SuccessCeiling};
 use crate::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Sage, UnimodalBandit, Vegas};
 
 /// The algorithm that chooses batch sizes.
@@ -28,14 +29,18 @@ impl Sizing {
     pub const ALL: [Self; 6] = [Self::Sage, Self::Aimd, Self::Gradient2, Self::Vegas, Self::Bandit, Self::Fixed];
 
     /// Creates a controller that uses this algorithm.
+    ///
+    /// Unless the size is fixed, the controller also stays below the size at which failed items reduce goodput. Items
+    /// that fail at every size do not shrink it.
     pub fn controller(self, limits: LaneLimits) -> Box<dyn Controller + Send> {
-        match self {
-            Self::Sage => Box::new(Sage::new(limits)),
-            Self::Aimd => Box::new(Aimd::new(limits)),
-            Self::Gradient2 => Box::new(Gradient2::counting_misses(limits)),
-            Self::Vegas => Box::new(Vegas::new(limits)),
-            Self::Bandit => Box::new(UnimodalBandit::new(limits)),
-            Self::Fixed => Box::new(Fixed::new(limits.initial_size)),
-        }
+        let factory: Factory = match self {
+            Self::Sage => |limits| Box::new(Sage::new(limits)),
+            Self::Aimd => |limits| Box::new(Aimd::new(limits)),
+            Self::Gradient2 => |limits| Box::new(Gradient2::counting_misses(limits)),
+            Self::Vegas => |limits| Box::new(Vegas::new(limits)),
+            Self::Bandit => |limits| Box::new(UnimodalBandit::shared(limits)),
+            Self::Fixed => return Box::new(Fixed::new(limits.initial_size)),
+        };
+        Box::new(SuccessCeiling::new(limits, factory))
     }
 }

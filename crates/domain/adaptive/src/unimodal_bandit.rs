@@ -41,6 +41,8 @@ pub struct UnimodalBandit {
     asked: usize,
     /// Number of times that each arm was the best.
     led: [u32; MOST_SIZES],
+    /// True if a call counts for the arm of its own size, and not for the last recommended arm.
+    is_shared: bool,
 }
 
 impl UnimodalBandit {
@@ -57,7 +59,12 @@ impl UnimodalBandit {
         length = (length + 1).min(MOST_SIZES);
         arms[length - 1].size = limits.max_size.max(1);
         let asked = (0..length).min_by_key(|arm| arms[*arm].size.abs_diff(limits.initial_size)).unwrap_or(0);
-        Self { arms, length, asked, led: [0; MOST_SIZES] }
+        Self { arms, length, asked, led: [0; MOST_SIZES], is_shared: false }
+    }
+
+    /// Creates a controller for concurrent callers, whose calls follow older advice.
+    pub(crate) fn shared(limits: LaneLimits) -> Self {
+        Self { is_shared: true, ..Self::new(limits) }
     }
 
     /// Returns the best arm and its goodput.
@@ -105,7 +112,8 @@ impl Controller for UnimodalBandit {
             arm.busy_s *= DISCOUNT;
         }
 
-        let arm = &mut self.arms[self.asked];
+        let sent = self.arms.iter().position(|arm| self.is_shared && arm.size == outcome.items);
+        let arm = &mut self.arms[sent.unwrap_or(self.asked)];
         arm.calls += 1.0;
         arm.in_time += f64::from(outcome.in_time);
         arm.busy_s += outcome.busy_s;

@@ -1,11 +1,11 @@
 //! Property tests that run every controller on arbitrary outcomes.
 
 use fastrand::Rng;
-use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, UnimodalBandit, Vegas};
+use tollgate_adaptive::{Aimd, Controller, Fixed, Gradient2, LaneLimits, Outcome, Sage, Sizing, UnimodalBandit, Vegas};
 
 const LIMITS: LaneLimits = LaneLimits { latency_s: 1.0, initial_size: 10, max_size: 512 };
 
-fn controllers() -> [(&'static str, Box<dyn Controller>); 7] {
+fn controllers() -> [(&'static str, Box<dyn Controller>); 8] {
     [
         ("fixed", Box::new(Fixed::new(10))),
         ("AIMD", Box::new(Aimd::new(LIMITS))),
@@ -14,6 +14,7 @@ fn controllers() -> [(&'static str, Box<dyn Controller>); 7] {
         ("Vegas", Box::new(Vegas::new(LIMITS))),
         ("unimodal bandit", Box::new(UnimodalBandit::new(LIMITS))),
         ("SAGE", Box::new(Sage::new(LIMITS))),
+        ("AIMD with a success ceiling", Sizing::Aimd.controller(LIMITS)),
     ]
 }
 
@@ -33,10 +34,11 @@ fn any_outcome(size: u32, random: &mut Rng) -> Outcome {
         _ => 10.0_f64.powf(4.0 * random.f64() - 3.0),
     };
     let in_time = if latency_s <= LIMITS.latency_s { items - returned } else { 0 };
+    let in_time = if random.u8(..4) == 0 { random.u32(..=in_time) } else { in_time };
     Outcome { items, returned, in_time, latency_s, busy_s: latency_s, is_cut_short: items < size }
 }
 
-/// Calls of each controller; ten million in all.
+/// Calls of each controller; twelve million in all.
 const CALLS: u32 = 1_500_000;
 
 #[test]
