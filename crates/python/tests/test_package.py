@@ -18,7 +18,10 @@ ROOT = Path(__file__).parent.parent
 GUIDES = ROOT.parent.parent / "docs/guides"
 PAGES = [
     ROOT / "README.md",
-    *(GUIDES / f"{name}.md" for name in ("python", "python-middleware", "python-limiter", "optimiser")),
+    *(
+        GUIDES / f"{name}.md"
+        for name in ("python", "python-middleware", "python-limiter", "optimiser", "adaptive-batching")
+    ),
 ]
 
 

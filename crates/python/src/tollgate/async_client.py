@@ -23,6 +23,7 @@ from tollgate._exchange import connection_failed, deadline_exceeded, failure, is
 from tollgate._http_request import Origin
 from tollgate._idle_connections import KEPT_CONNECTIONS, KEPT_FOR, IdleConnections
 from tollgate._memory.registry import registry
+from tollgate._process import async_process
 from tollgate._reservation import Reserved, warn_unsettled
 from tollgate._steps import CONNECT_DEADLINE, Attempt, DirectAttempt, Outcome, Pause, Reply, Step
 from tollgate._streams import SILENCE, batch_events, progress, submit_jsonl
@@ -300,6 +301,7 @@ class AsyncClient(BaseClient):
             if pool is not None:
                 pool.finalizer.detach()
 
+    process = async_process
     submit_jsonl = _method(submit_jsonl)
     reserve = _reserving(calls.reserve)
     acquire = _acquiring(calls.acquire)

@@ -16,6 +16,7 @@ from tollgate._acquire import ACQUIRE_PATH, acquire_body, call_with_body
 from tollgate._base_client import BaseClient, settle_slices
 from tollgate._call import Call
 from tollgate._memory.registry import registry
+from tollgate._process import process
 from tollgate._reservation import Reserved, warn_unsettled
 from tollgate._streams import batch_events, progress, submit_jsonl
 from tollgate.errors import ConnectionLost, TollgateError
@@ -147,6 +148,7 @@ class Client(BaseClient):
             if last is None:
                 raise ConnectionLost(f"event stream of batch {batch} closed before the first event")
 
+    process = process
     submit_jsonl = _method(submit_jsonl)
     reserve = _reserving(calls.reserve)
     acquire = _acquiring(calls.acquire)
