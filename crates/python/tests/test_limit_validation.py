@@ -55,7 +55,12 @@ def disagreement(client: Client, fields: dict[str, Any], *, is_inline: bool) -> 
     except InvalidLimit as error:
         ours = str(error)
     try:
-        client.explain("a", limit=document) if is_inline else client.put_limit("checked", **fields)
+        if is_inline:
+            client.explain("a", limit=document)
+        else:
+            client.put_limit("checked", **fields)
+            # The next definition would inherit this one's scope.
+            client.delete_limit("checked")
     except Refused as error:
         theirs = str(error)
     return (ours is None) != (theirs is None) and (fields, ours, theirs)

@@ -16,8 +16,9 @@ import pytest
 import slowapi
 from limits.errors import ConfigurationError, StorageError
 from limits.storage import storage_from_string
-from processes import PATIENCE, Node, free_port, running
+from processes import PATIENCE, Node, free_port, running, wait_until
 from slowapi.errors import RateLimitExceeded
+from test_security import certificate
 
 from tollgate import Client, Unavailable
 from tollgate._storage_url import parse_storage_url
@@ -147,6 +148,17 @@ def test_the_url_carries_a_token_and_several_nodes(tmp_path: Path) -> None:
         assert not TollgateStorage(f"tollgate://{hosts}").check()
         storage = TollgateStorage(f"tollgate://:{token}@{hosts}")
         assert (storage.incr(ITEM.key_for(), ITEM.get_expiry()), storage.reset()) == (1, 1)
+
+
+def test_the_certificate_of_a_node_is_verified(tmp_path: Path) -> None:
+    cert, key = certificate(tmp_path)
+    node = Node(tmp_path, environment={"TOLLGATE_TLS__CERT_FILE": str(cert), "TOLLGATE_TLS__KEY_FILE": str(key)})
+    try:
+        url = node.url.replace("https", "tollgates")
+        wait_until("the storage is available", TollgateStorage(url, ca_file=str(cert)).check)
+        assert not TollgateStorage(url).check()
+    finally:
+        node.kill()
 
 
 def test_a_tls_url_selects_https() -> None:
