@@ -17,15 +17,27 @@ use crate::fallback_log::FallbackLog;
 use crate::known_limits::KnownLimits;
 use crate::local_limits::{Charge, Coverage};
 use crate::nodes::Nodes;
+use crate::permits::{Permit, PermitHolder};
 use crate::response::Denial;
 
-/// The response headers of an allowed request, or its denial.
-pub(crate) type Verdict = Result<HeaderMap, Denial>;
+/// The decision for a request.
+pub(crate) type Verdict = Result<Pass, Denial>;
+
+/// The result for an allowed request.
+#[derive(Default)]
+pub(crate) struct Pass {
+    /// Headers to add to the response.
+    pub(crate) headers: HeaderMap,
+    /// Whether the limits were charged. False if the request passes without a decision.
+    pub(crate) is_charged: bool,
+    pub(crate) permits: Vec<Arc<Permit>>,
+}
 
 /// The client, the fallback, and the state that determines which of them decides.
 pub(crate) struct Decider {
     nodes: Arc<dyn Nodes>,
     known: Arc<KnownLimits>,
+    permits: Arc<PermitHolder>,
     health: Mutex<Health>,
 }
 
@@ -48,7 +60,9 @@ pub(crate) struct Terms {
 
 impl Decider {
     pub(crate) fn new(nodes: Arc<dyn Nodes>) -> Self {
-        Self { nodes, known: Arc::new(KnownLimits::new()), health: Mutex::default() }
+        let known = Arc::new(KnownLimits::new());
+        let permits = Arc::new(PermitHolder::new(Arc::clone(&nodes), Arc::clone(&known)));
+        Self { nodes, known, permits, health: Mutex::default() }
     }
 
     /// Decides a request.
@@ -64,6 +78,7 @@ impl Decider {
             return Ok(self.fall_back(request, fallback, &"the circuit breaker is open"));
         }
 
+        self.permits.await_releases(request, terms.timeout / 2).await;
         match self.ask(request, terms).await {
             Err(Error::Refused(problem))
                 if problem.status == 409 && request.limit.is_some() && fallback != Fallback::Deny =>
@@ -87,7 +102,7 @@ impl Decider {
                     if terms.fallback == Fallback::Local {
                         self.known.observe(request, &answer, sent);
                     }
-                    return Ok(verdict((answer, headers)));
+                    return Ok(self.verdict(request, (answer, headers)));
                 }
                 Err(error) if is_unavailable(&error) => error,
                 Err(error) => {
@@ -105,14 +120,17 @@ impl Decider {
         }
     }
 
-    /// Enforces an inline limit locally because the cluster has no capacity for it. The cluster decides the rest.
+    /// Enforces inline limits locally because the cluster has no capacity for them. The cluster decides the rest.
     async fn split(&self, request: &AcquireRequest<'_>, terms: Terms) -> Result<Verdict, Error> {
-        let inline = |charge| verdict(self.known.decide(request, Coverage::Inline, charge));
+        let inline = |charge| self.verdict(request, self.known.decide(request, Coverage::Inline, charge));
         if let Err(denial) = inline(Charge::Nothing) {
             return Ok(Err(denial));
         }
-        let rest = self.ask(&AcquireRequest { limit: None, ..request.clone() }, terms).await?;
-        Ok(rest.and_then(|headers| inline(Charge::Cost).map(|_| headers)))
+        let rest = self.ask(&AcquireRequest { limit: None, limits: Vec::new(), ..request.clone() }, terms).await?;
+        Ok(rest.and_then(|mut pass| {
+            pass.permits.extend(inline(Charge::Cost)?.permits);
+            Ok(pass)
+        }))
     }
 
     fn succeeded(&self) {
@@ -139,25 +157,34 @@ impl Decider {
     /// Admits a request only if no limit would have to count it.
     fn without_counting(&self, request: &AcquireRequest<'_>) -> Verdict {
         let (answer, headers) = self.known.decide(request, Coverage::All, Charge::Nothing);
-        if answer.allowed && !answer.limits.is_empty() { Err(Denial::Undecided) } else { verdict((answer, headers)) }
+        if answer.allowed && !answer.limits.is_empty() {
+            Err(Denial::Undecided)
+        } else {
+            self.verdict(request, (answer, headers))
+        }
     }
 
     fn fall_back(&self, request: &AcquireRequest<'_>, fallback: Fallback, reason: &dyn Display) -> Verdict {
         self.health.lock().log.used(fallback, reason, Instant::now());
         match fallback {
-            Fallback::Local => verdict(self.known.decide(request, Coverage::All, Charge::Cost)),
-            Fallback::Allow => Ok(HeaderMap::new()),
+            Fallback::Local => self.verdict(request, self.known.decide(request, Coverage::All, Charge::Cost)),
+            Fallback::Allow => Ok(Pass::default()),
             Fallback::Deny => Err(Denial::Undecided),
         }
     }
-}
 
-fn verdict((answer, headers): (AcquireAnswer, HeaderMap)) -> Verdict {
-    if answer.allowed { Ok(headers) } else { Err(Denial::QuotaExceeded(Box::new(answer), headers)) }
+    fn verdict(&self, request: &AcquireRequest<'_>, (answer, headers): (AcquireAnswer, HeaderMap)) -> Verdict {
+        if !answer.allowed {
+            return Err(Denial::QuotaExceeded(Box::new(answer), headers));
+        }
+        let ttl_ms = answer.ttl_ms.unwrap_or(u64::MAX);
+        let permit = answer.reservation.map(|reservation| Arc::new(self.permits.hold(request, reservation, ttl_ms)));
+        Ok(Pass { headers, is_charged: true, permits: permit.into_iter().collect() })
+    }
 }
 
 /// True if no node served the call. An error page of a proxy counts, too.
-fn is_unavailable(error: &Error) -> bool {
+pub(crate) fn is_unavailable(error: &Error) -> bool {
     match error {
         Error::Connect { .. } | Error::Interrupted { .. } | Error::Deadline { .. } | Error::Garbled { .. } => true,
         Error::Refused(problem) => problem.status >= 500,

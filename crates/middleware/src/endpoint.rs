@@ -3,7 +3,7 @@
 use http::request::Parts;
 
 /// Endpoint of requests without a route. They share one, so that a scanner cannot create one per path.
-const UNMATCHED: &str = "unmatched";
+pub(crate) const UNMATCHED: &str = "unmatched";
 /// Maximum endpoint length that a node accepts, in bytes.
 const MAX_BYTES: usize = 128;
 

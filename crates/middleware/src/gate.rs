@@ -6,20 +6,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::HeaderMap;
-use http::header::RETRY_AFTER;
+use http::header::{self, RETRY_AFTER};
 use http::request::Parts;
+use http::{HeaderMap, Method};
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::{AcquireRequest, DEFAULT_PREFIX};
 use tollgate_client::{Api, Target};
 use tollgate_limiter::Pattern;
 
 use crate::Fallback;
-use crate::decider::{Decider, Terms, Verdict};
+use crate::decider::{Decider, Pass, Terms, Verdict};
 use crate::endpoint::route_template;
 use crate::failover::ELECTION;
 use crate::identity::{BoxError, Labels};
-use crate::inline_limits::InlineLimits;
+use crate::inline_limits::{Group, InlineLimits};
+use crate::nodes::Nodes;
+use crate::outcomes::Outcomes;
+use crate::outer_layers::OuterLayers;
+use crate::request_selector::Destination;
 use crate::response::Denial;
 
 /// Default deadline of a decision.
@@ -38,11 +42,22 @@ pub(crate) struct Gate {
     pub(crate) inline_limits: InlineLimits,
     pub(crate) prefix: String,
     pub(crate) is_shadow: bool,
+    pub(crate) counts_preflights: bool,
+    pub(crate) reports_errors: bool,
+    pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) fallback: Fallback,
     pub(crate) deadline: Duration,
     /// Time by which an election extends the deadline.
     pub(crate) election_wait: Duration,
     logged: Arc<Logged>,
+}
+
+/// An admitted request.
+#[derive(Default)]
+pub(crate) struct Admission {
+    /// `None` if the request is exempt or its caller is unknown.
+    pub(crate) request: Option<Arc<AcquireRequest<'static>>>,
+    pub(crate) pass: Pass,
 }
 
 /// Tracks which kinds of error have been logged. Each is logged only once, because it may recur on every request.
@@ -57,14 +72,18 @@ impl Gate {
         client: Api<T>,
         identify: impl Fn(&Parts) -> BoxFuture<'static, Result<Option<Labels>, BoxError>> + Send + Sync + 'static,
     ) -> Self {
+        let nodes: Arc<dyn Nodes> = Arc::new(client);
         Self {
-            decider: Arc::new(Decider::new(Arc::new(client))),
+            decider: Arc::new(Decider::new(Arc::clone(&nodes))),
             identify: Arc::new(identify),
             endpoint: Arc::new(route_template),
             excluded: Vec::new(),
             inline_limits: InlineLimits::default(),
             prefix: DEFAULT_PREFIX.to_owned(),
             is_shadow: false,
+            counts_preflights: false,
+            reports_errors: false,
+            outcomes: Arc::new(Outcomes::new(nodes)),
             fallback: Fallback::default(),
             deadline: DEADLINE,
             election_wait: ELECTION,
@@ -76,48 +95,86 @@ impl Gate {
         self.excluded = paths.map(Pattern::new).collect();
     }
 
-    /// Decides whether to admit a request. If admitted, returns the headers to add to its response.
-    pub(crate) async fn admit(&self, request: &Parts) -> Verdict {
-        if self.excluded.iter().any(|path| path.matches(request.uri.path())) {
-            return Ok(HeaderMap::new());
+    /// Decides whether to admit a request that has passed the `outer` layers.
+    pub(crate) async fn admit(&self, request: &Parts, outer: &OuterLayers) -> Result<Admission, Denial> {
+        let path = request.uri.path();
+        if self.excluded.iter().any(|pattern| pattern.matches(path)) {
+            return Ok(Admission::default());
         }
-        match self.decide(request).await {
-            Err(denial) if self.is_shadow => Ok(denial.into_headers()),
-            decided => decided,
+        let (method, endpoint) = (request.method.as_str().to_ascii_uppercase(), (self.endpoint)(request));
+        let destination = Destination { method: &method, endpoint: &endpoint, path };
+        let group = self.inline_limits.get(destination);
+        if is_preflight(request) && !self.counts_preflights && group.is_none_or(|group| group.selector.method.is_none())
+        {
+            return Ok(Admission::default());
         }
-    }
 
-    async fn decide(&self, request: &Parts) -> Verdict {
         let until = Instant::now() + self.deadline;
         let identity = timeout_at(until, (self.identify)(request)).await;
         let labels = match identity.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(Some(labels)) => labels,
-            Ok(None) => return Ok(HeaderMap::new()),
+            Ok(None) => return Ok(Admission::default()),
             Err(error) => {
                 let is_denied = self.fallback == Fallback::Deny;
-                return undecided(&self.logged.identify, is_denied, format_args!("`identify` failed: {error}"));
+                let verdict = undecided(&self.logged.identify, is_denied, format_args!("`identify` failed: {error}"));
+                return Ok(Admission { request: None, pass: self.enforce(verdict)? });
             }
         };
 
+        let mut acquire = self.acquire_request(destination, group, labels);
+        outer.nest(&mut acquire);
+        let is_decided = acquire.is_peek() || outer.include(self, &acquire);
+        let pass = if is_decided { Pass::default() } else { self.enforce(self.decide(&acquire, until).await)? };
+        Ok(Admission { request: Some(Arc::new(acquire)), pass })
+    }
+
+    async fn decide(&self, request: &AcquireRequest<'_>, until: Instant) -> Verdict {
         let terms =
             Terms { fallback: self.fallback, timeout: until - Instant::now(), until: until + self.election_wait };
-        let decided = self.decider.decide(&self.question(request, labels), terms).await;
+        let decided = self.decider.decide(request, terms).await;
         // A rejected call is denied under every fallback, because a ban may apply to it.
         decided.unwrap_or_else(|error| undecided(&self.logged.refusal, true, error))
     }
 
-    /// Builds the acquire request for an HTTP request.
-    fn question(&self, request: &Parts, labels: Labels) -> AcquireRequest<'static> {
-        let mut labels = labels;
-        labels.entry("method".to_owned()).or_insert_with(|| request.method.to_string());
-        let endpoint = (self.endpoint)(request);
+    /// Lifts a denial in shadow mode.
+    fn enforce(&self, verdict: Verdict) -> Verdict {
+        match verdict {
+            Err(denial) if self.is_shadow => Ok(Pass { headers: denial.into_headers(), ..Pass::default() }),
+            verdict => verdict,
+        }
+    }
+
+    fn acquire_request(
+        &self,
+        destination: Destination<'_>,
+        group: Option<&Group>,
+        mut labels: Labels,
+    ) -> AcquireRequest<'static> {
+        let mut limits = group.map(|group| group.documents(&labels)).unwrap_or_default().into_iter();
+        // `HEAD` runs the handler of `GET`, so configured limits must count it as one, unless it has its own limit.
+        let is_get = destination.method == "HEAD" && group.is_none_or(|group| group.selector.method != Some("HEAD"));
+        let method = if is_get { "GET" } else { destination.method };
+        labels.entry("method".to_owned()).or_insert_with(|| method.to_owned());
         AcquireRequest {
             prefix: self.prefix.clone().into(),
             labels: labels.into(),
-            limit: self.inline_limits.get(request.method.as_str(), &endpoint).cloned().map(Box::new),
-            ..AcquireRequest::new(endpoint)
+            limit: limits.next().map(Box::new),
+            limits: limits.collect(),
+            ..AcquireRequest::new(destination.endpoint.to_owned())
         }
     }
+}
+
+/// Returns whether a request is a CORS preflight. Browsers send those without credentials or content, so a request with
+/// either is not one. Otherwise, callers could evade the limits of a handler that serves every method.
+fn is_preflight(request: &Parts) -> bool {
+    let has = |name: header::HeaderName| request.headers.contains_key(name);
+    request.method == Method::OPTIONS
+        && [header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD].into_iter().all(has)
+        && ![header::AUTHORIZATION, header::COOKIE, header::CONTENT_TYPE, header::TRANSFER_ENCODING]
+            .into_iter()
+            .any(has)
+        && request.headers.get(header::CONTENT_LENGTH).is_none_or(|length| length == "0")
 }
 
 /// Logs the first error of its kind, and returns the verdict for a request without a decision.
@@ -126,7 +183,7 @@ fn undecided(is_logged: &AtomicBool, is_denied: bool, reason: impl Display) -> V
         let outcome = if is_denied { "denied" } else { "allowed" };
         tracing::error!(%reason, "request {outcome} without a decision; further errors of this kind are not logged");
     }
-    if is_denied { Err(Denial::Undecided) } else { Ok(HeaderMap::new()) }
+    if is_denied { Err(Denial::Undecided) } else { Ok(Pass::default()) }
 }
 
 impl Denial {

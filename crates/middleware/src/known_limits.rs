@@ -67,6 +67,11 @@ impl KnownLimits {
         self.limits.lock().decide(request, coverage, charge, clocks(self.started))
     }
 
+    /// Releases the permits of a finished request.
+    pub(crate) fn release(&self, request: &AcquireRequest<'_>) {
+        self.limits.lock().release(request, nanos(self.started.elapsed()));
+    }
+
     /// Starts a background refresh if one is due. Requests do not wait for it.
     pub(crate) fn refresh_if_due(self: &Arc<Self>, nodes: &Arc<dyn Nodes>) {
         let now = Instant::now();

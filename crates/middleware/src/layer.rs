@@ -14,7 +14,6 @@ use crate::Fallback;
 use crate::endpoint::endpoint_of;
 use crate::gate::Gate;
 use crate::identity::Identity;
-use crate::inline_limits::check_inline_limit;
 use crate::service::RateLimit;
 
 /// Maximum deadline (one day). Longer ones are clamped so that they cannot overflow the clock.
@@ -85,22 +84,42 @@ impl RateLimitLayer {
     /// Adds an inline limit of `rate` requests per minute for each caller and endpoint. It applies in addition to the
     /// cluster's limits. A rate of 0 denies all matching requests.
     ///
-    /// `requests` is a method and an endpoint (`GET users/_id`), an endpoint, a method, or `*`. The most specific match
-    /// applies. The limit is sent with each request, so the token needs only the `acquire` scope.
+    /// `requests` is a method and a route (`GET /users/{id}` or `GET users/_id`), a route, a pattern (`/admin/*`), a
+    /// method, or `*`. The most specific match applies. The limit is sent with each request, so the token needs only
+    /// the `acquire` scope.
+    ///
+    /// # Panics
+    /// Panics if `requests` is malformed. [`RateLimitLayer::limit`] returns an error instead.
     #[must_use]
     pub fn requests_per_minute(self, requests: &str, rate: u32) -> Self {
         let limit = LimitDocument { requests_per_minute: Some(rate.into()), ..LimitDocument::default() };
-        self.with(|gate| gate.inline_limits.set(requests, limit))
+        self.limit(requests, limit).unwrap_or_else(|error| panic!("invalid rate limit: {error}"))
     }
 
     /// Like [`RateLimitLayer::requests_per_minute`], but takes a full limit definition. All fields are supported except
-    /// `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`.
+    /// `prefix`, `unit`, `max_loss` and `shared_strict`. `match` can only be `endpoint: *`, for a bucket across routes.
+    ///
+    /// Up to 16 limits for the same `requests` apply together. A limit replaces an earlier one that has the same name
+    /// or differs only in rate and burst.
     ///
     /// # Errors
     /// Returns the first field that is missing, out of range, or in conflict with another.
-    pub fn limit(self, requests: &str, limit: LimitDocument) -> Result<Self, FieldError> {
-        check_inline_limit(&limit)?;
-        Ok(self.with(|gate| gate.inline_limits.set(requests, limit)))
+    pub fn limit(mut self, requests: &str, limit: LimitDocument) -> Result<Self, FieldError> {
+        Arc::make_mut(&mut self.gate).inline_limits.add(requests, limit)?;
+        Ok(self)
+    }
+
+    /// Counts CORS preflights, which are exempt by default. Use this if a handler treats `OPTIONS` like other methods.
+    #[must_use]
+    pub fn count_preflights(self) -> Self {
+        self.with(|gate| gate.counts_preflights = true)
+    }
+
+    /// Reports the outcome of each admitted request to its endpoint's circuit breaker. A 5xx response or an error of
+    /// the service is a failure. While the breaker is open, requests get status 503.
+    #[must_use]
+    pub fn report_errors(self) -> Self {
+        self.with(|gate| gate.reports_errors = true)
     }
 
     /// Sets the namespace of the requests. Default: `app`.

@@ -35,6 +35,10 @@ mod known_limits;
 mod layer;
 mod local_limits;
 mod nodes;
+mod outcomes;
+mod outer_layers;
+mod permits;
+mod request_selector;
 mod response;
 mod service;
 
@@ -42,6 +46,7 @@ pub use endpoint::{grpc_method, route_template};
 pub use fallback::Fallback;
 pub use identity::Identity;
 pub use layer::RateLimitLayer;
+pub use permits::hold_permits;
 pub use response::ResponseBody;
 pub use service::RateLimit;
 

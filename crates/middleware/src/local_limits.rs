@@ -1,6 +1,7 @@
 //! Local rate limiter that resumes from the cluster's last responses.
 
 mod cache;
+mod guards;
 mod matching;
 mod ruling;
 mod usage;
@@ -8,13 +9,19 @@ mod usage;
 use http::HeaderMap;
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitAnswer, LimitDocument};
 use tollgate_limit_spec::limit_from_document;
-use tollgate_limiter::{BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, OnUnavailable};
+use tollgate_limiter::{
+    Algorithm, BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, OnUnavailable,
+};
 use tollgate_shard::{Outcome, SoloAcquire, SoloShard};
 
 use cache::Cache;
+use guards::Guards;
 use matching::{Bucket, inline_limit, label, request_key};
 use ruling::{Ruling, answer, headers};
 use usage::Usage;
+
+/// The reservation of permits that were granted locally. A node never issues it.
+pub(crate) const LOCAL_RESERVATION: &str = "";
 
 /// A node's default timing settings, which slightly affect the values in a decision.
 const HORIZON_LEAD_NS: i64 = 2_000_000_000;
@@ -31,13 +38,14 @@ const UNLISTED_TTL_NS: i64 = 10_000_000_000;
 /// Enforces the last known limits locally, starting from the last known usage. Every request costs one unit.
 ///
 /// A request must pass two checks: the local shard, which counts local decisions with the exact algorithm, and the
-/// usage that the cluster reported. Concurrency permits are not charged, because nothing would release them.
+/// usage that the cluster reported. Concurrency permits are counted only in the usage.
 pub(crate) struct LocalLimits {
     limits: Limits,
     shard: SoloShard,
     next_tick_ns: i64,
     usage: Cache<Usage>,
     unlisted: Cache<Unlisted>,
+    guards: Guards,
 }
 
 /// The limits that a local decision applies.
@@ -45,7 +53,7 @@ pub(crate) struct LocalLimits {
 pub(crate) enum Coverage {
     /// Configured and inline limits.
     All,
-    /// Only the inline limit.
+    /// Only the inline limits.
     Inline,
 }
 
@@ -85,6 +93,7 @@ impl LocalLimits {
             next_tick_ns: 0,
             usage: Cache::new(usize::try_from(max_buckets).unwrap_or(usize::MAX)),
             unlisted: Cache::new(MAX_UNLISTED),
+            guards: Guards::new(),
         }
     }
 
@@ -113,12 +122,18 @@ impl LocalLimits {
         for Unlisted { request, mut states, trip } in unlisted {
             let is_recent = clocks.mono_ns - trip.received_ns < UNLISTED_TTL_NS;
             states.retain(|state| is_recent || self.limits.get(&state.name).is_some());
-            self.observe(&request, &states, trip);
+            self.observe_buckets(&request, &states, trip);
         }
     }
 
     /// Records the bucket states in a response.
     pub(crate) fn observe(&mut self, request: &AcquireRequest<'_>, states: &[LimitAnswer], trip: RoundTrip) {
+        if !self.guards.observe(request, states, trip.received_ns) {
+            self.observe_buckets(request, states, trip);
+        }
+    }
+
+    fn observe_buckets(&mut self, request: &AcquireRequest<'_>, states: &[LimitAnswer], trip: RoundTrip) {
         let mut unlisted = Vec::new();
         for state in states.iter().filter(|state| !state.shadow) {
             let bucket = Bucket::reported(state, request, &self.limits);
@@ -140,7 +155,7 @@ impl LocalLimits {
         if !unlisted.is_empty() {
             let seen = Unlisted { request: request.clone().into_owned(), states: unlisted, trip };
             self.unlisted.insert(request_key(request, ""), seen);
-        } else if !self.unlisted.is_empty() {
+        } else if !self.unlisted.is_empty() && request.cost > 0 {
             self.unlisted.remove(request_key(request, ""));
         }
     }
@@ -158,26 +173,41 @@ impl LocalLimits {
             self.shard.tick(&self.limits, clocks);
         }
 
-        let buckets = self.buckets(request, coverage);
-        let mut rulings: Vec<Ruling> = buckets.into_iter().map(|bucket| self.check(bucket, clocks)).collect();
+        let mut rulings: Vec<Ruling> = match self.guards.denial(request, clocks.mono_ns) {
+            Some(denial) => vec![denial],
+            None => self.buckets(request, coverage).into_iter().map(|bucket| self.check(bucket, clocks)).collect(),
+        };
         let is_allowed = rulings.iter().all(|ruling| ruling.is_allowed);
+        let mut reservation = None;
         if is_allowed && charge == Charge::Cost {
             rulings.iter_mut().for_each(|ruling| self.charge(ruling, clocks));
+            reservation =
+                rulings.iter().any(|ruling| ruling.bucket.has_permits()).then(|| LOCAL_RESERVATION.to_owned());
         }
-        (answer(&rulings, is_allowed), headers(&rulings))
+        (AcquireAnswer { reservation, ..answer(&rulings, is_allowed) }, headers(&rulings))
+    }
+
+    /// Releases the permits of a finished request, whether the cluster or this process granted them.
+    pub(crate) fn release(&mut self, request: &AcquireRequest<'_>, now_ns: i64) {
+        for bucket in self.buckets(request, Coverage::All).into_iter().filter(Bucket::has_permits) {
+            let mut usage = self.usage_of(&bucket, now_ns);
+            usage.used = usage.used.saturating_sub(1);
+            self.usage.insert(bucket.key, usage);
+        }
     }
 
     /// The buckets of the limits that can deny a request.
     fn buckets(&mut self, request: &AcquireRequest<'_>, coverage: Coverage) -> Vec<Bucket> {
         let mut buckets = Vec::new();
-        if coverage == Coverage::All {
+        // The cost is 0 if an outer layer has charged the configured limits.
+        if coverage == Coverage::All && request.cost > 0 {
             let costs = Costs::of_requests(request.cost);
             buckets.extend(self.limits.matching(&request.prefix, costs, |name| label(request, name)).map(Bucket::of));
             if let Some(seen) = self.unlisted.get(request_key(request, "")) {
                 buckets.extend(seen.states.iter().map(|state| Bucket::reported(state, request, &self.limits)));
             }
         }
-        buckets.extend(inline_limit(request).map(Bucket::of));
+        buckets.extend(request.inline_limits().filter_map(|document| inline_limit(request, document)).map(Bucket::of));
         buckets.retain(|bucket| bucket.matched.as_ref().is_none_or(|matched| is_enforced(&matched.limit)));
         buckets
     }
@@ -193,9 +223,6 @@ impl LocalLimits {
 
     fn charge(&mut self, ruling: &mut Ruling, clocks: ClockReading) {
         let (bucket, now_ns) = (&ruling.bucket, clocks.mono_ns);
-        if bucket.matched.as_ref().is_some_and(|matched| matched.limit.algorithm.is_of_permits()) {
-            return;
-        }
 
         // Once the reported usage has refilled, the shard alone is exact. If the shard is full, count in the usage
         // cache instead.
@@ -203,6 +230,12 @@ impl LocalLimits {
         let mut usage = self.usage_of(bucket, now_ns);
         if usage.used > 0 || counted.is_none() {
             usage = usage.charged(bucket.refill, now_ns);
+            // A counter that resets on a fixed schedule would admit twice the quota around the reset.
+            let slides =
+                matches!(bucket.algorithm(), Some(Algorithm::SlidingWindow(_) | Algorithm::Concurrency { .. }));
+            if slides && counted.is_none() {
+                usage = usage.restarted(bucket.refill, now_ns);
+            }
             self.usage.insert(bucket.key, usage);
         }
         ruling.status = stricter(usage.status(bucket.refill, now_ns), counted);
@@ -210,7 +243,7 @@ impl LocalLimits {
 
     /// Charges the shard; a cost of 0 only reads. `None` if the shard cannot count the bucket.
     fn count(&mut self, bucket: &Bucket, cost: u64, clocks: ClockReading) -> Option<BucketStatus> {
-        let matched = bucket.matched.as_ref()?;
+        let matched = bucket.matched.as_ref().filter(|_| !bucket.has_permits())?;
         let request = SoloAcquire { bucket: matched.bucket, cost, inline: matched.inline() };
         match self.shard.acquire(&self.limits, clocks, [request]).pop()?.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),

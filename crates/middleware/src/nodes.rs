@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::HeaderMap;
-use tollgate_api::{AcquireAnswer, AcquireRequest, LimitList};
+use tollgate_api::{
+    AcquireAnswer, AcquireRequest, LimitList, OutcomesRequest, RenewAnswer, RenewRequest, SettleRequest,
+};
 use tollgate_client::{Api, Error, Target};
 
 /// A Tollgate client as a trait object, so that the layer is not generic over the client type.
@@ -16,6 +18,15 @@ pub(crate) trait Nodes: Send + Sync {
         deadline: Duration,
     ) -> BoxFuture<'a, Result<(AcquireAnswer, HeaderMap), Error>>;
 
+    /// Extends the permits of a reservation.
+    fn renew<'a>(&'a self, request: &'a RenewRequest) -> BoxFuture<'a, Result<RenewAnswer, Error>>;
+
+    /// Releases the permits of a reservation.
+    fn settle<'a>(&'a self, request: &'a SettleRequest) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Reports outcomes to an endpoint's circuit breaker.
+    fn report_outcomes<'a>(&'a self, request: &'a OutcomesRequest) -> BoxFuture<'a, Result<(), Error>>;
+
     /// Number of nodes that the client can send requests to.
     fn count(&self) -> usize;
 
@@ -24,6 +35,18 @@ pub(crate) trait Nodes: Send + Sync {
 }
 
 impl<T: Target> Nodes for Api<T> {
+    fn renew<'a>(&'a self, request: &'a RenewRequest) -> BoxFuture<'a, Result<RenewAnswer, Error>> {
+        Box::pin(async move { Api::renew(self, request).await })
+    }
+
+    fn settle<'a>(&'a self, request: &'a SettleRequest) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move { Api::settle(self, request).await.map(drop) })
+    }
+
+    fn report_outcomes<'a>(&'a self, request: &'a OutcomesRequest) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move { Api::report_outcomes(self, request).await.map(drop) })
+    }
+
     fn count(&self) -> usize {
         self.known_nodes()
     }

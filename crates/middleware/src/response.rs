@@ -18,7 +18,10 @@ const UNAVAILABLE_RETRY_MS: u64 = 1_000;
 const RESOURCE_EXHAUSTED: u16 = 8;
 const UNAVAILABLE: u16 = 14;
 
-const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+/// The name under which a node reports a denial by an open circuit breaker.
+pub(crate) const BREAKER_OPEN: &str = "guard/breaker_open";
+
+pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// The reason for a denial.
@@ -55,6 +58,10 @@ impl Denial {
 
     fn refusal(self) -> Refusal {
         match self {
+            Self::QuotaExceeded(answer, _) if answer.limits.iter().any(|limit| &*limit.name == BREAKER_OPEN) => {
+                let wait_ms = answer.retry_after_ms.unwrap_or(UNAVAILABLE_RETRY_MS);
+                Refusal::unavailable("The circuit breaker of this endpoint is open.", wait_ms)
+            }
             Self::QuotaExceeded(answer, mut headers) => {
                 if let Some(wait_ms) = answer.retry_after_ms {
                     headers.entry(RETRY_AFTER).or_insert_with(|| seconds(wait_ms));
@@ -68,21 +75,23 @@ impl Denial {
                     headers,
                 }
             }
-            Self::Undecided => {
-                let problem = Problem::new(503, "Service Unavailable", "The rate limiter cannot be reached.");
-                Refusal {
-                    status: StatusCode::SERVICE_UNAVAILABLE,
-                    grpc_status: UNAVAILABLE,
-                    document: json(&problem),
-                    detail: problem.detail,
-                    headers: HeaderMap::from_iter([(RETRY_AFTER, seconds(UNAVAILABLE_RETRY_MS))]),
-                }
-            }
+            Self::Undecided => Refusal::unavailable("The rate limiter cannot be reached.", UNAVAILABLE_RETRY_MS),
         }
     }
 }
 
 impl Refusal {
+    fn unavailable(detail: &'static str, wait_ms: u64) -> Self {
+        let problem = Problem::new(503, "Service Unavailable", detail);
+        Self {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            grpc_status: UNAVAILABLE,
+            document: json(&problem),
+            detail: problem.detail,
+            headers: HeaderMap::from_iter([(RETRY_AFTER, seconds(wait_ms))]),
+        }
+    }
+
     fn into_http(self) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::from(self.document));
         *response.status_mut() = self.status;

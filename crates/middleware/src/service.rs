@@ -10,6 +10,9 @@ use http_body_util::Either;
 use tower_service::Service;
 
 use crate::gate::Gate;
+use crate::outcomes::{Denied, is_failure};
+use crate::outer_layers::OuterLayers;
+use crate::permits::Permits;
 use crate::response::ResponseBody;
 
 /// Rate limits the requests of an inner service. Created by a [`RateLimitLayer`](crate::RateLimitLayer).
@@ -45,16 +48,52 @@ where
         let mut inner = mem::replace(&mut self.inner, clone);
         let gate = Arc::clone(&self.gate);
         Box::pin(async move {
-            let (parts, body) = request.into_parts();
-            let headers = match gate.admit(&parts).await {
-                Ok(headers) => headers,
-                Err(denial) => return Ok(denial.into_response(&parts.headers).map(Either::Right)),
+            let (mut parts, body) = request.into_parts();
+            let mut layers = parts.extensions.remove::<OuterLayers>().unwrap_or_default();
+            let admission = match gate.admit(&parts, &layers).await {
+                Ok(admission) => admission,
+                Err(denial) => {
+                    let mut response = denial.into_response(&parts.headers);
+                    response.extensions_mut().insert(Denied);
+                    return Ok(response.map(Either::Right));
+                }
             };
-            let mut response = inner.call(Request::from_parts(parts, body)).await?;
-            for (name, value) in &headers {
+            let reported = admission.request.clone().filter(|request| gate.reports_errors && !layers.report(request));
+            layers.push(&gate, &admission);
+            parts.extensions.insert(layers);
+
+            let result = inner.call(Request::from_parts(parts, body)).await;
+            if let Some(request) = reported
+                && let Some(failed) = result.as_ref().map_or(Some(true), is_failure)
+            {
+                gate.outcomes.record(&request, failed);
+            }
+
+            let mut response = result?;
+            for (name, value) in &admission.pass.headers {
                 response.headers_mut().append(name, value.clone());
+            }
+            if !admission.pass.permits.is_empty() {
+                response.extensions_mut().get_or_insert_default::<Permits>().0.extend(admission.pass.permits);
+                #[cfg(feature = "axum")]
+                hold_in_axum_body::<S, Request<B>>(&mut response);
             }
             Ok(response.map(Either::Left))
         })
+    }
+}
+
+/// Moves the permits into the body if it is axum's. The service must return the inner body type, and that type can wrap
+/// another body. Stacked layers add one `ResponseBody` around it.
+#[cfg(feature = "axum")]
+fn hold_in_axum_body<S: Service<Q> + 'static, Q: 'static>(response: &mut S::Response) {
+    use axum::body::Body;
+
+    let response: &mut dyn std::any::Any = response;
+    if let Some(response) = response.downcast_mut::<Response<Body>>() {
+        *response = crate::hold_permits(mem::take(response)).map(Body::new);
+    } else if let Some(response) = response.downcast_mut::<Response<ResponseBody<Body>>>() {
+        let taken = mem::replace(response, Response::new(Either::Left(Body::empty())));
+        *response = crate::hold_permits(taken).map(|body| Either::Left(Body::new(body)));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tollgate_api::{AcquireRequest, LimitAnswer, LimitDocument};
 use tollgate_limit_spec::inline_limit_from_document;
-use tollgate_limiter::{BucketId, Grouping, Key, LimitId, LimitName, Limits, Matched};
+use tollgate_limiter::{Algorithm, BucketId, Grouping, Key, LimitId, LimitName, Limits, Matched};
 
 use super::usage::Refill;
 
@@ -28,6 +28,14 @@ impl Bucket {
         Self { name, key: matched.bucket.key, refill, matched: Some(matched) }
     }
 
+    pub(super) fn algorithm(&self) -> Option<Algorithm> {
+        self.matched.as_ref().map(|matched| matched.limit.algorithm)
+    }
+
+    pub(super) fn has_permits(&self) -> bool {
+        self.algorithm().is_some_and(|algorithm| algorithm.is_of_permits())
+    }
+
     /// The bucket that a response describes. A limit without a definition has one for each endpoint and labels.
     pub(super) fn reported(state: &LimitAnswer, request: &AcquireRequest<'_>, limits: &Limits) -> Self {
         let listed = || {
@@ -35,7 +43,11 @@ impl Bucket {
             let bucket = BucketId::new(id, limit.key(&request.prefix, |name| label(request, name)));
             Some(Matched { bucket, limit: Arc::clone(limit), cost: request.cost })
         };
-        match if state.name.starts_with(INLINE) { inline_limit(request) } else { listed() } {
+        let inline = |name: &str| {
+            let is_named = |limit: &&LimitDocument| limit.name == name || (limit.name.is_empty() && name == "limit");
+            inline_limit(request, request.inline_limits().find(is_named)?)
+        };
+        match state.name.strip_prefix(INLINE).map_or_else(listed, inline) {
             Some(matched) => Self::of(matched),
             None => Self {
                 name: Arc::clone(&state.name),
@@ -59,16 +71,20 @@ pub(super) fn request_key(request: &AcquireRequest<'_>, namespace: &str) -> Key 
     Key::of_bucket(&request.prefix, &LimitName::inline(), values.map(Some))
 }
 
-/// The inline limit of a request. It has a bucket for each identity, prefix, endpoint and labels.
-pub(super) fn inline_limit(request: &AcquireRequest<'_>) -> Option<Matched> {
-    let document = request.limit.as_deref()?;
-    let limit = inline_limit_from_document(document).ok().filter(|limit| limit.unit.shared().is_none())?;
+/// An inline limit of a request. It has a bucket for each identity, prefix, endpoint and labels.
+pub(super) fn inline_limit(request: &AcquireRequest<'_>, document: &LimitDocument) -> Option<Matched> {
+    let limit = inline_limit_from_document(document).ok()?;
+    let endpoint = if document.matches.is_empty() || limit.by.iter().any(|label| label == "endpoint") {
+        request.endpoint.clone()
+    } else {
+        "*".into()
+    };
     let labels = request.labels.iter().filter_map(|(name, value)| {
         let by =
             if limit.by.is_empty() { Grouping::new(name) } else { limit.groupings().find(|by| by.label == name)? };
         Some([name.clone(), by.normalised(value)])
     });
-    let values = [identity(document)?.into(), request.endpoint.clone()].into_iter().chain(labels.flatten());
+    let values = [identity(document)?.into(), endpoint].into_iter().chain(labels.flatten());
     let key = Key::of_bucket(&request.prefix, &limit.name, values.map(Some));
     let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);
     Some(Matched { bucket, limit: Arc::new(limit), cost: request.cost })

@@ -48,7 +48,7 @@ fn every_algorithm_is_counted_as_a_node_counts_it() {
         (json!({"name":"l","algorithm":"fixed_window","rate":7,"per":"1s"}), (7, 7)),
         (json!({"name":"l","algorithm":"fixed_window","rate":7,"per":"1mo","calendar":"utc"}), (7, 0)),
         (json!({"name":"l","algorithm":"leaky_bucket","rate":5,"per":"1s"}), (1, 1)),
-        (json!({"name":"l","algorithm":"concurrency","burst_limit":1}), (50, 50)),
+        (json!({"name":"l","algorithm":"concurrency","burst_limit":1}), (1, 0)),
         (json!({"name":"l","rate":0}), (0, 0)),
         (json!({"name":"l","rate":0,"on_unavailable":"allow"}), (0, 0)),
         (json!({"name":"l","algorithm":"concurrency","rate":0}), (0, 0)),
@@ -126,6 +126,29 @@ fn new_callers_are_limited_when_the_shard_is_full() {
 }
 
 #[test]
+fn a_sliding_window_holds_when_the_shard_is_full() {
+    let mut local = local(&[json!({"name":"l","algorithm":"sliding_window","rate":5,"per":"1m","by":["user"]})]);
+    for user in 0..=2 * MAX_BUCKETS {
+        local.decide(&request("users", &user.to_string()), Coverage::All, Charge::Cost, clocks(0));
+    }
+    let found = [59, 63].map(|seconds| admitted(&mut local, &(2 * MAX_BUCKETS).to_string(), seconds * SECOND_NS));
+    assert!(found[0] == 4 && found[1] <= 1, "{found:?}");
+}
+
+#[test]
+fn a_guard_denies_until_its_retry_time_and_is_not_a_limit() {
+    for (name, others) in [("guard/breaker_open", 0), ("guard/penalty", 50)] {
+        let mut local = local(&[]);
+        let state = json!({"name":name,"allowed":false,"limit":1,"remaining":0,"shard":0,
+            "retry_after_ms":2_000,"reset_after_ms":2_000});
+        let trip = RoundTrip { sent_ns: clocks(0).mono_ns, received_ns: clocks(0).mono_ns };
+        local.observe(&request("users", "42"), &[serde_json::from_value(state).expect("a state")], trip);
+        let found = [("42", 1), ("7", 1), ("42", 2)].map(|(user, at)| admitted(&mut local, user, at * SECOND_NS));
+        assert_eq!(found, [0, others, 50], "{name}");
+    }
+}
+
+#[test]
 fn an_inline_limit_has_a_bucket_for_each_endpoint_and_caller() {
     let mut local = local(&[]);
     let mut admitted = |endpoint, user, limit: Value| {
@@ -169,7 +192,7 @@ fn the_fallback_resumes_from_the_reported_usage() {
         ("token_bucket", 0, (None, 0), [0, 0, 0]),
         ("fixed_window", 3, (Some(0), 10_000), [3, 0, 10]),
         ("sliding_window", 0, (Some(5_000), 10_000), [0, 0, 10]),
-        ("concurrency", 0, (Some(5_000), 10_000), [0, 0, 50]),
+        ("concurrency", 0, (Some(5_000), 10_000), [0, 0, 10]),
     ] {
         let limits = [json!({"name":"l","algorithm":algorithm,"rate":10,"per":"10s"})];
         // The response may arrive before the definitions.

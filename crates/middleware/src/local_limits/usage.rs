@@ -42,6 +42,11 @@ impl Usage {
         Self { used: self.used.saturating_add(1), refills_at_ns, ..self }
     }
 
+    /// Restarts the refill, so that no unit returns before the newest one is due.
+    pub(super) fn restarted(self, refill: Refill, now_ns: i64) -> Self {
+        Self { refills_at_ns: now_ns.saturating_add(refill.interval_ns), ..self }
+    }
+
     /// The status for a request for one unit.
     pub(super) fn status(self, refill: Refill, now_ns: i64) -> BucketStatus {
         if self.refills_at_ns == BucketStatus::NEVER {
@@ -103,6 +108,6 @@ impl Refill {
     }
 }
 
-fn nanos(span_ms: u64) -> i64 {
+pub(super) fn nanos(span_ms: u64) -> i64 {
     i64::try_from(span_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000)
 }
