@@ -9,11 +9,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from socketserver import ThreadingMixIn
 from typing import Any, Callable, Optional
-from wsgiref.simple_server import WSGIRequestHandler, make_server
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 import django
 import flask
+import httpx
 import uvicorn
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
@@ -39,8 +41,8 @@ def labels(user: Optional[str]) -> Optional[Mapping[str, object]]:
 
 
 @contextmanager
-def serving_asgi(app: Any) -> Iterator[str]:
-    server = uvicorn.Server(uvicorn.Config(app, port=0, log_level="error", ws="none"))
+def serving_asgi(app: Any, **options: Any) -> Iterator[str]:
+    server = uvicorn.Server(uvicorn.Config(app, port=0, log_level="error", **{"ws": "none", **options}))
     thread = threading.Thread(target=server.run)
     thread.start()
     try:
@@ -55,9 +57,13 @@ class _Quiet(WSGIRequestHandler):
     def log_message(self, *_: object) -> None: ...
 
 
+class _Threaded(ThreadingMixIn, WSGIServer):
+    request_queue_size = 64
+
+
 @contextmanager
 def serving_wsgi(app: Any) -> Iterator[str]:
-    with make_server("127.0.0.1", 0, app, handler_class=_Quiet) as server:
+    with make_server("127.0.0.1", 0, app, _Threaded, handler_class=_Quiet) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
@@ -105,14 +111,18 @@ def _answer(_: HttpRequest, **__: object) -> HttpResponse:
 urlpatterns = [path("users/<int:number>", _answer), path("health", _answer)]
 
 
-@contextmanager
-def django_(**options: Any) -> Iterator[str]:
+def configure_django() -> None:
     if not settings.configured:
         middleware = ["tollgate.django.RateLimitMiddleware"]
         settings.configure(
             ROOT_URLCONF=__name__, MIDDLEWARE=middleware, ALLOWED_HOSTS=["127.0.0.1"], LOGGING_CONFIG=None
         )
         django.setup()
+
+
+@contextmanager
+def django_(**options: Any) -> Iterator[str]:
+    configure_django()
     tollgate = {"identify": f"{__name__}.identify_in_django", "excluded": EXCLUDED, **options}
     with override_settings(TOLLGATE=tollgate), serving_wsgi(get_wsgi_application()) as url:
         yield url
@@ -122,14 +132,21 @@ def identify_in_django(request: HttpRequest) -> Optional[Mapping[str, object]]:
     return labels(request.headers.get("x-user"))
 
 
+def wsgi_ok(_: Any, start_response: Any) -> list[bytes]:
+    start_response("200 OK", [])
+    return [b"ok"]
+
+
+def passes(app: Any, path: str = "/") -> bool:
+    """True if a WSGI application admits a request."""
+    with httpx.Client(transport=httpx.WSGITransport(app), trust_env=False) as http:
+        return http.get(f"http://127.0.0.1{path}").is_success
+
+
 @contextmanager
 def plain_wsgi(**options: Any) -> Iterator[str]:
-    def app(_: Any, start_response: Any) -> list[bytes]:
-        start_response("200 OK", [])
-        return [b"ok"]
-
     limited = wsgi.RateLimitMiddleware(
-        app,
+        wsgi_ok,
         lambda environ: labels(environ.get("HTTP_X_USER")),
         endpoint=lambda _: "users/_number",
         excluded=EXCLUDED,

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import httpx
 import pytest
-from applications import django_, fastapi, flask_
+from applications import django_, fastapi, flask_, passes, wsgi_ok
 from processes import PATIENCE, Node, running, start_cluster, wait_until
 
 from tollgate import AsyncClient, Client, Unavailable
-from tollgate._gate import TIMEOUT, BlockingGate
+from tollgate._gate import TIMEOUT
 from tollgate.models import AcquireAnswer
+from tollgate.wsgi import RateLimitMiddleware
 
 #: Longest time that a call may take. An election needs about two seconds of it.
 DEADLINE = 10.0
@@ -116,23 +117,24 @@ def test_a_quota_holds_through_an_election_and_an_outage(
         operator.put_limit("strict", match={"endpoint": "strict", "org": "7"}, rate=20, per="1d", on_unavailable="deny")
         token = operator.create_token("shop", ["acquire"], prefixes=["app"], labels={"org": 7}).token
         monkeypatch.setenv("TOLLGATE_TOKEN", token or "")
-        gate = BlockingGate[None](lambda _: {}, urls, None)
+        blocking = RateLimitMiddleware(wsgi_ok, lambda _: {}, urls, endpoint=lambda environ: environ["PATH_INFO"][1:])
 
         with fastapi(url=urls) as url, httpx.Client(trust_env=False, timeout=PATIENCE) as http:
 
             def admitted(rounds: int) -> int:
                 """Requests through an async and a blocking middleware, which share no state."""
                 return sum(
-                    http.get(f"{url}/users/1").is_success + bool(gate.decide(None, "GET", lambda _: "users/_number"))
-                    for _ in range(rounds)
+                    http.get(f"{url}/users/1").is_success + passes(blocking, "/users/_number") for _ in range(rounds)
                 )
 
             assert admitted(5) == 10
-            wait_until("the limits are read", lambda: gate._client._exchange._decider._fallback.limits.is_loaded)
+            wait_until(
+                "the limits are read", lambda: blocking._gate.client._exchange._decider._fallback.limits.is_loaded
+            )
             nodes[leader(operator, "users/_number") - 1].kill()
             assert admitted(15) <= 10
 
             for node in nodes:
                 node.kill()
             assert admitted(5) == 0
-            assert not gate.decide(None, "GET", lambda _: "strict")
+            assert not passes(blocking, "/strict")

@@ -9,10 +9,11 @@ import pytest
 from scene import ACQUIRE, DOWN, QUOTA, Scene, decided, problem, state
 
 from tollgate import ConnectionLost, DeadlineExceeded, Refused, _local_limits, calls
+from tollgate._acquire import acquire_call
 from tollgate._call import Call, Policy
-from tollgate._gate import Gate
 from tollgate._local_limits import LocalLimits, Observation
 from tollgate._steps import Outcome, Reply, Send
+from tollgate._web.responses import denial_of
 from tollgate.models import AcquireRequest, LimitAnswer, LimitDocument
 
 
@@ -143,7 +144,7 @@ def test_inline_limits_share_a_bucket_only_across_rate_and_burst(change: dict[st
 @pytest.mark.parametrize("status", [400, 401, 403, 409, 422])
 def test_a_rejected_call_of_a_middleware_is_decided_by_the_known_limits(status: int) -> None:
     scene = Scene().learn(QUOTA)
-    assert scene.admitted(Gate().call("GET", "search", {}), problem(status)) == 10
+    assert scene.admitted(acquire_call("search", {}, {}, "local"), problem(status)) == 10
     with pytest.raises(Refused):
         scene.run(ACQUIRE, problem(status))
 
@@ -156,21 +157,22 @@ def test_all_limits_hold_when_the_cluster_has_no_capacity_for_an_inline_limit(
     def node(step: Send) -> Outcome:
         return problem(409) if b'"limit"' in (step.content or b"") else decided(configured)
 
-    scene, call = Scene(fallback), Gate(limits={"*": 2}, fallback=fallback).call("GET", "search", {})
+    scene, call = Scene(fallback), acquire_call("search", {}, {"limit": LimitDocument(requests_per_minute=2)}, fallback)
     assert sum(bool(scene.run(call, node)) for _ in range(20)) == expected
     assert len(caplog.records) <= 3
 
 
 def test_a_middleware_has_its_fallback_with_a_client_that_has_none() -> None:
-    assert Scene(None).admitted(Gate(limits={"*": 2}).call("GET", "search", {})) == 2
+    assert (
+        Scene(None).admitted(acquire_call("search", {}, {"limit": LimitDocument(requests_per_minute=2)}, "local")) == 2
+    )
 
 
 def test_retry_after_is_the_longest_wait_in_the_header() -> None:
     local = LocalLimits()
     rates = {"1m": 2, "1h": 2, "1d": 3}
     local.learn([LimitDocument(name=per, rate=rate, per=per) for per, rate in rates.items()])
-    denial = Gate().denial([local.acquire({"endpoint": "search"}, 0) for _ in range(3)][-1])
-    assert denial is not None
+    denial = denial_of([local.acquire({"endpoint": "search"}, 0) for _ in range(3)][-1], 0)
     assert denial.headers["ratelimit"] == '"1m";r=0;t=30, "1h";r=0;t=1800, "1d";r=1;t=1800'
     assert denial.headers["retry-after"] == "1800"
 

@@ -9,7 +9,7 @@ from processes import free_port
 from scene import ACQUIRE, DOWN, QUOTA, SETTLED, Scene, decided, problem, state
 
 from tollgate import Client, Refused, calls
-from tollgate._gate import Gate
+from tollgate._acquire import acquire_call
 from tollgate._steps import Outcome, Reply, Send
 from tollgate.models import LimitDocument
 
@@ -103,7 +103,10 @@ def test_an_inline_permit_that_the_cluster_rejects_is_held_and_released_locally(
     def node(step: Send) -> Outcome:
         return problem(409) if b'"limit"' in (step.content or b"") else decided(state(9))
 
-    scene, call = Scene(), Gate(limits={"*": {"algorithm": "concurrency", "burst_limit": 1}}).call("GET", "search", {})
+    scene, call = (
+        Scene(),
+        acquire_call("search", {}, {"limit": LimitDocument(algorithm="concurrency", burst_limit=1)}, "local"),
+    )
     held = scene.run(call, node)
     assert not scene.run(call, node)
     scene.settle(held.reservation, 1)

@@ -13,9 +13,9 @@ from applications import Serve
 from processes import PATIENCE, free_port
 
 from tollgate import Client
-from tollgate._gate import BlockingGate
 from tollgate.fastapi import limit
 from tollgate.models import AcquireRequest
+from tollgate.wsgi import RateLimitMiddleware
 
 frameworks = pytest.mark.parametrize("serve", applications.ALL, ids=lambda serve: serve.__name__.strip("_"))
 _prefixes = (f"shop-{number}" for number in itertools.count())
@@ -110,7 +110,15 @@ def test_a_limit_with_an_unknown_field_is_an_error_at_once() -> None:
 
 
 def test_a_rejected_call_is_denied_even_if_the_fallback_allows() -> None:
-    with applications.flask_(timeout=PATIENCE, fallback="allow", prefix="not a prefix") as url:
+    def unauthorized(environ: Any, start_response: Any) -> list[bytes]:
+        environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+        start_response("401 Unauthorized", [("content-type", "application/problem+json")])
+        return [b'{"type": "about:blank", "title": "Unauthorized", "status": 401, "detail": "expired token"}']
+
+    with (
+        applications.serving_wsgi(unauthorized) as node,
+        applications.flask_(timeout=PATIENCE, fallback="allow", url=node) as url,
+    ):
         response = get(url, "/users/1", "ann")
     assert (response.status_code, response.headers["retry-after"]) == (503, "1")
 
@@ -118,7 +126,8 @@ def test_a_rejected_call_is_denied_even_if_the_fallback_allows() -> None:
 def test_integer_and_boolean_labels_are_their_json_text(client: Client, endpoint: str) -> None:
     client.put_limit(endpoint, match={"endpoint": endpoint, "paid": "true"}, by=["user", "paid"], rate=9, per="1d")
     labels: dict[str, Any] = {"user": 42, "paid": True}
-    assert BlockingGate[None](lambda _: labels, None, client, fallback="deny").decide(None, "GET", lambda _: endpoint)
+    limited = RateLimitMiddleware(applications.wsgi_ok, lambda _: labels, endpoint=endpoint, client=client)
+    assert applications.passes(limited)
     client.acquire(endpoint, labels=labels)
     client.acquire(endpoint, labels={"user": "42", "paid": "true"})
     client.acquire_many([AcquireRequest(endpoint, labels=labels)])

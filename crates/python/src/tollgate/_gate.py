@@ -1,35 +1,27 @@
-"""Framework-independent part of the middleware."""
+"""The options and the client of one middleware, extension or dependency."""
 
 from __future__ import annotations
 
-import hashlib
-import inspect
-import json
 import logging
-import math
-import re
-from collections.abc import Awaitable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import Any, Callable, Generic, Optional, TypeVar, Union
+from typing import Any, Callable, NamedTuple, Optional, TypedDict, TypeVar, Union, cast
 
-from tollgate._acquire import acquire_call
 from tollgate._call import Call, Policy
 from tollgate._failover import ELECTION
-from tollgate._labels import label_text
-from tollgate._local_response import undecided
+from tollgate._limit_validation import validate_prefix
+from tollgate._web.callbacks import callback, require_blocking, resolved
+from tollgate._web.limit import Cost, Figures, Identify, Limit, limits_of
+from tollgate._web.route import UNMATCHED, Route, custom_route, endpoint_of
+from tollgate._web.table import Table
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
-from tollgate.models import AcquireAnswer, LimitDocument
+
+__all__ = ["POLICIES", "TIMEOUT", "Gate", "MiddlewareOptions", "Placed", "endpoint_of", "numbered"]
 
 logger = logging.getLogger("tollgate")
 
-R = TypeVar("R")
-
-#: Labels of the caller such as `{"user": "42", "tier": "pro"}`; None for a request that is not limited.
-Labels = Optional[Mapping[str, object]]
-#: Requests per minute, or the fields of a limit without `name` and `match`.
-Figures = Union[int, Mapping[str, Any]]
+T = TypeVar("T")
 
 
 class _DefaultTimeout(float):
@@ -38,175 +30,156 @@ class _DefaultTimeout(float):
 
 #: Default timeout per decision, in seconds.
 TIMEOUT: float = _DefaultTimeout(1.0)
-#: Endpoint shared by all requests that match no route, so that a scanner cannot create an endpoint per path.
-UNMATCHED = "unmatched"
-#: Valid characters of a label value.
-VALUE = re.compile(r"[^\x00-\x1f\x7f-\x9f]*")
-#: Maximum length of a label value in bytes.
-MAX_VALUE = 256
-#: Route parameters: `{id}`, `{id:int}`, `<id>`, `<int:id>`, and `(?P<id>…)` of Django's regular expressions.
-PARAMETER = re.compile(r"\{(\w+)(?::\w+)?\}|<(?:[^<>:]+:)?(\w+)>")
-NAMED_GROUP = re.compile(r"\(\?P<(\w+)>(?:[^()]|\([^()]*\))*\)")
+#: The fallback policies, strictest first.
+POLICIES = ("deny", "local", "allow")
 
 
-@dataclass(frozen=True)
-class Denial:
-    """Response to a request that is denied."""
+class MiddlewareOptions(TypedDict, total=False):
+    """Further options of every middleware. `tollgate.asgi.RateLimitMiddleware` describes them."""
 
-    status: int
-    headers: Mapping[str, str]
-    detail: str
-    #: The problem document (RFC 9457).
-    body: bytes
+    default_limits: Figures
+    application_limits: Figures
+    cost: Cost
+    enabled: bool
+    exempt_preflights: bool
+    report_failures: bool
+
+
+class Placed(NamedTuple):
+    """A limit on a route. With the caller, `name` and `owner` select its buckets."""
+
+    gate: Gate
+    limit: Limit
+    #: Unique among the limits of a request.
+    name: str
+    #: The route or handler. Empty if all routes share the limit.
+    owner: str
 
 
 class Gate:
-    """Applies the middleware options to requests."""
+    """Validates the options, and selects the limits that they put on a route."""
 
     def __init__(
         self,
+        client_type: Union[type[Client], type[AsyncClient]],
+        identify: Identify,
+        url: Union[str, Sequence[str], None] = None,
+        client: Union[Client, AsyncClient, None] = None,
+        timeout: float = TIMEOUT,
         *,
         excluded: Sequence[str] = (),
         limits: Optional[Mapping[str, Figures]] = None,
         prefix: str = "app",
         shadow: bool = False,
         fallback: Policy = "local",
+        default_limits: Optional[Figures] = None,
+        application_limits: Optional[Figures] = None,
+        cost: Optional[Cost] = None,
+        enabled: bool = True,
+        exempt_preflights: bool = False,
+        report_failures: bool = False,
     ) -> None:
         if isinstance(excluded, str):
             raise TypeError("excluded: must be a list of paths, not a string")
+        if fallback not in POLICIES:
+            raise ValueError(f"fallback: must be one of {', '.join(POLICIES)}, not {fallback!r}")
+        if isinstance(client, AsyncClient if client_type is Client else Client):
+            raise TypeError(f"client: this framework needs a `tollgate.{client_type.__name__}`")
+        validate_prefix(prefix)
+
+        self.identify = callback("identify", identify)
+        self.prefix = prefix
+        self.fallback = fallback
+        self.is_shadow = _flag("shadow", shadow)
+        self.enabled = enabled
+        self.exempts_preflights = _flag("exempt_preflights", exempt_preflights)
+        self.reports_failures = _flag("report_failures", report_failures)
+        self.table = Table(_with_defaults(limits or {}, default_limits))
+        #: True once a middleware applies these options to all routes.
+        self.is_installed = False
+        #: Separates the buckets of several middlewares in one application.
+        self.suffix = ""
         self._excluded = tuple(excluded)
-        self._limits = {name: _limit(figures) for name, figures in (limits or {}).items()}
-        self._prefix = prefix
-        self._shadow = shadow
-        self._fallback = fallback
-        self._logged: set[type] = set()
+        self._application = [] if application_limits in (None, [], ()) else limits_of(application_limits)
+        self._configured = Placed(self, Limit(cost=cost), "", "")
+        self._logged: set[tuple[str, type]] = set()
 
-    def excludes(self, path: str) -> bool:
-        """True if requests for this path are not limited."""
-        return any(fnmatchcase(path, pattern) for pattern in self._excluded)
+        declared = [*self.table.limits, *self._application]
+        self.needs_middleware = bool(declared) or cost is not None
+        if any(limit.override_defaults is not None for limit in declared):
+            raise ValueError("override_defaults: is only for decorators and dependencies")
+        if client_type is Client:
+            require_blocking(identify, cost, *(function for limit in declared for function in limit.functions))
 
-    def call(self, method: str, endpoint: str, labels: Mapping[str, object]) -> Call[AcquireAnswer]:
-        """Builds the acquire call for a request."""
-        names = (f"{method} {endpoint}", endpoint, method, "*")
-        limit = next((self._limits[name] for name in names if name in self._limits), None) if self._limits else None
-        texts = {"method": method, **{name: _value(value) for name, value in labels.items()}}
-        return acquire_call(endpoint, texts, {"limit": limit, "prefix": self._prefix}, self._fallback)
-
-    def client_options(self, timeout: float) -> dict[str, Any]:
-        """Arguments for the client that a middleware creates."""
         failover_timeout = timeout + ELECTION if isinstance(timeout, _DefaultTimeout) else None
-        return {"timeout": timeout, "failover_timeout": failover_timeout, "fallback": self._fallback}
+        self.client = client or client_type(url, timeout=timeout, failover_timeout=failover_timeout, fallback=fallback)
+        settings = self.client._settings
+        #: Limits with the same destination are decided in one call.
+        self.destination = (frozenset(settings.urls), frozenset(settings.headers.items()), prefix)
 
-    def failed(self, error: Exception, *, is_identified: bool) -> AcquireAnswer:
-        """Handles an error. `identify` errors follow the policy. A rejected call is denied, as a ban may apply."""
-        is_allowed = not is_identified and self._fallback != "deny"
-        if type(error) not in self._logged:
-            self._logged.add(type(error))
-            outcome = "allowed" if is_allowed else "denied"
-            logger.error(
-                "request %s without a decision; further errors of this kind are not logged", outcome, exc_info=error
-            )
-        return undecided(is_allowed=is_allowed)
+    @property
+    def enabled(self) -> bool:
+        """False if nothing is counted or denied."""
+        return self._enabled
 
-    def denial(self, answer: Optional[AcquireAnswer]) -> Optional[Denial]:
-        """Returns the response for a denied request, or None if the request is allowed or exempt."""
-        if answer is None or answer or self._shadow:
-            return None
-        headers = dict(answer.headers)
-        if answer.retry_after_ms is not None:
-            headers.setdefault("retry-after", str(math.ceil(answer.retry_after_ms / 1000)))
-        if answer.degraded and not answer.limits:
-            return _problem(503, "about:blank", "Service Unavailable", "The rate limiter cannot be reached.", headers)
-        violated = [limit.name for limit in answer.limits if not limit.allowed]
-        detail = f"The request was denied by {', '.join(violated)}."
-        kind = "https://iana.org/assignments/http-problem-types#quota-exceeded"
-        return _problem(429, kind, "Quota exceeded", detail, headers, **{"violated-policies": violated})
+    @enabled.setter
+    def enabled(self, value: bool) -> None:
+        self._enabled = _flag("enabled", value)
 
+    def skips(self, *paths: str) -> bool:
+        """True if the middleware ignores a request. `paths` are its path with and without the application's root."""
+        return not self._enabled or any(fnmatchcase(path, pattern) for pattern in self._excluded for path in paths)
 
-class AsyncGate(Gate, Generic[R]):
-    """Rate limit check for asyncio middleware."""
+    def limits_on(self, route: Route, method: str, *, is_exempt: bool = False, has_own: bool = False) -> list[Placed]:
+        """The middleware's limits for a request. A key that names the route applies even if the route is exempt."""
+        entry = self.table.find(route, method)
+        placed = [] if is_exempt else [self._configured, *self._place(self._application, "application", "")]
+        if entry is None or (entry.is_default and (is_exempt or has_own)):
+            return placed
+        return placed + self._place(entry.limits, "default" if entry.is_default else "route", entry.owner)
 
-    def __init__(
-        self,
-        identify: Callable[[R], Union[Labels, Awaitable[Labels]]],
-        url: Union[str, Sequence[str], None],
-        client: Optional[AsyncClient],
-        timeout: float = TIMEOUT,
-        **options: Any,
-    ) -> None:
-        super().__init__(**options)
-        self._identify = identify
-        self._client = client or AsyncClient(url, **self.client_options(timeout))
+    def _place(self, limits: Sequence[Limit], name: str, owner: str) -> list[Placed]:
+        return [Placed(self, limit, numbered(name, index) + self.suffix, owner) for index, limit in enumerate(limits)]
 
-    async def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
-        """Returns the decision, or None if the request is exempt."""
-        call = None
+    def custom_route(self, endpoint: Callable[[Any], str], request: object) -> Route:
+        """Calls the application's `endpoint` function."""
         try:
-            labels = self._identify(request)
-            if inspect.isawaitable(labels):
-                labels = await labels
-            if labels is None:
-                return None
-            call = self.call(method, endpoint(request), labels)
-            return await self._client.send(call)
-        except Exception as error:  # noqa: BLE001 - must not crash the application
-            return self.failed(error, is_identified=call is not None)
+            return custom_route(endpoint(request))
+        except Exception as error:
+            # Any substitute would evade the limit of the real route.
+            if self.table.names_routes or self.fallback == "deny":
+                raise
+            self.log_once("`endpoint` failed, so the request counts as unmatched", error)
+            return UNMATCHED
+
+    async def send(self, call: Call[T]) -> T:
+        """Sends a call with either kind of client."""
+        return cast(T, await resolved(self.client.send(call)))
+
+    def log_once(self, message: str, error: Exception) -> None:
+        """Logs the first error of each type, because every request may repeat it."""
+        if (message, type(error)) not in self._logged:
+            self._logged.add((message, type(error)))
+            logger.error("%s; further errors of this kind are not logged", message, exc_info=error)
 
 
-class BlockingGate(Gate, Generic[R]):
-    """Rate limit check for blocking middleware."""
-
-    def __init__(
-        self,
-        identify: Callable[[R], Labels],
-        url: Union[str, Sequence[str], None],
-        client: Optional[Client],
-        timeout: float = TIMEOUT,
-        **options: Any,
-    ) -> None:
-        super().__init__(**options)
-        self._identify = identify
-        self._client = client or Client(url, **self.client_options(timeout))
-
-    def decide(self, request: R, method: str, endpoint: Callable[[R], str]) -> Optional[AcquireAnswer]:
-        """Returns the decision, or None if the request is exempt."""
-        call = None
-        try:
-            labels = self._identify(request)
-            if labels is None:
-                return None
-            call = self.call(method, endpoint(request), labels)
-            return self._client.send(call)
-        except Exception as error:  # noqa: BLE001 - must not crash the application
-            return self.failed(error, is_identified=call is not None)
+def numbered(name: str, index: int) -> str:
+    """Returns `limit`, `limit-2`, `limit-3` and so on."""
+    return f"{name}-{index + 1}" if index else name
 
 
-def _problem(status: int, kind: str, title: str, detail: str, headers: Mapping[str, str], **others: object) -> Denial:
-    problem = {"type": kind, "title": title, "status": status, "detail": detail, **others}
-    return Denial(status, {"content-type": "application/problem+json", **headers}, detail, json.dumps(problem).encode())
+def _flag(option: str, value: object) -> bool:
+    # An environment variable gives None or "false", which must not turn limits off or pass for true.
+    if value not in (True, False):
+        raise TypeError(f"{option}: must be True or False, not {value!r}")
+    return bool(value)
 
 
-def _limit(figures: Figures) -> LimitDocument:
-    return LimitDocument(requests_per_minute=figures) if isinstance(figures, int) else LimitDocument(**figures)
-
-
-def _value(value: object) -> str:
-    """Converts a label value to text.
-
-    Values that the API rejects are replaced by their digest. Otherwise a client could evade its limit with a name that
-    is too long.
-    """
-    text = str(label_text(value) if isinstance(value, bool) else value)
-    encoded = text.encode("utf-8", "surrogatepass")
-    is_taken = len(encoded) <= MAX_VALUE and VALUE.fullmatch(text) and text.isprintable()
-    return text if is_taken else hashlib.sha256(encoded).hexdigest()
-
-
-def endpoint_of(template: str) -> str:
-    """Endpoint of a route: its template without the leading `/`, or `/` for the root.
-
-    Parameters such as `{id}` or `<int:id>` become `_id`. Other invalid characters are replaced by `_`.
-    """
-    named = NAMED_GROUP.sub(r"_\1", template.lstrip("^").rstrip("$"))
-    named = PARAMETER.sub(lambda match: f"_{match[1] or match[2]}", named)
-    return re.sub(r"[^A-Za-z0-9._/-]", "_", named.lstrip("/"))[:128] or "/"
+def _with_defaults(limits: Mapping[str, Figures], defaults: Optional[Figures]) -> Mapping[str, Figures]:
+    if not isinstance(limits, Mapping):
+        raise TypeError('limits: must be a mapping such as {"POST /login": "5/minute"}; see also `default_limits`')
+    if defaults is None or defaults in ([], ()):
+        return limits
+    if "*" in limits:
+        raise ValueError('default_limits: cannot be combined with the key "*" of `limits`')
+    return {**limits, "*": defaults}

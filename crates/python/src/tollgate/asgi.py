@@ -2,20 +2,26 @@
 
 ```python
 app = FastAPI()
-app.add_middleware(RateLimitMiddleware, identify=lambda scope: {"user": scope["client"][0]})
+app.add_middleware(RateLimitMiddleware, limits={"*": "600/minute"})
 ```
 """
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Awaitable, Mapping, MutableMapping, Sequence
-from typing import Any, Callable, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from tollgate._call import Policy
-from tollgate._gate import TIMEOUT, UNMATCHED, AsyncGate, Denial, Figures, Labels, endpoint_of
+from tollgate._gate import TIMEOUT, Gate, MiddlewareOptions
+from tollgate._web.addresses import PEER_ADDRESS
+from tollgate._web.asgi_middleware import GateMiddleware
+from tollgate._web.callbacks import Labels, callback
+from tollgate._web.limit import Figures
+from tollgate._web.starlette_routes import resolve, router_of
 from tollgate.async_client import AsyncClient
-from tollgate.models import AcquireAnswer
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
@@ -24,18 +30,18 @@ Send = Callable[[Message], Awaitable[None]]
 Application = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 
-class RateLimitMiddleware:
+class RateLimitMiddleware(GateMiddleware):
     """Rate limits the HTTP requests of an application. Denied requests get a 429.
 
     The endpoint is the route template, such as `users/_id` for `/users/{id}`. The `method` label is the HTTP method.
-    Responses include the `RateLimit` and `RateLimit-Policy` headers. Bodies are streamed unchanged, and WebSockets are
-    not limited.
+    Responses include the `RateLimit`, `RateLimit-Policy` and `X-RateLimit-*` headers. Bodies are streamed unchanged,
+    and WebSockets are not limited.
     """
 
     def __init__(
         self,
         app: Application,
-        identify: Callable[[Scope], Union[Labels, Awaitable[Labels]]],
+        identify: Callable[[Scope], Union[Labels, Awaitable[Labels]]] = PEER_ADDRESS,
         url: Union[str, Sequence[str], None] = None,
         *,
         endpoint: Optional[Callable[[Scope], str]] = None,
@@ -46,85 +52,49 @@ class RateLimitMiddleware:
         fallback: Policy = "local",
         timeout: float = TIMEOUT,
         client: Optional[AsyncClient] = None,
+        **options: Unpack[MiddlewareOptions],
     ) -> None:
         """Wraps an application.
 
         Args:
             app: The ASGI application.
-            identify: Takes the scope and returns the caller's labels, such as `{"user": "42", "tier": "pro"}`, or None
-                to exempt the request. May be a coroutine function.
+            identify: Takes the scope and returns the caller's labels, such as `{"user": "42", "tier": "pro"}`, a key,
+                or None to exempt the request. May be a coroutine function. Default: the peer's address.
             url: One or more node URLs. Default: TOLLGATE_URL.
             endpoint: Takes the scope and returns the endpoint, for applications without Starlette routes.
             excluded: Paths to exempt, such as `["/health", "/static/*"]`.
-            limits: Additional limits by method and endpoint: `{"GET users/_id": 600, "POST": 60}`. A key is a method,
-                an endpoint, both, or `*`. The most specific key applies.
+            limits: Limits by method and route: `{"GET /users/{id}": "10/second", "POST": 60}`. A key is a method, a
+                route, both, or `*`. The most specific key applies. A key that matches no route fails at startup.
             prefix: Namespace of the requests.
             shadow: True to count requests without denying any.
             fallback: Policy while Tollgate is unavailable: `"local"` enforces the last known limits in this process,
-                `"allow"` allows all requests, and `"deny"` responds with 503. If `identify` raises, the request is
-                allowed unless the policy is `"deny"`.
+                `"allow"` allows all requests, and `"deny"` responds with 503. If `identify` raises, `"deny"` also
+                responds with 503. With the other policies, such requests share one bucket.
             timeout: Timeout per decision in seconds. Default: 1, or 5 during a leader election.
             client: Existing client to use instead of creating one.
+            **options: `default_limits` is short for the key `*`. `application_limits` have one bucket per caller for
+                all routes. `cost` is the cost of a request, or a function that returns it. `enabled=False` counts and
+                denies nothing. `exempt_preflights=True` exempts CORS preflights even if they run a handler.
+                `report_failures=True` reports 5xx responses to the endpoint's circuit breaker.
         """
-        self._app = app
-        self._endpoint = endpoint or route_endpoint
-        options = {"excluded": excluded, "limits": limits, "prefix": prefix, "shadow": shadow, "fallback": fallback}
-        self._gate = AsyncGate(identify, url, client, timeout, **options)
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Handles a request."""
-        if scope["type"] != "http" or self._gate.excludes(scope["path"]):
-            await self._app(scope, receive, send)
-            return
-        answer = await self._gate.decide(scope, scope["method"], self._endpoint)
-        denial = self._gate.denial(answer)
-        if denial is not None:
-            await _respond(send, denial)
-        else:
-            await self._app(scope, receive, _with_headers(send, answer))
-
-
-def _with_headers(send: Send, answer: Optional[AcquireAnswer]) -> Send:
-    """Adds the headers of the decision to the response."""
-    if answer is None or not answer.headers:
-        return send
-    headers = _encoded(answer.headers)
-
-    async def send_with_headers(message: Message) -> None:
-        if message["type"] == "http.response.start":
-            message = {**message, "headers": [*message.get("headers", ()), *headers]}
-        await send(message)
-
-    return send_with_headers
-
-
-async def _respond(send: Send, denial: Denial) -> None:
-    headers = _encoded({**denial.headers, "content-length": str(len(denial.body))})
-    await send({"type": "http.response.start", "status": denial.status, "headers": headers})
-    await send({"type": "http.response.body", "body": denial.body})
-
-
-def _encoded(headers: Mapping[str, str]) -> list[tuple[bytes, bytes]]:
-    return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()]
+        gate = Gate(
+            AsyncClient,
+            identify,
+            url,
+            client,
+            timeout,
+            excluded=excluded,
+            limits=limits,
+            prefix=prefix,
+            shadow=shadow,
+            fallback=fallback,
+            **options,
+        )
+        super().__init__(
+            app, gate, None if endpoint is None or endpoint is route_endpoint else callback("endpoint", endpoint)
+        )
 
 
 def route_endpoint(scope: Scope) -> str:
     """Returns the endpoint of a request, derived from its Starlette route."""
-    template = _template(getattr(scope.get("app"), "routes", ()), scope)
-    return UNMATCHED if template is None else endpoint_of(template)
-
-
-def _template(routes: Sequence[Any], scope: Scope) -> Optional[str]:
-    """Returns the template of the first matching Starlette route, including mounted routes.
-
-    Middleware runs before routing, so it must match the routes itself.
-    """
-    # FastAPI represents an included router by one route, and has a function that lists its routes.
-    listed = getattr(sys.modules.get("fastapi.routing"), "iter_route_contexts", iter)
-    for route in listed(routes):
-        match, child_scope = route.matches(scope)
-        if match.name != "NONE":
-            inner = getattr(route, "routes", None)
-            within = _template(inner, {**scope, **child_scope}) if inner else ""
-            return None if within is None else f"{route.path}{within}"
-    return None
+    return resolve(router_of(scope.get("app")), scope).route().endpoint

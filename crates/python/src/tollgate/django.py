@@ -1,66 +1,241 @@
-"""Middleware for Django.
+"""Middleware and decorators for Django.
 
 ```python
 MIDDLEWARE = [..., "tollgate.django.RateLimitMiddleware"]
-TOLLGATE = {"identify": "shop.limits.identify"}
+TOLLGATE = {"default_limits": "600/minute"}
+
+
+@limit("5/minute; 100/day")
+def login(request): ...
 ```
 
-`identify` is a function or its dotted path. It takes the request and returns the caller's labels, such as `{"user":
-"42"}`, or None to exempt the request. The other keys are the arguments of `tollgate.asgi.RateLimitMiddleware`: `url`,
-`excluded`, `limits`, `prefix`, `shadow`, `fallback`, `timeout`, `client`.
+The keys of `TOLLGATE` are the arguments of `tollgate.asgi.RateLimitMiddleware`, except for `endpoint`. `identify` takes
+the request, and can be a dotted path. `urlconfs` lists the URLconfs besides `ROOT_URLCONF` that `limits` refers to.
 """
 
 from __future__ import annotations
 
-from typing import Any, Callable, Optional
+import functools
+from typing import TYPE_CHECKING, Any, Callable, Optional, cast
 
+from asgiref.sync import iscoroutinefunction, sync_to_async
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
+from django.urls import get_resolver
 from django.utils.module_loading import import_string
 
-from tollgate._gate import BlockingGate, endpoint_of
+from tollgate._gate import Gate, Placed
+from tollgate._web import plan
+from tollgate._web.addresses import PEER_ADDRESS
+from tollgate._web.callbacks import Labels, require_blocking, run_blocking
+from tollgate._web.django_responses import denied, finish, respond, status_of
+from tollgate._web.django_routes import Target, target_of, targets
+from tollgate._web.limit import Limit, LimitOptions, Rates
+from tollgate._web.passage import PASSAGE, Arrival, Passage
+from tollgate._web.plan import Checkpoint, F
+from tollgate._web.resets import reset_passage, reset_route
+from tollgate._web.responses import Denial, is_preflight
+from tollgate.client import Client
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 class RateLimitMiddleware:
     """Rate limits the requests of all views. Denied requests get a 429."""
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
-        """Reads the settings."""
-        options = dict(getattr(settings, "TOLLGATE", {}))
-        if "identify" not in options:
-            raise ImproperlyConfigured("TOLLGATE: set `identify` to a function that returns the caller's labels")
-        identify = options.pop("identify")
-        if isinstance(identify, str):
-            identify = import_string(identify)
+        """Reads the settings, and checks them against the routes."""
+        if not hasattr(settings, "TOLLGATE"):
+            raise ImproperlyConfigured('TOLLGATE: is missing; set it to options such as {"default_limits": "5/second"}')
         self._get_response = get_response
-        self._gate: BlockingGate[HttpRequest] = BlockingGate(
-            identify, options.pop("url", None), options.pop("client", None), **options
-        )
+        _gate.cache_clear()
+        self._gate = _gate()
+        self._gate.is_installed = True
 
     def __call__(self, request: HttpRequest) -> HttpResponseBase:
         """Handles a request, and adds the headers of the decision to the response."""
-        response = self._get_response(request)
-        for name, value in getattr(request, "tollgate_headers", {}).items():
-            response.headers.setdefault(name, value)
-        return response
+        if PASSAGE in vars(request):
+            return self._get_response(request)
+        passage = vars(request)[PASSAGE] = Passage()
+        try:
+            return respond(passage, request, self._get_response(request))
+        except BaseException as error:
+            finish(passage, error)
+            raise
+        finally:
+            del vars(request)[PASSAGE]
 
     def process_view(self, request: HttpRequest, *_: Any) -> Optional[HttpResponse]:
         """Response to a denied request; None if the view may run.
 
         Django has resolved the route at this point.
         """
-        if self._gate.excludes(request.path):
+        target = target_of(request, None)
+        arrival, passage = _arrival(request, target), vars(request).setdefault(PASSAGE, Passage())
+        is_skipped = self._gate.skips(request.path, request.path_info)
+        if is_skipped or target.is_automatic(arrival.method):
             return None
-        answer = self._gate.decide(request, request.method or "", _endpoint)
-        denial = self._gate.denial(answer)
-        if denial is not None:
-            return HttpResponse(denial.body, status=denial.status, headers=dict(denial.headers))
-        if answer is not None:
-            request.tollgate_headers = answer.headers
+        try:
+            run_blocking(passage.enter(arrival, _limits_on(self._gate, target, arrival.method, arrival.plan)))
+        except Denial as denial:
+            return denied(request, denial)
+        request.tollgate_headers = passage.headers
         return None
 
 
-def _endpoint(request: HttpRequest) -> str:
-    match = request.resolver_match
-    return endpoint_of(match.route if match else "")
+def limit(figures: Optional[Rates] = None, **options: Unpack[LimitOptions]) -> Callable[[F], F]:
+    """Creates a decorator for a view or a method of a view. For the arguments, see `tollgate.web.Limit`."""
+    checkpoint = Checkpoint(_gate, Limit(figures, **options))
+    require_blocking(*checkpoint.limit.functions)
+
+    def decorate(view: F) -> F:
+        plan.require_function(view)
+        # The `dispatch` method of an asynchronous class is a plain function that returns a coroutine.
+        instance = getattr(getattr(view, "func", view), "__self__", None)
+        is_async = iscoroutinefunction(view) or getattr(instance, "view_is_async", False)
+
+        def wrapper(*args: Any, **kwargs: Any) -> Any:
+            call = _ViewCall(checkpoint, marked, args)
+            run = call.run_async if getattr(args[0], "view_is_async", False) else call.run
+            return run(lambda: view(*args, **kwargs))
+
+        async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
+            return await _ViewCall(checkpoint, marked, args).run_async(lambda: view(*args, **kwargs))
+
+        marked: F = plan.mark(async_wrapper if is_async else wrapper, view, checkpoint)
+        return marked
+
+    return decorate
+
+
+def exempt(view: F) -> F:
+    """Exempts a view from the default limits, the application's limits and the cluster's limits."""
+    if isinstance(view, type):
+        return cast(F, plan.exempt(view))
+
+    # Mark a wrapper, because a URLconf may also route to the view without the exemption.
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        return view(*args, **kwargs)
+
+    async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
+        return await view(*args, **kwargs)
+
+    return cast(F, plan.exempt(functools.wraps(view)(async_wrapper if iscoroutinefunction(view) else wrapper)))
+
+
+def reset(route: str, caller: Labels) -> int:
+    """Refills a caller's buckets on a route, and returns their number.
+
+    Args:
+        route: A key as in `limits`, such as `"POST /login"` or `"*"`.
+        caller: The result of `identify` for the caller.
+    """
+
+    def limits_on(target: Target, method: str) -> list[Placed]:
+        steps = plan.plan_of(target.view, method)
+        return _limits_on(_gate(), target, method, steps) + [target.placed(step) for step in steps if step]
+
+    return run_blocking(reset_route(route, caller, [(target.route, target) for target in _targets()], limits_on))
+
+
+def reset_request(request: HttpRequest) -> int:
+    """Refills the route's buckets that a request was charged to, and returns their number."""
+    return run_blocking(reset_passage(getattr(request, PASSAGE, None)))
+
+
+class _ViewCall:
+    """A request at a decorator. Without the middleware, the outermost decorator completes the response."""
+
+    def __init__(self, checkpoint: Checkpoint, view: object, args: tuple[Any, ...]) -> None:
+        requests = [each for each in args if hasattr(each, "META")]
+        if not requests:
+            raise TypeError(f"{view!r} has a limit, so it must be called with the request")
+        self._checkpoint, self._view, self._request = checkpoint, view, requests[0]
+        # Django REST framework wraps the request.
+        self._state = vars(getattr(self._request, "_request", self._request))
+        self._is_outermost = PASSAGE not in self._state
+        self._passage: Passage = self._state.setdefault(PASSAGE, Passage())
+
+    def run(self, view: Callable[[], Any]) -> Any:
+        try:
+            denial = self._check()
+            return self._complete(view() if denial is None else denial)
+        except BaseException as error:
+            if not self._is_outermost:
+                raise
+            return self._fail(error)
+
+    async def run_async(self, view: Callable[[], Any]) -> Any:
+        try:
+            # In a thread, `identify` can use the ORM, for example through `request.user`.
+            denial = await sync_to_async(self._check)()
+            response = await view() if denial is None else denial
+            return await sync_to_async(self._complete)(response) if self._is_outermost else response
+        except BaseException as error:
+            if not self._is_outermost:
+                raise
+            return await sync_to_async(self._fail, thread_sensitive=isinstance(error, Exception))(error)
+
+    def _check(self) -> Optional[HttpResponse]:
+        checkpoint, target = self._checkpoint, target_of(self._request, self._view)
+        if self._is_outermost and target.resolver is not None and _gate().needs_middleware:
+            raise ImproperlyConfigured("TOLLGATE: its limits need `tollgate.django.RateLimitMiddleware` in MIDDLEWARE")
+        arrival = _arrival(self._request, target)
+        if target.is_automatic(arrival.method):
+            return None
+        try:
+            run_blocking(self._passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), self._view))
+        except Denial as denial:
+            return denied(self._request, denial)
+        return None
+
+    def _complete(self, response: Any) -> Any:
+        if not self._is_outermost:
+            return response
+        self._state.pop(PASSAGE, None)
+        if not isinstance(response, HttpResponseBase):
+            raise TypeError(f"{self._view!r} has a limit, so it must return a response")
+        return respond(self._passage, self._request, response)
+
+    def _fail(self, error: BaseException) -> HttpResponseBase:
+        """Counts a request whose view raised. The exception continues to Django unless the request is denied."""
+        response = self._complete(stand_in := HttpResponse(status=status_of(error)))
+        if response is stand_in or not isinstance(error, Exception):
+            raise error
+        return response
+
+
+def _arrival(request: HttpRequest, target: Target) -> Arrival:
+    method = request.method or ""
+    steps = plan.plan_of(target.view, method)
+    return Arrival(request, target.route, method, steps, is_preflight=is_preflight(method, request.META))
+
+
+def _limits_on(gate: Gate, target: Target, method: str, steps: plan.Plan) -> list[Placed]:
+    has_own = plan.has_own_limit(steps, _gate(), method) if steps else False
+    return gate.limits_on(target.route, method, is_exempt=target.is_exempt(method), has_own=has_own)
+
+
+def _targets() -> list[Target]:
+    urlconfs = (None, *getattr(settings, "TOLLGATE", {}).get("urlconfs", ()))
+    return [target for urlconf in urlconfs for target in targets(get_resolver(urlconf))]
+
+
+@functools.cache
+def _gate() -> Gate:
+    options = {name: value for name, value in getattr(settings, "TOLLGATE", {}).items() if name != "urlconfs"}
+    identify = options.pop("identify", PEER_ADDRESS)
+    gate = Gate(Client, import_string(identify) if isinstance(identify, str) else identify, **options)
+    gate.table.bind([target.route for target in _targets()] if gate.table.names_routes else [])
+    return gate
+
+
+def _reload(setting: str, **_: object) -> None:
+    if setting in ("TOLLGATE", "ROOT_URLCONF"):
+        _gate.cache_clear()
+
+
+setting_changed.connect(_reload)

@@ -1,22 +1,52 @@
-"""Per-route rate limits for FastAPI.
+"""Rate limit decorators and dependencies for FastAPI.
 
 ```python
-@app.get("/search", dependencies=[Depends(limit(60, identify=lambda request: {"user": request.client.host}))])
+app = FastAPI()
+limiter = RateLimit(app, default_limits="600/minute")
+
+
+@app.get("/search")
+@limiter.limit("5/minute; 100/day")
 async def search(q: str): ...
+
+
+@app.get("/export", dependencies=[Depends(limit("3/hour", identify=lambda request: request.client.host))])
+async def export(): ...
 ```
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Coroutine, Mapping, Sequence
-from typing import Any, Callable, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
-from fastapi import HTTPException, Request, Response
+from fastapi import Request, Response
 
+from tollgate import starlette
 from tollgate._call import Policy
-from tollgate._gate import TIMEOUT, AsyncGate, Figures, Labels
-from tollgate.asgi import route_endpoint
+from tollgate._gate import TIMEOUT, Gate
+from tollgate._web.callbacks import Labels
+from tollgate._web.limit import CountingOptions, Limit, LimitOptions
+from tollgate._web.limit import Rates as Figures
+from tollgate._web.plan import Checkpoint
+from tollgate._web.starlette_checkpoints import dependency
 from tollgate.async_client import AsyncClient
+from tollgate.starlette import exempt, reset, reset_request
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+__all__ = ["RateLimit", "exempt", "limit", "reset", "reset_request"]
+
+
+class RateLimit(starlette.RateLimit):
+    """Creates decorators and dependencies that share a client and options."""
+
+    def dependency(
+        self, figures: Optional[Figures] = None, **options: Unpack[LimitOptions]
+    ) -> Callable[[Request, Response], Coroutine[Any, Any, None]]:
+        """Creates a dependency for an application, router or route. For the arguments, see `tollgate.web.Limit`."""
+        return dependency(Checkpoint(lambda: self._gate, Limit(figures, **options), is_decorator=False))
 
 
 def _nobody(_: Request) -> Mapping[str, object]:
@@ -33,13 +63,16 @@ def limit(
     fallback: Policy = "local",
     timeout: float = TIMEOUT,
     client: Optional[AsyncClient] = None,
+    enabled: bool = True,
+    report_failures: bool = False,
+    **options: Unpack[CountingOptions],
 ) -> Callable[[Request, Response], Coroutine[Any, Any, None]]:
     """Creates a dependency that raises an `HTTPException` with status 429 if the request is denied.
 
     Args:
-        figures: Requests per minute, or limit fields such as `{"rate": 5, "per": "1s"}`. Each combination of labels has
-            its own bucket. Default: only the cluster's limits apply.
-        identify: Takes the request and returns the caller's labels, or None to exempt the request. Default: all
+        figures: A string such as `"5/minute; 100/day"`, requests per minute, or limit fields. Each caller has its own
+            bucket for each handler. Default: only the cluster's limits apply.
+        identify: Takes the request and returns the caller's labels or key, or None to skip this limit. Default: all
             requests share the limit.
         url: One or more node URLs. Default: TOLLGATE_URL.
         prefix: Namespace of the requests.
@@ -47,16 +80,20 @@ def limit(
         fallback: Policy while Tollgate is unavailable, as in `tollgate.asgi.RateLimitMiddleware`.
         timeout: Timeout per decision in seconds. Default: 1, or 5 during a leader election.
         client: Existing client to use instead of creating one.
+        enabled: False to count and deny nothing.
+        report_failures: True to report 5xx responses to the endpoint's circuit breaker.
+        **options: The options of `tollgate.web.Limit`, such as `cost`.
     """
-    limits = None if figures is None else {"*": figures}
-    gate = AsyncGate(identify, url, client, timeout, limits=limits, prefix=prefix, shadow=shadow, fallback=fallback)
-
-    async def check(request: Request, response: Response) -> None:
-        answer = await gate.decide(request, request.method, lambda request: route_endpoint(request.scope))
-        denial = gate.denial(answer)
-        if denial is not None:
-            raise HTTPException(denial.status, denial.detail, dict(denial.headers))
-        if answer is not None:
-            response.headers.update(answer.headers)
-
-    return check
+    gate = Gate(
+        AsyncClient,
+        identify,
+        url,
+        client,
+        timeout,
+        prefix=prefix,
+        shadow=shadow,
+        fallback=fallback,
+        enabled=enabled,
+        report_failures=report_failures,
+    )
+    return dependency(Checkpoint(lambda: gate, Limit(figures, **options), is_decorator=False))

@@ -2,20 +2,42 @@
 
 ```python
 app = Flask(__name__)
-RateLimit(app, identify=lambda request: {"user": request.remote_addr})
+limiter = RateLimit(app, default_limits="600/minute")
+
+
+@app.post("/login")
+@limiter.limit("5/minute; 100/day")
+def login(): ...
 ```
 """
 
 from __future__ import annotations
 
+import inspect
+import weakref
 from collections.abc import Mapping, Sequence
-from typing import Callable, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar, Union, cast
 
 import flask
+from werkzeug.routing import RequestRedirect, Rule
 
 from tollgate._call import Policy
-from tollgate._gate import TIMEOUT, UNMATCHED, BlockingGate, Figures, Labels, endpoint_of
+from tollgate._gate import TIMEOUT, Gate, MiddlewareOptions, Placed, numbered
+from tollgate._web import plan
+from tollgate._web.addresses import PEER_ADDRESS
+from tollgate._web.callbacks import Labels, require_blocking, run_blocking
+from tollgate._web.flask_request import current_arrival, current_passage, denied, finish, http_exception, route_of
+from tollgate._web.limit import Figures, Limit, LimitOptions, Rates
+from tollgate._web.passage import PASSAGE
+from tollgate._web.plan import Checkpoint
+from tollgate._web.resets import reset_passage, reset_route
+from tollgate._web.responses import Denial
 from tollgate.client import Client
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+_Target = TypeVar("_Target", bound=Union[Callable[..., Any], flask.Blueprint])
 
 
 class RateLimit:
@@ -25,7 +47,7 @@ class RateLimit:
         self,
         app: Optional[flask.Flask] = None,
         *,
-        identify: Callable[[flask.Request], Labels],
+        identify: Callable[[flask.Request], Labels] = PEER_ADDRESS,
         url: Union[str, Sequence[str], None] = None,
         excluded: Sequence[str] = (),
         limits: Optional[Mapping[str, Figures]] = None,
@@ -34,39 +56,182 @@ class RateLimit:
         fallback: Policy = "local",
         timeout: float = TIMEOUT,
         client: Optional[Client] = None,
+        **options: Unpack[MiddlewareOptions],
     ) -> None:
         """Creates the extension. Pass `app`, or call `init_app` later.
 
         For the other arguments, see `tollgate.asgi.RateLimitMiddleware`.
         """
-        options = {"excluded": excluded, "limits": limits, "prefix": prefix, "shadow": shadow, "fallback": fallback}
-        self._gate = BlockingGate(identify, url, client, timeout, **options)
+        self._gate = Gate(
+            Client,
+            identify,
+            url,
+            client,
+            timeout,
+            excluded=excluded,
+            limits=limits,
+            prefix=prefix,
+            shadow=shadow,
+            fallback=fallback,
+            **options,
+        )
+        self._apps: weakref.WeakSet[flask.Flask] = weakref.WeakSet()
+        self._is_validated = False
+        self._blueprints: dict[object, list[Checkpoint]] = {}
+        self._exempt_blueprints: set[object] = set()
         if app is not None:
             self.init_app(app)
 
     def init_app(self, app: flask.Flask) -> None:
         """Registers the rate limit with an application."""
+        extensions = app.extensions.setdefault("tollgate", [])
+        if self in extensions:
+            return
+        extensions.append(self)
+        if len(extensions) > 1:
+            self._gate.suffix = f".{len(extensions)}"
+        self._gate.is_installed, self._is_validated = True, False
+        self._apps.add(app)
         app.before_request(self._check)
+        app.teardown_request(finish)
+
+    def validate(self) -> None:
+        """Checks the limits against the routes. Flask has no startup event, so the first request also calls this.
+
+        Raises:
+            ValueError: A key of `limits` matches no route, or a limit is above the decorator of its route.
+        """
+        if not self._apps:
+            raise RuntimeError("RateLimit has no application: call `init_app(app)`")
+        self._gate.table.bind([route_of(rule) for app in self._apps for rule in app.url_map.iter_rules()])
+        plan.require_decorator_order(view for app in self._apps for view in app.view_functions.values())
+        self._is_validated = True
+
+    @property
+    def enabled(self) -> bool:
+        """Set to False to stop counting and denying requests."""
+        return self._gate.enabled
+
+    @enabled.setter
+    def enabled(self, value: bool) -> None:
+        self._gate.enabled = value
+
+    def limit(self, figures: Optional[Rates] = None, **options: Unpack[LimitOptions]) -> Callable[[_Target], _Target]:
+        """Creates a decorator for a view or a blueprint. For the arguments, see `tollgate.web.Limit`."""
+        checkpoint = Checkpoint(lambda: self._gate, Limit(figures, **options))
+        require_blocking(*checkpoint.limit.functions)
+
+        def decorate(target: Any) -> Any:
+            if isinstance(target, flask.Blueprint):
+                if target not in self._blueprints and not self._apps:
+                    target.before_request(self._require_app)
+                self._blueprints.setdefault(target, []).append(checkpoint)
+                return target
+            return self._wrap(checkpoint, target)
+
+        return decorate
+
+    def exempt(self, target: _Target) -> _Target:
+        """Exempts a view or a blueprint from the limits of the application, outer blueprints and the cluster."""
+        if not isinstance(target, flask.Blueprint):
+            return plan.exempt(target)
+        self._exempt_blueprints.add(target)
+        return cast(_Target, target)
+
+    def reset(self, route: str, caller: Labels) -> int:
+        """Refills a caller's buckets on a route, and returns their number.
+
+        Args:
+            route: A key as in `limits`, such as `"POST /login"` or `"*"`.
+            caller: The result of `identify` for the caller.
+        """
+
+        def limits_on(target: tuple[flask.Flask, Rule], method: str) -> list[Placed]:
+            app, rule = target
+            view = app.view_functions.get(rule.endpoint)
+            steps = plan.plan_of(view, method)
+            own = [step.placed(plan.checkpoints_of(view), rule.endpoint) for step in steps if step]
+            return self._limits_on(app, rule, method, steps) + own
+
+        self.validate()
+        routes = [(route_of(rule), (app, rule)) for app in self._apps for rule in app.url_map.iter_rules()]
+        return run_blocking(reset_route(route, caller, routes, limits_on))
+
+    def reset_request(self) -> int:
+        """Refills the route's buckets that the current request was charged to, and returns their number."""
+        return run_blocking(reset_passage(vars(flask.request).get(PASSAGE)))
 
     def _check(self) -> Optional[flask.Response]:
         """Response to a denied request; None if the view may run."""
-        request = flask.request
-        if self._gate.excludes(request.path):
+        if not self._is_validated:
+            self.validate()
+        app, request, arrival = flask.current_app, flask.request, current_arrival()
+        rule, preflight = request.url_rule, arrival.is_preflight
+        is_automatic = arrival.method == "OPTIONS" and getattr(
+            rule, "provide_automatic_options", preflight and not rule
+        )
+        if is_automatic or isinstance(request.routing_exception, RequestRedirect):
             return None
-        answer = self._gate.decide(request, request.method, _endpoint)
-        denial = self._gate.denial(answer)
-        if denial is not None:
-            return flask.Response(denial.body, denial.status, dict(denial.headers))
-        if answer is not None:
-            headers = answer.headers
 
-            @flask.after_this_request
-            def add_headers(response: flask.Response) -> flask.Response:
-                response.headers.update(headers)
-                return response
-
+        is_skipped = self._gate.skips(request.path)
+        limits = [] if is_skipped else self._limits_on(app, rule, arrival.method, arrival.plan)
+        passage, is_last = current_passage(), app.extensions["tollgate"][-1] is self
+        try:
+            run_blocking(passage.enter(arrival, limits) if is_last else passage.collect(arrival, limits))
+        except Denial as denial:
+            return denied(denial)
         return None
 
+    def _limits_on(self, app: flask.Flask, rule: Optional[Rule], method: str, steps: plan.Plan) -> list[Placed]:
+        """The limits of the application and the blueprints. An inner limit replaces the outer ones."""
+        gate, endpoint = self._gate, rule.endpoint if rule else ""
+        name, _, view = endpoint.rpartition(".")
+        is_static = view == "static" and app.blueprints.get(name, app).has_static_folder
+        is_exempt = is_static or plan.is_exempt(app.view_functions.get(endpoint), method)
+        has_own = plan.has_own_limit(steps, gate, method)
 
-def _endpoint(request: flask.Request) -> str:
-    return UNMATCHED if request.url_rule is None else endpoint_of(request.url_rule.rule)
+        inherited: list[Checkpoint] = []
+        placed = []
+        while name:
+            blueprint = app.blueprints.get(name)
+            checkpoints = self._blueprints.get(blueprint, [])
+            for checkpoint in checkpoints:
+                if not (is_exempt or has_own or checkpoint in inherited or checkpoint in steps):
+                    unique = numbered("blueprint", len(inherited)) + gate.suffix
+                    placed.append(Placed(gate, checkpoint.limit, unique, endpoint))
+                inherited.append(checkpoint)
+            has_own |= plan.has_own_limit(checkpoints, gate, method)
+            is_exempt |= blueprint in self._exempt_blueprints
+            name = name.rpartition(".")[0]
+        return gate.limits_on(route_of(rule), method, is_exempt=is_exempt, has_own=has_own) + placed
+
+    def _require_app(self) -> None:
+        if self.enabled and self not in flask.current_app.extensions.get("tollgate", ()):
+            raise RuntimeError("this application has limits but no RateLimit extension: call `init_app(app)`")
+
+    def _wrap(self, checkpoint: Checkpoint, view: plan.F) -> plan.F:
+        plan.require_function(view)
+
+        def wrapper(*args: Any, **kwargs: Any) -> Any:
+            self._reach(checkpoint, view)
+            return view(*args, **kwargs)
+
+        async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
+            # Flask gives each request its own event loop, so blocking it delays no other request.
+            return await wrapper(*args, **kwargs)
+
+        return plan.mark(async_wrapper if inspect.iscoroutinefunction(view) else wrapper, view, checkpoint)
+
+    def _reach(self, checkpoint: Checkpoint, site: object) -> None:
+        if not self.enabled and not flask.has_request_context():
+            return
+        self._require_app()
+        endpoint = flask.request.endpoint or ""
+
+        def place() -> Placed:
+            return checkpoint.placed(plan.checkpoints_of(flask.current_app.view_functions[endpoint]), endpoint)
+
+        try:
+            run_blocking(current_passage().reach(current_arrival(), checkpoint, place, site))
+        except Denial as denial:
+            raise http_exception(denial) from None

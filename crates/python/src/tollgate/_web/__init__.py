@@ -1,0 +1,1 @@
+"""Framework-independent parts of the middleware, and the routing of each framework."""

@@ -1,0 +1,69 @@
+"""Finds the client's address behind trusted proxies."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Optional, Union
+
+#: The address of a peer that has none, such as a proxy on a Unix socket.
+UNKNOWN = "unknown"
+_WITH_PORT = re.compile(r"\[(.+)\](?::\d+)?|([^:]+):\d+")
+
+
+class ClientAddress:
+    """An `identify` function for any framework. It returns the label `ip`."""
+
+    def __init__(self, trusted_proxies: Union[int, Sequence[str]] = ()) -> None:
+        """Validates the proxies.
+
+        Args:
+            trusted_proxies: Addresses or networks of the proxies that append to `X-Forwarded-For`, or the number of
+                proxies that every request passes. Default: the header is ignored.
+        """
+        if isinstance(trusted_proxies, (str, bool)) or (isinstance(trusted_proxies, int) and trusted_proxies < 0):
+            raise TypeError('trusted_proxies: must be a list such as ["10.0.0.0/8"], or the number of proxies')
+        self._hops = trusted_proxies if isinstance(trusted_proxies, int) else 0
+        try:
+            self._networks = [] if isinstance(trusted_proxies, int) else [*map(ipaddress.ip_network, trusted_proxies)]
+        except ValueError as error:
+            raise ValueError(f"trusted_proxies: {error}") from None
+
+    def __call__(self, request: Any) -> dict[str, str]:
+        """Takes a request, an ASGI scope or a WSGI environment."""
+        peer, forwarded = _peer_and_forwarded(request)
+        address = _parse(peer)
+        # Read from the right: the client controls everything before the entry of the outermost trusted proxy.
+        for hop, entry in enumerate(reversed(forwarded.split(","))):
+            is_trusted = hop < self._hops or (address is not None and any(address in each for each in self._networks))
+            if not is_trusted or (earlier := _parse(entry.strip())) is None:
+                break
+            address = earlier
+        return {"ip": str(address or peer or UNKNOWN)}
+
+
+def client_address(request: Any, trusted_proxies: Union[int, Sequence[str]] = ()) -> str:
+    """Returns the address that `ClientAddress` finds, for use in another `identify` function."""
+    return ClientAddress(trusted_proxies)(request)["ip"]
+
+
+#: The default of `identify`.
+PEER_ADDRESS = ClientAddress()
+
+
+def _peer_and_forwarded(request: Any) -> tuple[str, str]:
+    fields = request if isinstance(request, Mapping) else request.META if hasattr(request, "META") else request.environ
+    if fields.get("type") in ("http", "websocket"):
+        values = [value for name, value in fields.get("headers", ()) if name == b"x-forwarded-for"]
+        return (fields.get("client") or [""])[0], b",".join(values).decode("latin-1")
+    return fields.get("REMOTE_ADDR") or "", fields.get("HTTP_X_FORWARDED_FOR", "")
+
+
+def _parse(text: str) -> Optional[Union[ipaddress.IPv4Address, ipaddress.IPv6Address]]:
+    parts = _WITH_PORT.fullmatch(text)
+    try:
+        address = ipaddress.ip_address(((parts[1] or parts[2]) if parts else text).partition("%")[0])
+    except ValueError:
+        return None
+    return getattr(address, "ipv4_mapped", None) or address

@@ -1,0 +1,146 @@
+"""Applies the options of a gate to every HTTP request of an ASGI application."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Callable, Optional
+
+from tollgate._gate import Gate, Placed
+from tollgate._web.asgi_errors import handler_of, send_error
+from tollgate._web.asgi_observer import checking_startup, observe, observe_starlette
+from tollgate._web.callbacks import digest
+from tollgate._web.passage import PASSAGE, Arrival, Passage
+from tollgate._web.plan import has_own_limit
+from tollgate._web.responses import is_asgi_preflight
+from tollgate._web.route import UNMATCHED
+from tollgate._web.starlette_routes import (
+    Target,
+    classes_of,
+    has_class,
+    layers_of,
+    prepare,
+    resolve,
+    router_of,
+    state_of,
+    targets,
+)
+
+if TYPE_CHECKING:
+    from tollgate.asgi import Application, Receive, Scope, Send
+
+
+class GateMiddleware:
+    """ASGI middleware. It leaves the decision to an inner middleware, dependency or decorator if there is one."""
+
+    def __init__(
+        self,
+        app: Application,
+        gate: Gate,
+        endpoint: Optional[Callable[[Scope], str]] = None,
+        request_of: Callable[[Scope], object] = lambda scope: scope,
+    ) -> None:
+        self.app = app
+        self._gate = gate
+        self._endpoint = endpoint
+        self._request_of = request_of
+        self._routed = layers_of(app)[-1]
+        self._inner: tuple[type, ...] = ()
+        self._is_bound = False
+        gate.is_installed = True
+        if router_of(self._routed) is not None:
+            observe_starlette()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handles a request."""
+        if scope["type"] == "http":
+            self._bind(scope)
+            await observe(self._serve, scope, receive, send)
+        elif scope["type"] == "lifespan":
+            await self._start(scope, receive, send)
+        else:
+            await self.app(scope, receive, send)
+
+    async def _start(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if router_of(self._routed) is None and "app" not in scope:
+            # A server takes a mere exception to mean that the application has no lifespan.
+            try:
+                self._bind(scope)
+            except ValueError as error:
+                await receive()
+                await send({"type": "lifespan.startup.failed", "message": str(error)})
+                raise
+        await self.app(scope, receive, checking_startup(send, lambda: self._bind(scope)))
+
+    def _bind(self, scope: Scope) -> None:
+        """Resolves the keys of `limits`. Until that succeeds, every request fails."""
+        if self._is_bound:
+            return
+        if router_of(self._routed) is None:
+            # An inner middleware hides the router.
+            self._routed = scope.get("app")
+        router = router_of(self._routed)
+        prepare(router_of(scope.get("router")))
+        prepare(router)
+        self._inner = classes_of(layers_of(self.app))
+
+        depth = sum(issubclass(each, GateMiddleware) for each in self._inner)
+        mount = None if router is None else state_of(router).mount
+        self._gate.suffix = (f".{depth + 1}" if depth else "") + (f".{digest(mount, 8)}" if mount else "")
+        routes = [target.route() for target in targets(router) if not target.is_websocket]
+        self._gate.table.bind(None if self._endpoint else routes)
+        self._is_bound = True
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        app = self._routed if hasattr(self._routed, "user_middleware") else scope.get("app")
+        try:
+            await self._check(app, scope, scope[PASSAGE])
+        except Exception as error:  # noqa: BLE001 - raised again unless it has a response
+            await send_error(app, error, scope, receive, send)
+        else:
+            await self.app(scope, receive, send)
+
+    async def _check(self, app: Any, scope: Scope, passage: Passage) -> None:
+        gate, method, path = self._gate, scope["method"].upper(), scope["path"]
+        is_preflight = is_asgi_preflight(scope)
+        is_skipped = gate.skips(path, path.removeprefix(scope.get("root_path", "")))
+        if is_skipped and not passage.pending:
+            return
+
+        target = resolve(self._routed, scope)
+        inner, plan = self._inner + target.layers, target.plan(method)
+        is_skipped |= is_preflight and (has_class(inner, "CORSMiddleware") or not _serves_options(target))
+        route = gate.custom_route(self._endpoint, scope) if self._endpoint and not is_skipped else target.route()
+        is_exempt, has_own = target.is_exempt(method), has_own_limit(plan, gate, method)
+        limits = [] if is_skipped else gate.limits_on(route, method, is_exempt=is_exempt, has_own=has_own)
+
+        arrival = Arrival(
+            self._request_of(scope), route, method, plan, lambda error: bool(handler_of(app, error)), is_preflight
+        )
+        if any(issubclass(each, GateMiddleware) for each in inner):
+            await passage.collect(arrival, limits)
+        else:
+            await passage.enter(arrival, limits)
+
+
+def middleware_limits(app: Any) -> Callable[[Target, str], list[Placed]]:
+    """Returns a function that lists the limits of an application's middleware for a route and a method."""
+    outer = layers_of(app)
+    app = outer[-1]
+    stack = [*outer, *layers_of(app.middleware_stack or app.build_middleware_stack())]
+    found = [layer for layer in stack if isinstance(layer, GateMiddleware)]
+    for middleware in found:
+        middleware._bind({"app": app})
+        if middleware._endpoint:
+            raise ValueError("the `endpoint` of the middleware depends on the request: use `reset_request`")
+
+    def limits_on(target: Target, method: str) -> list[Placed]:
+        route, plan = target.route(), target.plan(method)
+        gates = [(each._gate, has_own_limit(plan, each._gate, method)) for each in found]
+        return [placed for gate, has_own in gates for placed in gate.limits_on(route, method, has_own=has_own)]
+
+    return limits_on
+
+
+def _serves_options(target: Target) -> bool:
+    """True if the application's own code may run for an OPTIONS request."""
+    route = target.route()
+    return target.router is None or (route is not UNMATCHED and (route.methods is None or "OPTIONS" in route.methods))

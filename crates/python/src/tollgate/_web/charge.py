@@ -1,0 +1,148 @@
+"""Combines the limits of a request into one call. No I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple, Optional
+
+from tollgate import calls
+from tollgate._acquire import call_with_body
+from tollgate._call import Call
+from tollgate._gate import POLICIES, Placed
+from tollgate._matching import INLINE, identity, label_value
+from tollgate._web.callbacks import Callback, valid_value
+from tollgate._web.limit import MAX_RATES, Rate
+from tollgate._web.route import METHODS
+from tollgate.models import AcquireAnswer, LimitDocument, ResetAnswer
+
+#: Maximum number of labels in a call.
+MAX_LABELS = 16
+
+
+class Claim(NamedTuple):
+    """A limit, evaluated for one request."""
+
+    placed: Placed
+    endpoint: str
+    method: str
+    labels: Mapping[str, str]
+    rates: Sequence[Rate]
+    #: None to use the cost of the request.
+    cost: Optional[int] = None
+
+    def key(self, rate: Rate) -> str:
+        """The value of the label that selects the bucket."""
+        limit = self.placed.limit
+        # A client can invent methods, which must not give it new buckets.
+        method = self.method if self.method in METHODS else "OTHER"
+        request = {"endpoint": self.endpoint, "labels": {"method": method, **self.labels}}
+        caller = {name: label_value(request, name) for name in rate.by or sorted(self.labels)}
+        return valid_value(
+            json.dumps(["" if limit.scope else self.placed.owner, method * bool(limit.per_method), caller])
+        )
+
+
+class Charge:
+    """The claims that have the same cluster and prefix."""
+
+    def __init__(self, claims: Sequence[Claim]) -> None:
+        """Builds the call.
+
+        Raises:
+            ValueError: The limits conflict, or do not fit in one call.
+        """
+        enforced = [claim for claim in claims if not claim.placed.gate.is_shadow]
+        # A shadow must not change how configured limits treat an enforced request.
+        leading = enforced or claims
+        self.claims = claims
+        self.is_shadow = not enforced
+        self.gate = min((claim.placed.gate for claim in leading), key=lambda gate: POLICIES.index(gate.fallback))
+        self.endpoint = leading[0].endpoint
+        self.documents: list[LimitDocument] = []
+        #: The `deduct_when` functions by unit.
+        self.conditions: dict[str, Callback] = {}
+        self._costs: dict[str, int] = {}
+        self._cost = next((each.cost for each in reversed(leading) if not each.rates and each.cost is not None), 1)
+        self._labels = _merged_labels(leading)
+
+        for claim in claims:
+            cost = self._cost if claim.cost is None else claim.cost
+            for rate in claim.rates if cost else ():
+                self._add(claim, rate, cost)
+        if len(self.documents) > MAX_RATES or len(self._labels) > MAX_LABELS:
+            raise ValueError(
+                f"{self.endpoint}: a request can have {MAX_RATES} rates and {MAX_LABELS} labels, including `method` "
+                f"and one per limit; this one has {len(self.documents)} rates and {len(self._labels)} labels"
+            )
+
+    def _add(self, claim: Claim, rate: Rate, cost: int) -> None:
+        document, key, condition = rate.document, claim.key(rate), claim.placed.limit.deduct_when
+        same = [each for each in self.documents if each.name == document.name and identity(each) == identity(document)]
+        is_consistent = self._labels.setdefault(rate.key_label, key) == key and same in ([], [document])
+        if unit := document.unit:
+            if unit in self._costs:
+                is_consistent &= (self._costs[unit], self.conditions.get(unit)) == (cost, condition)
+            self._costs[unit] = cost
+            if condition:
+                self.conditions[unit] = condition
+        if not is_consistent:
+            raise ValueError(f"{self.endpoint}: {document.name} conflicts with a limit of the same `scope` or `unit`")
+        if not same:
+            self.documents.append(document)
+
+    def acquire(self, *, is_refundable: bool) -> Call[AcquireAnswer]:
+        """The call that charges all limits or none."""
+        body = self._body(self._cost, self._costs)
+        if is_refundable or self.conditions:
+            return replace(calls.reserve(**body), fallback=self.gate.fallback)
+        return call_with_body(body, self.gate.fallback)
+
+    def peek(self) -> Call[AcquireAnswer]:
+        """The call that checks the limits without charging them."""
+        return call_with_body(self._body(0, dict.fromkeys(self._costs, 0)), self.gate.fallback)
+
+    def reset(self) -> Call[ResetAnswer]:
+        """The call that refills the buckets."""
+        return calls.reset(**self._body(1, {}))
+
+    def _body(self, cost: int, costs: Mapping[str, int]) -> dict[str, Any]:
+        body: dict[str, Any] = {"endpoint": self.endpoint, "labels": self._labels, "prefix": self.gate.prefix}
+        if self.documents:
+            body["limits"] = self.documents
+        if cost != 1:
+            body["cost"] = cost
+        if costs:
+            body["costs"] = costs
+        return body
+
+    def usage(self) -> dict[str, int]:
+        """The charged amounts by unit."""
+        return {"requests": self._cost, **self._costs} if self._cost else dict(self._costs)
+
+    def error_message(self, answer: AcquireAnswer) -> Optional[str]:
+        """The message of the first exceeded limit that has one."""
+        exceeded = {limit.name for limit in answer.limits if not limit.allowed and not limit.shadow}
+        for claim in self.claims:
+            message = claim.placed.limit.error_message
+            if message and any(f"{INLINE}{rate.document.name}" in exceeded for rate in claim.rates):
+                return message
+        return None
+
+
+def charges_of(claims: Sequence[Claim]) -> list[Charge]:
+    """Groups claims by their destination."""
+    groups: dict[object, list[Claim]] = {}
+    for claim in claims:
+        groups.setdefault(claim.placed.gate.destination, []).append(claim)
+    return [Charge(group) for group in groups.values()]
+
+
+def _merged_labels(claims: Sequence[Claim]) -> dict[str, str]:
+    """The labels for configured limits: the latest result of each function, of which the outermost takes precedence."""
+    results = {id(claim.placed.limit.identify or claim.placed.gate.identify): claim.labels for claim in claims}
+    labels = {"method": valid_value(claims[0].method)}
+    for result in reversed(results.values()):
+        labels.update(result)
+    return labels

@@ -1,0 +1,91 @@
+"""Connects a passage to a Django response."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Optional
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase
+from django.urls import get_callable, get_resolver
+
+from tollgate._web.body import Body
+from tollgate._web.callbacks import is_http_error, run_blocking
+from tollgate._web.passage import Passage
+from tollgate._web.responses import PROBLEM, Denial
+
+
+def denied(request: HttpRequest, denial: Denial) -> HttpResponse:
+    """The response of the URLconf's `handler429`, or a problem document."""
+    urlconf = getattr(request, "urlconf", None) or getattr(settings, "ROOT_URLCONF", None)
+    handler = urlconf and getattr(get_resolver(urlconf).urlconf_module, "handler429", None)
+    response = get_callable(handler)(request, denial) if handler and denial.status == 429 else None
+    # Django would take None as permission to run the view.
+    if response is None:
+        return HttpResponse(denial.body, status=denial.status, headers=PROBLEM)
+    return response.render() if hasattr(response, "render") else response
+
+
+def respond(passage: Passage, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
+    """Adds the headers, and finishes the passage when the response is complete."""
+    try:
+        run_blocking(passage.respond(response.status_code, lambda: response))
+    except Denial as denial:
+        response = denied(request, denial)
+    for name, value in passage.headers.items():
+        response.headers.setdefault(name, value)
+
+    if not response.streaming or not passage.awaits_end:
+        finish(passage)
+    elif getattr(response, "is_async", False):
+        response.streaming_content = _AsyncBody(response.streaming_content, passage)
+    else:
+        response.streaming_content = Body(response.streaming_content, passage)
+    return response
+
+
+def finish(passage: Passage, error: Optional[BaseException] = None) -> None:
+    """Finishes a passage. A cancellation is not a failure of the endpoint."""
+    if isinstance(error, Exception):
+        passage.has_failed = True
+    run_blocking(passage.finish())
+
+
+def status_of(error: BaseException) -> int:
+    """The status that Django gives to an exception. A cancelled request gets 499, as in the logs of nginx."""
+    if not isinstance(error, Exception):
+        return 499
+    if not is_http_error(error):
+        return 500
+    return (
+        404
+        if isinstance(error, Http404)
+        else 403
+        if isinstance(error, PermissionDenied)
+        else getattr(error, "status_code", 400)
+    )
+
+
+async def _finish_async(passage: Passage, error: Optional[BaseException] = None) -> None:
+    """Like `finish`. It does not use the request's thread, which may be gone after a disconnect."""
+    await sync_to_async(finish, thread_sensitive=False)(passage, error)
+
+
+class _AsyncBody:
+    def __init__(self, parts: AsyncIterator[bytes], passage: Passage) -> None:
+        self._parts = parts
+        self._passage = passage
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        try:
+            async for part in self._parts:
+                yield part
+        except BaseException as error:
+            await _finish_async(self._passage, error)
+            raise
+        await _finish_async(self._passage)
+
+    def close(self) -> None:
+        finish(self._passage)

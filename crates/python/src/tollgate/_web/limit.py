@@ -1,0 +1,217 @@
+"""A limit that an application declares, and the inline limits that enforce it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Callable, NamedTuple, Optional, TypedDict, Union
+
+from tollgate import _rates
+from tollgate._limit_validation import MAX_UNITS, InvalidLimit
+from tollgate._matching import identity
+from tollgate._web.callbacks import Labels, callback, digest, resolved
+from tollgate._web.route import METHODS
+from tollgate.models import LimitDocument
+
+#: Maximum number of inline limits in a call.
+MAX_RATES = 16
+
+#: One or more rates, or a function that takes the request and returns them.
+Rates = Union[_rates.Figures, Callable[..., Any]]
+Cost = Union[int, Callable[..., Union[int, Awaitable[int]]]]
+Identify = Callable[..., Union[Labels, Awaitable[Labels]]]
+
+
+class CountingOptions(TypedDict, total=False):
+    """The options of `Limit` that select what it counts."""
+
+    cost: Cost
+    methods: Collection[str]
+    per_method: bool
+    exempt_when: Callable[..., object]
+    deduct_when: Callable[..., object]
+    scope: str
+    error_message: str
+    override_defaults: bool
+
+
+class LimitOptions(CountingOptions, total=False):
+    """All options of `Limit`."""
+
+    identify: Identify
+
+
+class Rate(NamedTuple):
+    """One inline limit. Its bucket depends on one label, so other limits of the request cannot affect it."""
+
+    document: LimitDocument
+    key_label: str
+    #: The caller's labels that make up the value of `key_label`; empty for all of them.
+    by: Sequence[str]
+
+
+class Limit:
+    """A limit with options. Each function takes the request or no argument, except that of `deduct_when`."""
+
+    def __init__(
+        self,
+        figures: Optional[Rates] = None,
+        *,
+        identify: Optional[Identify] = None,
+        cost: Optional[Cost] = None,
+        methods: Optional[Collection[str]] = None,
+        per_method: bool = False,
+        exempt_when: Optional[Callable[..., object]] = None,
+        deduct_when: Optional[Callable[..., object]] = None,
+        scope: Optional[str] = None,
+        error_message: Optional[str] = None,
+        override_defaults: Optional[bool] = None,
+    ) -> None:
+        """Validates the limit.
+
+        Args:
+            figures: A string such as `"5/minute; 100/day"`, requests per minute, limit fields, a list of these, or a
+                function that returns any of them. Default: only other limits apply.
+            identify: Returns the caller's labels or key, or None to skip this limit. Default: that of the middleware.
+            cost: Units that a request takes from this limit, or a function that returns them. Without `figures`, it is
+                the cost for all limits that set none, including the cluster's.
+            methods: The HTTP methods to count. GET includes HEAD. Default: all.
+            per_method: True to give each method its own bucket.
+            exempt_when: Returns true to skip this limit.
+            deduct_when: Takes the response, and returns false to refund the cost.
+            scope: Name of a bucket that several routes share.
+            error_message: The detail of a 429 response.
+            override_defaults: Whether the limit replaces the default limits. Default: only a decorator does.
+        """
+        self.functions = (figures, identify, cost, exempt_when, deduct_when)
+        self.identify = None if identify is None else callback("identify", identify)
+        self.exempt_when = None if exempt_when is None else callback("exempt_when", exempt_when)
+        self.deduct_when = None if deduct_when is None else callback("deduct_when", deduct_when)
+        self.has_figures = figures is not None
+        self.per_method = per_method
+        self.scope = scope
+        self.error_message = error_message
+        self.override_defaults = override_defaults
+        self._cost = callback("cost", cost) if callable(cost) else None if cost is None else _valid_cost(cost)
+        self._methods = None if methods is None else _valid_methods(methods)
+        self._provider = callback("figures", figures) if callable(figures) else None
+        self._documents = [] if figures is None or callable(figures) else self._parse(figures)
+        # One entry for each position that the limit has on a route.
+        self._rates: dict[tuple[str, bool], list[Rate]] = {}
+
+        if scope is not None and not (isinstance(scope, str) and scope):
+            raise TypeError(f"scope: must be a non-empty string, not {scope!r}")
+        if figures is None and (deduct_when or scope or per_method or error_message):
+            raise ValueError('deduct_when, scope, per_method and error_message need a rate, such as "5/minute"')
+
+    def counts(self, method: str) -> bool:
+        """True if the limit applies to an HTTP method."""
+        return self._methods is None or method in self._methods
+
+    async def cost(self, request: object) -> Optional[int]:
+        """The cost of a request, or None if the limit sets none."""
+        return _valid_cost(await resolved(self._cost(request))) if callable(self._cost) else self._cost
+
+    async def rates(self, request: object, name: str, *, is_shadow: bool) -> list[Rate]:
+        """The inline limits for a request. `name` is unique among the limits of the route."""
+        if self._provider is not None:
+            return self._named(self._parse(await resolved(self._provider(request))), name, is_shadow=is_shadow)
+        if (name, is_shadow) not in self._rates:
+            self._rates[name, is_shadow] = self._named(self._documents, name, is_shadow=is_shadow)
+        return self._rates[name, is_shadow]
+
+    def fingerprint(self) -> str:
+        """Describes the limit in the same way in every process."""
+        functions = [getattr(function, "__qualname__", "") for function in self.functions]
+        rates = [
+            (each.name, each.rate, each.requests_per_minute, each.burst_limit, each.per) for each in self._documents
+        ]
+        return repr((functions, rates))
+
+    def _parse(self, figures: _rates.Figures) -> list[LimitDocument]:
+        documents = _parsed(figures)
+        if len(documents) > MAX_RATES:
+            raise ValueError(f"a limit can have at most {MAX_RATES} rates")
+        named = [identity(document) for document in documents if document.name]
+        if len(set(named)) < len(named):
+            raise ValueError("name: must differ between rates with the same period")
+        for document in documents:
+            if document.match:
+                raise ValueError("match: is not supported here; use `scope` to share a bucket between routes")
+            if document.unit not in (None, "requests") and self._cost is None:
+                raise ValueError(f"unit: a limit that counts {document.unit} needs a `cost`")
+        return documents
+
+    def _named(self, documents: Sequence[LimitDocument], name: str, *, is_shadow: bool) -> list[Rate]:
+        if self.scope is not None:
+            name = f"shared.{self.scope if re.fullmatch(r'[A-Za-z0-9_-]{1,40}', self.scope) else digest(self.scope)}"
+        # A call has one cost and one refund per unit. Routes that share a scope may differ in both.
+        unit = f"cost.{name}" if self._cost is not None or self.deduct_when or self.scope else None
+
+        rates: list[Rate] = []
+        for document in documents:
+            by = sorted(document.by or ())
+            label = f"bucket.{name}.{digest(repr(by), 8)}" if by else f"bucket.{name}"
+            inline = replace(
+                document,
+                name=document.name or name,
+                match={"endpoint": "*"},
+                by=[label],
+                unit=unit if document.unit in (None, "requests") else document.unit,
+                shadow=is_shadow or document.shadow,
+            )
+            # The period is a better suffix than the position: reordering or adding rates preserves usage.
+            if not document.name:
+                inline = replace(inline, name=_unique(f"{name}{_period_suffix(document)}", rates))
+            rates.append(Rate(inline, label, by))
+        return rates
+
+
+#: Rates, or limits with options.
+Figures = Union[Rates, Limit, Sequence[Union[Rates, Limit]]]
+
+
+def limits_of(figures: Any) -> list[Limit]:
+    """Converts the value of a middleware option."""
+    if figures is None:
+        raise TypeError("limits: a value must not be None; use `excluded` or `exempt` to exempt a route")
+    if isinstance(figures, (list, tuple)) and any(isinstance(each, Limit) or callable(each) for each in figures):
+        return [limit for each in figures for limit in limits_of(each)]
+    return [figures if isinstance(figures, Limit) else Limit(figures)]
+
+
+class _UnknownField(InvalidLimit, TypeError):  # noqa: N818 - named like its base
+    """Also a `TypeError`, like an unknown argument of `LimitDocument`."""
+
+
+def _parsed(figures: _rates.Figures) -> list[LimitDocument]:
+    try:
+        return _rates.parse_limits(figures)
+    except InvalidLimit as error:
+        if isinstance(figures, Mapping) and error.field in figures and not hasattr(LimitDocument, error.field):
+            raise _UnknownField(error.field, error.problem) from None
+        raise
+
+
+def _period_suffix(document: LimitDocument) -> str:
+    if document.algorithm == "concurrency":
+        return ".permits"
+    return f".{document.per}" if document.algorithm == "sliding_window" and document.per else ""
+
+
+def _unique(name: str, earlier: Sequence[Rate]) -> str:
+    return f"{name}.{len(earlier) + 1}" if any(rate.document.name == name for rate in earlier) else name
+
+
+def _valid_cost(cost: object) -> int:
+    if not isinstance(cost, int) or cost < 0:
+        raise ValueError(f"cost: must be an integer of at least 0, not {cost!r}")
+    return min(int(cost), MAX_UNITS)
+
+
+def _valid_methods(methods: Collection[str]) -> frozenset[str]:
+    names = frozenset(method.upper() for method in ([methods] if isinstance(methods, str) else methods))
+    if not names or not names.issubset(METHODS):
+        raise ValueError(f"methods: must be one or more of {', '.join(METHODS)}, not {methods!r}")
+    return names | {"HEAD"} if "GET" in names else names

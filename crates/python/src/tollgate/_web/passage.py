@@ -1,0 +1,217 @@
+"""The passage of one request through its limits: collect them, decide once, and settle when the response ends."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Callable, NamedTuple, NoReturn, Optional
+
+from tollgate import calls
+from tollgate._call import Call
+from tollgate._gate import Gate, Placed, numbered
+from tollgate._local_response import undecided
+from tollgate._matching import INLINE
+from tollgate._memory.registry import registry
+from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
+from tollgate._web.charge import Charge, Claim, charges_of
+from tollgate._web.outcomes import outcomes
+from tollgate._web.plan import Checkpoint, Plan
+from tollgate._web.renewals import renewals
+from tollgate._web.responses import Denial, denial_of, headers_of
+from tollgate._web.route import UNMATCHED, Route
+from tollgate.errors import Refused, TollgateError
+from tollgate.models import AcquireAnswer
+
+#: Key of the passage in the ASGI scope and the WSGI environment.
+PASSAGE = "tollgate.passage"
+
+
+class Arrival(NamedTuple):
+    """A request at a middleware, decorator or dependency."""
+
+    #: The argument of the application's functions.
+    request: object
+    route: Route
+    method: str
+    plan: Plan = ()
+    #: True if the application has registered a handler for an exception.
+    is_handled: Callable[[Exception], bool] = lambda _: False
+    is_preflight: bool = False
+
+
+class _Reservation(NamedTuple):
+    charge: Charge
+    token: str
+    #: The usage to settle, by unit.
+    actuals: dict[str, int]
+
+
+class Passage:
+    """Rate limit state of a request. The methods that decide raise `Denial`."""
+
+    def __init__(self) -> None:
+        #: Headers to add to the response.
+        self.headers: dict[str, str] = {}
+        self.pending: list[Claim] = []
+        self.charged: list[Charge] = []
+        self.reservations: list[_Reservation] = []
+        #: None until the application responds or raises.
+        self.has_failed: Optional[bool] = None
+        self._answers: list[AcquireAnswer] = []
+        self._reached: set[Checkpoint] = set()
+        self._unplanned: list[str] = []
+        self._unreported: dict[object, Charge] = {}
+
+    @property
+    def awaits_end(self) -> bool:
+        """True if `finish` has work to do."""
+        return bool(self.reservations or self._unreported)
+
+    async def collect(self, arrival: Arrival, limits: Sequence[Placed]) -> None:
+        """Evaluates limits at the point where they are declared, without charging them."""
+        request, route = arrival.request, arrival.route
+        callers: dict[int, Optional[dict[str, str]]] = {}
+        for placed in limits:
+            gate, limit = placed.gate, placed.limit
+            if (
+                not gate.enabled
+                or not limit.counts(arrival.method)
+                or (arrival.is_preflight and gate.exempts_preflights)
+            ):
+                continue
+            if limit.exempt_when and await resolved(limit.exempt_when(request)):
+                continue
+
+            identify = limit.identify or gate.identify
+            if id(identify) not in callers:
+                callers[id(identify)] = await self._identify(arrival, gate, identify)
+            if (labels := callers[id(identify)]) is not None:
+                rates = await limit.rates(request, placed.name, is_shadow=gate.is_shadow)
+                method = route.effective_method(arrival.method)
+                self.pending.append(Claim(placed, route.endpoint, method, labels, rates, await limit.cost(request)))
+
+    async def _identify(self, arrival: Arrival, gate: Gate, identify: Callback) -> Optional[dict[str, str]]:
+        try:
+            caller = await resolved(identify(arrival.request))
+            return None if caller is None else labels_of(caller)
+        except Exception as error:
+            if is_http_error(error) or arrival.is_handled(error):
+                raise
+            if gate.fallback == "deny" and not gate.is_shadow:
+                gate.log_once("`identify` failed, so the request is denied", error)
+                self._deny(denial_of(undecided(is_allowed=False), _now()))
+            gate.log_once("`identify` failed, so the request shares the bucket of unidentified callers", error)
+            return {}
+
+    async def enter(self, arrival: Arrival, limits: Sequence[Placed]) -> None:
+        """Passes the innermost middleware."""
+        await self.collect(arrival, limits)
+        await self._proceed(arrival.plan, 0)
+
+    async def reach(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> None:
+        """Passes a decorator or dependency. `site` is the decorated function."""
+        if checkpoint in self._reached:
+            return
+        self._reached.add(checkpoint)
+        if checkpoint in arrival.plan:
+            await self.collect(arrival, [place()])
+            await self._proceed(arrival.plan, arrival.plan.index(checkpoint) + 1)
+            return
+
+        # The route does not show this limit, for example because it is on a function that the handler calls.
+        name = f"limit-{digest(getattr(site, '__qualname__', '') + checkpoint.limit.fingerprint(), 8)}"
+        unique = numbered(name, self._unplanned.count(name))
+        self._unplanned.append(name)
+        await self.collect(arrival, [Placed(checkpoint.gate(), checkpoint.limit, unique, arrival.route.identity)])
+        await self.decide()
+
+    async def _proceed(self, plan: Plan, position: int) -> None:
+        if all(step is None or step in self._reached for step in plan):
+            await self.decide()
+        elif position == len(plan) or plan[position] is None:
+            await self._peek()
+
+    async def _peek(self) -> None:
+        """Keeps a caller that has exhausted an outer limit from running the code before the next limit."""
+        for charge in charges_of(self.pending):
+            if charge.documents and not charge.is_shadow:
+                answer = await self._send(charge, charge.peek())
+                # A configured limit may be keyed by a label that only a later limit supplies.
+                if any(each.name.startswith(INLINE) and not each.allowed and not each.shadow for each in answer.limits):
+                    self._deny(denial_of(answer, _now(), charge.error_message(answer)))
+
+    async def decide(self) -> None:
+        """Charges the pending limits, or none of them."""
+        claims, self.pending = self.pending, []
+        charges, earlier = charges_of(claims), len(self.reservations)
+        try:
+            for charge in charges:
+                await self._charge(charge, is_refundable=charge is not charges[-1])
+        except Denial:
+            for reservation in self.reservations[earlier:]:
+                reservation.actuals.update(dict.fromkeys(reservation.actuals, 0))
+            raise
+
+    async def _charge(self, charge: Charge, *, is_refundable: bool) -> None:
+        answer = await self._send(charge, charge.acquire(is_refundable=is_refundable))
+        if not answer and not charge.is_shadow:
+            self._deny(denial_of(answer, _now(), charge.error_message(answer)))
+
+        self.charged.append(charge)
+        self._answers.append(answer)
+        self.headers = headers_of(self._answers, _now())
+        if answer.reservation:
+            actuals = charge.usage()
+            self.reservations.append(_Reservation(charge, answer.reservation, actuals))
+            renewals.add(self, charge.gate.client, answer, actuals)
+        is_reported = any(claim.placed.gate.reports_failures for claim in charge.claims)
+        if is_reported and answer and charge.endpoint != UNMATCHED.endpoint:
+            self._unreported[charge.gate.destination] = charge
+
+    async def _send(self, charge: Charge, call: Call[AcquireAnswer]) -> AcquireAnswer:
+        try:
+            return await charge.gate.send(call)
+        except Exception as error:  # noqa: BLE001 - must not crash the application
+            is_too_costly = isinstance(error, Refused) and error.status == 422 and "cost" in (error.field or "")
+            if is_too_costly and not charge.is_shadow:
+                self._deny(Denial(429, "The cost of the request exceeds the capacity of a limit.", {}))
+            # A ban may apply, so the policy cannot allow a rejected call.
+            charge.gate.log_once("request denied without a decision", error)
+            return undecided(is_allowed=False)
+
+    def _deny(self, denial: Denial) -> NoReturn:
+        self.headers, self.pending, self._unreported = dict(denial.headers), [], {}
+        raise denial
+
+    async def respond(self, status: int, response: Callable[[], object]) -> None:
+        """Observes the start of the response. A request that ended before its last limit is charged here."""
+        if self.pending:
+            await self.decide()
+        self.has_failed = status >= 500
+        for charge, _, actuals in self.reservations:
+            for unit, deduct_when in charge.conditions.items():
+                try:
+                    if actuals[unit] and not await resolved(deduct_when(response())):
+                        actuals[unit] = 0
+                except Exception as error:  # noqa: BLE001 - the response is already made
+                    charge.gate.log_once("`deduct_when` failed, so the request is counted", error)
+
+    async def finish(self) -> None:
+        """Releases permits, refunds units and reports the outcome. Further calls do nothing."""
+        unreported, self._unreported = self._unreported, {}
+        if self.has_failed is not None:
+            for charge in unreported.values():
+                outcomes.add(charge.gate, charge.endpoint, has_failed=self.has_failed)
+
+        reservations, self.reservations = self.reservations, []
+        for charge, token, actuals in reservations:
+            renewals.remove(charge.gate.client, token)
+            try:
+                await charge.gate.send(calls.settle(token, actuals=actuals))
+            except TollgateError as error:
+                charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
+
+
+def _now() -> float:
+    clock = registry.test_clock
+    return clock.now() / 1e9 if clock else time.time()

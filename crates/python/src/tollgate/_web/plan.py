@@ -1,0 +1,142 @@
+"""Finds the limits that a request will reach, so that the last one can decide all of them in one call."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Callable, Optional, TypeVar, cast
+
+from tollgate._gate import Gate, Placed, numbered
+from tollgate._web.limit import Limit
+from tollgate._web.route import METHODS
+
+F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
+
+# Marks are function attributes, because `functools.wraps`, `method_decorator` and `as_view` copy those.
+_EXEMPT = "_tollgate_exempt"
+#: A wrapper and its checkpoint. The wrapper distinguishes the original mark from a copy.
+_OWN = "_tollgate_own"
+#: A function and its latest wrapper.
+_WRAPPED_BY = "_tollgate_wrapped_by"
+
+
+class Checkpoint:
+    """A decorator or dependency that declares a limit."""
+
+    def __init__(self, gate: Callable[[], Gate], limit: Limit, *, is_decorator: bool = True) -> None:
+        #: A function, because Django's settings may not exist yet when a view is decorated.
+        self.gate = gate
+        self.limit = limit
+        self.is_decorator = is_decorator
+
+    def overrides(self, defaults: Gate, method: str) -> bool:
+        """True if this limit replaces the default limits of a middleware."""
+        gate, limit = self.gate(), self.limit
+        is_wanted = (
+            self.is_decorator and limit.has_figures if limit.override_defaults is None else limit.override_defaults
+        )
+        is_entitled = gate is defaults or (gate.enabled and not gate.is_shadow and not gate.is_installed)
+        return is_wanted and is_entitled and limit.counts(method)
+
+    def placed(self, among: Sequence[Checkpoint], owner: str) -> Placed:
+        """Names the limit by its position among the limits of a handler."""
+        return Placed(self.gate(), self.limit, numbered("limit", among.index(self)), owner)
+
+
+#: What runs before a handler, in order. None stands for other application code, such as authentication.
+Plan = Sequence[Optional[Checkpoint]]
+
+
+def has_own_limit(plan: Plan, defaults: Gate, method: str) -> bool:
+    """True if a limit of the plan replaces the default limits."""
+    return any(step.overrides(defaults, method) for step in plan if step)
+
+
+def require_function(handler: object) -> None:
+    """Rejects a target that a limit's wrapper cannot replace."""
+    if not (inspect.isroutine(handler) or isinstance(handler, functools.partial)):
+        raise TypeError(f"a limit decorates a function or a method, not {handler!r}")
+
+
+def mark(wrapper: Callable[..., Any], handler: F, checkpoint: Checkpoint) -> F:
+    """Makes `wrapper` look like `handler`, and records its limit."""
+    functools.update_wrapper(wrapper, handler)
+    vars(wrapper).update({f"_tollgate_{id(checkpoint)}": checkpoint, _OWN: (wrapper, checkpoint)})
+    if inspect.isfunction(handler):
+        vars(handler)[_WRAPPED_BY] = handler, wrapper
+    return cast(F, wrapper)
+
+
+def exempt(handler: T) -> T:
+    """Exempts a handler from the limits of the application, its routers and the cluster."""
+    if not (inspect.isfunction(handler) or inspect.isclass(handler)):
+        raise TypeError(f"`exempt` decorates a function or a class, not {handler!r}")
+    setattr(handler, _EXEMPT, True)
+    return handler
+
+
+def is_exempt(handler: object, method: str) -> bool:
+    """True if the handler, its class or the class's method is exempt."""
+    return any(_EXEMPT in _marks(each) for each in (_view_class(handler), *_functions(handler, method)))
+
+
+def plan_of(handler: object, method: str) -> list[Optional[Checkpoint]]:
+    """The decorators that a request passes, outermost first."""
+    plan: list[Optional[Checkpoint]] = []
+    for function in _functions(handler, method):
+        marked = [each for each in _marks(function).values() if isinstance(each, Checkpoint)]
+        layer = function if marked else None
+        while layer is not None:
+            plan.append(_original(layer, _OWN))
+            layer = getattr(layer, "__wrapped__", None)
+        # Django's `method_decorator` creates its wrappers during the request.
+        plan += [step for each in reversed(marked) if each not in plan for step in (None, each)]
+    return plan
+
+
+def checkpoints_of(handler: object) -> list[Checkpoint]:
+    """The limits of a handler for all methods, in a stable order."""
+    methods = METHODS if _view_class(handler) else ("GET",)
+    return list(dict.fromkeys(step for method in methods for step in plan_of(handler, method) if step))
+
+
+def require_decorator_order(handlers: Iterable[Any]) -> None:
+    """Rejects a limit above the route's decorator, where no request reaches it."""
+    handlers = list(handlers)
+    for layer in handlers:
+        # A function may be routed both with and without a limit.
+        while (layer := getattr(layer, "__wrapped__", None)) is not None:
+            if inspect.isfunction(layer):
+                vars(layer).pop(_WRAPPED_BY, None)
+
+    for handler in filter(inspect.isfunction, handlers):
+        if _original(handler, _WRAPPED_BY) and handler.__globals__.get(handler.__name__) is not handler:
+            raise ValueError(f"the limit on {handler.__qualname__} has no effect: put it below the route's decorator")
+
+
+def _marks(function: object) -> dict[str, Any]:
+    return getattr(function, "__dict__", {})
+
+
+def _original(function: object, name: str) -> Any:
+    marked, value = _marks(function).get(name, (None, None))
+    return value if marked is getattr(function, "__func__", function) else None
+
+
+def _view_class(handler: object) -> Any:
+    return handler if inspect.isclass(handler) else getattr(handler, "view_class", getattr(handler, "cls", None))
+
+
+def _functions(handler: Any, method: str) -> Iterator[Any]:
+    """The handler, and the methods that a class-based view calls."""
+    yield handler
+    if isinstance(handler, functools.partial):
+        yield handler.func
+    if view := _view_class(handler):
+        yield getattr(view, "dispatch_request", getattr(view, "dispatch", None))
+        if method in METHODS:
+            name = "get" if method == "HEAD" and not hasattr(view, "head") else method.lower()
+            # The view sets of Django REST framework map methods to actions.
+            yield getattr(view, (_marks(handler).get("actions") or {}).get(name, name), None)

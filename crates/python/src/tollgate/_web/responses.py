@@ -1,0 +1,85 @@
+"""The headers of a decision, and the response to a denied request. No I/O."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, Optional
+
+from tollgate._matching import GUARD
+from tollgate.models import AcquireAnswer
+
+QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded"
+PROBLEM = {"content-type": "application/problem+json"}
+
+
+class ResponseHead(NamedTuple):
+    """The argument of `deduct_when` in ASGI and WSGI applications."""
+
+    status_code: int
+    #: Names are case-insensitive.
+    headers: Mapping[str, str]
+
+
+class Denial(Exception):  # noqa: N818 - a decision, not a failure
+    """A denied request, with status 429 or 503."""
+
+    def __init__(self, status: int, detail: str, headers: Mapping[str, str], violated: Sequence[str] = ()) -> None:
+        super().__init__(detail)
+        self.status = status
+        self.detail = detail
+        #: The rate limit headers and `retry-after`.
+        self.headers = headers
+        #: Names of the exceeded limits.
+        self.violated = violated
+
+    @property
+    def body(self) -> bytes:
+        """The problem document (RFC 9457)."""
+        problem = {"type": "about:blank", "title": "Service Unavailable", "status": self.status, "detail": self.detail}
+        if self.status == 429:
+            problem |= {"type": QUOTA_EXCEEDED, "title": "Quota exceeded", "violated-policies": self.violated}
+        return json.dumps(problem).encode()
+
+
+def denial_of(answer: AcquireAnswer, now: float, message: Optional[str] = None) -> Denial:
+    """Converts a negative decision. `now` is the Unix time in seconds."""
+    headers = {**answer.headers, **headers_of([answer], now)}
+    if answer.retry_after_ms is not None:
+        headers.setdefault("retry-after", str(math.ceil(answer.retry_after_ms / 1000)))
+    if answer.degraded and not answer.limits:
+        return Denial(503, "The rate limiter cannot be reached.", headers)
+
+    violated = [limit.name for limit in answer.limits if not limit.allowed and not limit.shadow]
+    if f"{GUARD}breaker_open" in violated:
+        return Denial(503, "The circuit breaker of this endpoint is open.", headers)
+    return Denial(429, message or f"The request was denied by {', '.join(violated)}.", headers, violated)
+
+
+def headers_of(answers: Sequence[AcquireAnswer], now: float) -> dict[str, str]:
+    """The `RateLimit` headers of all limits, and the `X-RateLimit` headers of the strictest."""
+    headers = {}
+    for name in ("ratelimit-policy", "ratelimit"):
+        if values := [answer.headers[name] for answer in answers if name in answer.headers]:
+            headers[name] = ", ".join(values)
+
+    if limits := [limit for answer in answers for limit in answer.limits if not limit.name.startswith(GUARD)]:
+        strictest = min(
+            limits, key=lambda each: (bool(each.shadow), each.allowed, each.remaining, -each.reset_after_ms)
+        )
+        headers["x-ratelimit-limit"] = str(strictest.limit)
+        headers["x-ratelimit-remaining"] = str(strictest.remaining)
+        headers["x-ratelimit-reset"] = str(math.ceil(now + strictest.reset_after_ms / 1000))
+    return headers
+
+
+def is_preflight(method: str, environ: Mapping[str, object]) -> bool:
+    """True for a CORS preflight. Any client can send these headers."""
+    return method == "OPTIONS" and "HTTP_ORIGIN" in environ and "HTTP_ACCESS_CONTROL_REQUEST_METHOD" in environ
+
+
+def is_asgi_preflight(scope: Mapping[str, Any]) -> bool:
+    """Like `is_preflight`, for an ASGI scope."""
+    required = {b"origin", b"access-control-request-method"}
+    return scope.get("method") == "OPTIONS" and required.issubset(name for name, _ in scope["headers"])

@@ -1,0 +1,218 @@
+"""Predicts the routing of Starlette and FastAPI, without importing them."""
+
+from __future__ import annotations
+
+import itertools
+import sys
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple, Optional
+
+from tollgate._gate import Placed
+from tollgate._web.plan import Checkpoint, checkpoints_of, is_exempt, plan_of, require_decorator_order
+from tollgate._web.route import METHODS, UNMATCHED, Route, endpoint_of
+
+#: Attribute of a dependency function that holds its checkpoint.
+DEPENDENCY = "_tollgate_dependency"
+#: Attribute that marks a limit's decorator, which `Depends` must not be given.
+DECORATOR = "_tollgate_decorator"
+#: Maximum depth of a middleware stack. It ends the search in an object that refers to itself.
+MAX_LAYERS = 100
+
+
+class RouterState:
+    """Cached facts about a router. Routers are not hashable, so each stores its own."""
+
+    def __init__(self) -> None:
+        #: Host and path under which the outermost application first mounts the router.
+        self.mount: Optional[str] = None
+        self.is_prepared = False
+        #: One entry for each limit of each handler.
+        self.places: dict[tuple[Checkpoint, int], Placed] = {}
+        #: The limits of each handler, in the order of their names.
+        self.checkpoints: dict[int, dict[Checkpoint, None]] = {}
+
+
+class Target(NamedTuple):
+    """A position in the routing tree."""
+
+    #: The router of the innermost application.
+    router: Any
+    #: The framework's route, or None if no route matches.
+    source: Any = None
+    template: str = ""
+    host: str = ""
+    #: Classes of the middleware and applications that mounts and routes put before the handler.
+    layers: tuple[type, ...] = ()
+    #: True if the router responds itself, with a redirect or a frontend file.
+    is_built_in: bool = False
+
+    @property
+    def handler(self) -> Any:
+        """The function or class that serves the route."""
+        return getattr(self.source, "endpoint", None)
+
+    @property
+    def is_websocket(self) -> bool:
+        """True if the route serves no HTTP requests."""
+        return has_class((type(getattr(self.source, "original_route", self.source)),), "WebSocketRoute")
+
+    def route(self) -> Route:
+        """The framework-independent description."""
+        if self.source is None:
+            return UNMATCHED
+        methods = frozenset(getattr(self.source, "methods", None) or ())
+        if not methods and isinstance(self.handler, type) and has_class((self.handler,), "HTTPEndpoint"):
+            methods = frozenset(method for method in METHODS if hasattr(self.handler, method.lower()))
+        identity = f"{','.join(sorted(methods))} {self.host}{self.template}"
+        name = getattr(self.source, "name", None)
+        return Route(self.template, endpoint_of(self.template), identity, methods or None, name, self.host)
+
+    def is_exempt(self, method: str) -> bool:
+        """True if default limits do not apply."""
+        return self.is_built_in or has_class(self.layers, "StaticFiles") or is_exempt(self.handler, method)
+
+    def plan(self, method: str) -> list[Optional[Checkpoint]]:
+        """The dependencies and decorators in the order in which they run."""
+        return ([] if is_exempt(self.handler, method) else self.dependencies()) + plan_of(self.handler, method)
+
+    def dependencies(self) -> list[Optional[Checkpoint]]:
+        """The dependencies of the application, the routers and the route, after `dependency_overrides`."""
+        # A WebSocket route does not store its provider.
+        provider = getattr(self.source, "dependency_overrides_provider", None)
+        provider = provider or getattr(self.router, "dependency_overrides_provider", None)
+        return [*_dependencies(getattr(self.source, "dependant", None), getattr(provider, "dependency_overrides", {}))]
+
+    def placed(self, checkpoint: Checkpoint) -> Placed:
+        """Names a limit after the first route of its handler, so that all paths of the handler share the bucket."""
+        state, key = state_of(self.router), (checkpoint, id(self.handler))
+        if key not in state.places:
+            paths = [*(target for target in targets(self.router) if target.handler == self.handler), self]
+            among = [*checkpoints_of(self.handler), *(step for path in paths for step in path.dependencies() if step)]
+            # `dependency_overrides` can remove a limit that has a name already.
+            known = state.checkpoints.setdefault(id(self.handler), {})
+            known.update(dict.fromkeys(among))
+            owner = f"{state.mount or ''} {paths[0].route().identity}".strip()
+            state.places[key] = checkpoint.placed(list(known), owner)
+        return state.places[key]
+
+
+def state_of(router: Any) -> RouterState:
+    """Returns the state that a router stores."""
+    state: RouterState = vars(router).get("_tollgate") or vars(router).setdefault("_tollgate", RouterState())
+    return state
+
+
+def layers_of(app: Any) -> list[Any]:
+    """Follows a middleware stack to the application or router that has routes."""
+    layers = [app]
+    while not hasattr(app, "routes") and hasattr(app, "app") and len(layers) < MAX_LAYERS:
+        app = app.app
+        layers.append(app)
+    return layers
+
+
+def classes_of(layers: list[Any]) -> tuple[type, ...]:
+    """The classes of a stack, including the middleware of the application at its end."""
+    added = (each.cls for each in getattr(layers[-1], "user_middleware", ()))
+    return (*map(type, layers), *(each for each in added if isinstance(each, type)))
+
+
+def has_class(classes: tuple[type, ...], name: str) -> bool:
+    """True if one of the classes is Starlette's class `name` or derives from it."""
+    return any(
+        base.__name__ == name and base.__module__.startswith("starlette.") for each in classes for base in each.__mro__
+    )
+
+
+def router_of(app: Any) -> Any:
+    """The Starlette router of an application, or None if it has none."""
+    routing, router = sys.modules.get("starlette.routing"), getattr(app, "router", app)
+    return router if routing and isinstance(router, routing.Router) else None
+
+
+def prepare(router: Any) -> None:
+    """Records where applications are mounted, and checks the declared limits once.
+
+    Raises:
+        ValueError: No request can reach a limit.
+    """
+    if router is None or state_of(router).is_prepared:
+        return
+    found = list(targets(router))
+    require_decorator_order(target.handler for target in found)
+    for target in found:
+        for checkpoint in (*checkpoints_of(target.handler), *filter(None, target.dependencies())):
+            if checkpoint.gate().needs_middleware and not checkpoint.gate().is_installed:
+                raise ValueError("the limits in the options of `RateLimit` have no effect: call `init_app(app)`")
+    state_of(router).is_prepared = True
+
+
+def targets(router: Any, parent: Optional[Target] = None) -> Iterator[Target]:
+    """All routes, including those of mounts and hosts."""
+    for source in _listed(router):
+        target, app = _descend(parent or Target(router), source)
+        if (inner := router_of(app)) is None:
+            yield target
+            continue
+        if state_of(inner).mount is None:
+            state_of(inner).mount = f"{target.host}{target.template}/"
+        yield from targets(inner, target)
+
+
+def resolve(app: Any, scope: Mapping[str, Any], parent: Optional[Target] = None) -> Target:
+    """The route whose handler will run. A route that matches the path but not the method runs none."""
+    router, is_wrong_method = router_of(app), False
+    if root_path := getattr(app, "root_path", None):
+        scope = {**scope, "root_path": root_path}
+    for source in _listed(router):
+        match, child_scope = source.matches(scope)
+        if match.name == "FULL":
+            target, inner = _descend(parent or Target(router), source)
+            return target if router_of(inner) is None else resolve(inner, {**scope, **child_scope}, target)
+        is_wrong_method |= match.name == "PARTIAL"
+    is_built_in = router is not None and not is_wrong_method and _is_built_in(router, scope)
+    return Target(router, layers=parent.layers if parent else (), is_built_in=is_built_in)
+
+
+def _listed(router: Any) -> Iterator[Any]:
+    # FastAPI represents an included router by one route, and has a function that lists its routes.
+    listed = getattr(sys.modules.get("fastapi.routing"), "iter_route_contexts", iter)
+    routes = getattr(router, "routes", ())
+    return itertools.chain.from_iterable((route,) if hasattr(route, "path") else listed([route]) for route in routes)
+
+
+def _descend(parent: Target, source: Any) -> tuple[Target, Any]:
+    """Enters a route. Also returns the application that it passes requests to."""
+    layers = layers_of(getattr(source, "app", None))
+    app = layers[-1]
+    router = app.router if hasattr(app, "user_middleware") else parent.router
+    template = parent.template + (getattr(source, "path", None) or "")
+    host = getattr(source, "host", parent.host)
+    return Target(router, source, template, host, parent.layers + classes_of(layers)), app
+
+
+def _is_built_in(router: Any, scope: Mapping[str, Any]) -> bool:
+    path = scope["path"]
+    other = {**scope, "path": path.rstrip("/") if path.endswith("/") else f"{path}/"}
+    if router.redirect_slashes and any(source.matches(other)[0].name != "NONE" for source in _listed(router)):
+        return True
+    match_frontend = getattr(router, "_match_low_priority", None)
+    return match_frontend is not None and "Frontend" in type(match_frontend(dict(scope))[2]).__name__
+
+
+def _dependencies(dependant: Any, overrides: Mapping[Any, Any]) -> Iterator[Optional[Checkpoint]]:
+    for inner in getattr(dependant, "dependencies", ()):
+        call = overrides.get(inner.call, inner.call) if overrides else inner.call
+        marks = getattr(call, "__dict__", {})
+        if DECORATOR in marks:
+            raise ValueError("`RateLimit.limit` is a decorator: give `RateLimit.dependency` to `Depends`")
+        if call is inner.call:
+            yield from _dependencies(inner, overrides)
+        else:
+            replacement = sys.modules["fastapi.dependencies.utils"].get_dependant(path=inner.path or "", call=call)
+            yield from _dependencies(replacement, overrides)
+
+        if DEPENDENCY not in marks:
+            yield from (*plan_of(call, "GET"), None)
+        elif marks[DEPENDENCY] is not None:
+            yield marks[DEPENDENCY]

@@ -1,0 +1,151 @@
+"""The `limits` option: resolves keys such as `"POST /login"` to routes."""
+
+from __future__ import annotations
+
+import difflib
+import functools
+import re
+from collections.abc import Mapping, Sequence
+from typing import Callable, NamedTuple, Optional
+
+from tollgate._web.limit import Figures, Limit, limits_of
+from tollgate._web.route import MAX_CACHED, METHODS, UNMATCHED, Route, endpoint_of, shape_of
+
+Spelling = Callable[[str, Route], bool]
+
+
+def _is_name(path: str, route: Route) -> bool:
+    return path == route.name
+
+
+def _is_similar_endpoint(path: str, route: Route) -> bool:
+    return endpoint_of(path).strip("/") == route.endpoint.strip("/")
+
+
+#: The ways to name a route. A key uses the first that matches any route.
+SPELLINGS: Sequence[Spelling] = (
+    lambda path, route: path.strip("/") == route.template.strip("/"),
+    lambda path, route: path.strip("/") == route.endpoint.strip("/"),
+    lambda path, route: shape_of(path) == shape_of(route.template),
+    _is_name,
+)
+_METHODS_AND_PATH = re.compile(r"([A-Za-z-]+(?:\s*[,|]\s*[A-Za-z-]+)*)(?:\s+(.+))?")
+
+
+class Key(NamedTuple):
+    """A parsed key."""
+
+    text: str
+    #: Empty for all methods.
+    methods: tuple[str, ...]
+    #: None for all routes.
+    path: Optional[str]
+    spelling: Spelling = _is_similar_endpoint
+
+    @classmethod
+    def parse(cls, text: object) -> Key:
+        """Splits a key into methods and path."""
+        if not isinstance(text, str) or not text.strip():
+            raise TypeError(f'limits: a key must be a string such as "POST /login", not {text!r}')
+        path = text.strip().removeprefix("* ").strip()
+        parts = _METHODS_AND_PATH.fullmatch(path)
+        methods = tuple(sorted(re.split(r"\s*[,|]\s*", parts[1].upper()))) if parts else ()
+        if parts and (parts[2] or (path.isupper() and set(methods).issubset(METHODS))):
+            return cls(text, methods, None if parts[2] in (None, "*") else parts[2])
+        return cls(text, (), None if path == "*" else path)
+
+    def bound(self, routes: Optional[Sequence[Route]]) -> Key:
+        """Selects the spelling. `routes` is None if the application's routes are unknown.
+
+        Raises:
+            ValueError: The key cannot match a request.
+        """
+        known = {*METHODS, *(method for route in routes or () for method in route.methods or ())}
+        if not known.issuperset(self.methods):
+            raise ValueError(f"limits: {self.text!r} has an unknown HTTP method")
+        if self.path is None or (routes is None and "*" not in self.path):
+            return self
+
+        for spelling in SPELLINGS:
+            key = self._replace(spelling=spelling)
+            if any(key.matches(route) for route in (*(routes or ()), UNMATCHED)):
+                return key
+        if not self.methods and self.path.upper() in known:
+            return Key(self.text, (self.path.upper(),), None)
+
+        listed = [f"{method} {route.template}".strip() for route in routes or () for method in route.methods or [""]]
+        advice = "".join(f"; did you mean {each!r}?" for each in difflib.get_close_matches(self.text, listed, n=1))
+        raise ValueError(f"limits: {self.text!r} matches no route{advice}")
+
+    def matches(self, route: Route) -> bool:
+        """True if the key applies to some requests of a route."""
+        is_served = not self.methods or route.methods is None or not route.methods.isdisjoint(self.methods)
+        return is_served and (self.path is None or self.spelling(self.path, route))
+
+    def specificity(self, route: Route, method: str) -> tuple[bool, ...]:
+        """Orders the keys that match a request."""
+        is_exact = self.path is not None and self.path.endswith("/") == route.template.endswith("/")
+        return (
+            self.path is not None,
+            method in self.methods,
+            bool(self.methods),
+            self.spelling is not _is_name,
+            is_exact,
+        )
+
+
+class Entry(NamedTuple):
+    """The limits that the table has for a request."""
+
+    limits: Sequence[Limit]
+    #: Selects the buckets.
+    owner: str
+    #: True if the key names no route.
+    is_default: bool
+
+
+class Table:
+    """Finds the most specific key for a request."""
+
+    def __init__(self, limits: Mapping[str, Figures]) -> None:
+        self._written = [(Key.parse(key), limits_of(figures)) for key, figures in limits.items()]
+        self._bound = self._written
+        self.limits = [limit for _, several in self._written for limit in several]
+        self.names_routes = any(key.path is not None for key, _ in self._written)
+        self.find = functools.lru_cache(MAX_CACHED)(self._find)
+
+    def bind(self, routes: Optional[Sequence[Route]]) -> None:
+        """Resolves the keys.
+
+        Raises:
+            ValueError: A key matches no route, or another key hides it.
+        """
+        bound = [(key.bound(routes), limits) for key, limits in self._written]
+        seen: dict[object, str] = {}
+        for key, _ in bound:
+            for route in filter(key.matches, (*(routes or ()), UNMATCHED)):
+                for method in key.methods or ("",):
+                    other = seen.setdefault((route, method, key.specificity(route, method)), key.text)
+                    if other != key.text:
+                        raise ValueError(f"limits: {other!r} and {key.text!r} name the same requests; merge them")
+        self._bound = bound
+        self.find.cache_clear()
+
+    def _find(self, route: Route, method: str) -> Optional[Entry]:
+        methods = {method, route.effective_method(method)}
+        found = [
+            (key, limits)
+            for key, limits in self._bound
+            if key.matches(route) and (not key.methods or methods.intersection(key.methods))
+        ]
+        if not found:
+            return None
+
+        key, limits = max(found, key=lambda each: each[0].specificity(route, method))
+        if key.path is None:
+            owner = route.identity
+        elif key.spelling in (_is_name, _is_similar_endpoint):
+            owner = key.path
+        else:
+            owner = f"{route.host}/{route.template.strip('/')}{'/' if key.path.endswith('/') else ''}"
+        return Entry(limits, f"{','.join(key.methods)} {owner}".strip(), key.path is None)
