@@ -76,6 +76,15 @@ def test_by_selects_among_the_labels(client: Client, endpoint: str) -> None:
     assert [passes(app, f"/2001:db8:{rest}") for rest in (":1", ":2", "1::1")] == [True, False, True]
 
 
+def test_a_cost_above_the_capacity_is_not_left_to_the_fallback(
+    client: Client, endpoint: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    rate = {"rate": 3, "per": "1h", "on_unavailable": "allow"}
+    app = RateLimitMiddleware(wsgi_ok, endpoint=endpoint, default_limits=rate, cost=4, client=client)
+    assert not any(passes(app) for _ in range(20))
+    assert "fallback" not in caplog.text
+
+
 def test_nested_wsgi_middlewares_are_one_call(client: Client, endpoint: str) -> None:
     client.put_limit(endpoint, prefix=endpoint, rate=10, per="1d")
     app: Any = wsgi_ok

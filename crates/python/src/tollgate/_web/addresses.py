@@ -33,6 +33,8 @@ class ClientAddress:
     def __call__(self, request: Any) -> dict[str, str]:
         """Takes a request, an ASGI scope or a WSGI environment."""
         peer, forwarded = _peer_and_forwarded(request)
+        if not self._hops and not self._networks and ":" not in peer:
+            return {"ip": peer or UNKNOWN}
         address = _parse(peer)
         # Read from the right: the client controls everything before the entry of the outermost trusted proxy.
         for hop, entry in enumerate(reversed(forwarded.split(","))):

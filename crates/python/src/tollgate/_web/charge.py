@@ -61,6 +61,8 @@ class Charge:
         self.gate = min((claim.placed.gate for claim in leading), key=lambda gate: POLICIES.index(gate.fallback))
         self.endpoint = leading[0].endpoint
         self.documents: list[LimitDocument] = []
+        #: True if a cost exceeds the capacity of an enforced inline limit, so that no retry can succeed.
+        self.is_too_costly = False
         #: The `deduct_when` functions by unit.
         self.conditions: dict[str, Callback] = {}
         self._costs: dict[str, int] = {}
@@ -91,6 +93,8 @@ class Charge:
             raise ValueError(f"{self.endpoint}: {document.name} conflicts with a limit of the same `scope` or `unit`")
         if not same:
             self.documents.append(document)
+        capacity = document.burst_limit or document.rate or document.requests_per_minute or 0
+        self.is_too_costly |= 0 < capacity < cost and not document.shadow
 
     def acquire(self, *, is_refundable: bool) -> Call[AcquireAnswer]:
         """The call that charges all limits or none."""

@@ -22,7 +22,8 @@ from tollgate._web.route import UNMATCHED, Route
 from tollgate.errors import Refused, TollgateError
 from tollgate.models import AcquireAnswer
 
-#: Key of the passage in the ASGI scope and the WSGI environment.
+TOO_COSTLY = "The cost of the request exceeds the capacity of a limit."
+#: Key of the passage in the ASGI scope, or in the attributes of the request.
 PASSAGE = "tollgate.passage"
 
 
@@ -169,12 +170,15 @@ class Passage:
             self._unreported[charge.gate.destination] = charge
 
     async def _send(self, charge: Charge, call: Call[AcquireAnswer]) -> AcquireAnswer:
+        # A node rejects such a call, which would leave the decision to the fallback.
+        if charge.is_too_costly:
+            self._deny(Denial(429, TOO_COSTLY, {}))
         try:
             return await charge.gate.send(call)
         except Exception as error:  # noqa: BLE001 - must not crash the application
             is_too_costly = isinstance(error, Refused) and error.status == 422 and "cost" in (error.field or "")
             if is_too_costly and not charge.is_shadow:
-                self._deny(Denial(429, "The cost of the request exceeds the capacity of a limit.", {}))
+                self._deny(Denial(429, TOO_COSTLY, {}))
             # A ban may apply, so the policy cannot allow a rejected call.
             charge.gate.log_once("request denied without a decision", error)
             return undecided(is_allowed=False)

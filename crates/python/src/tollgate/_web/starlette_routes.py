@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 import sys
 from collections.abc import Iterator, Mapping
@@ -9,7 +10,7 @@ from typing import Any, NamedTuple, Optional
 
 from tollgate._gate import Placed
 from tollgate._web.plan import Checkpoint, checkpoints_of, is_exempt, plan_of, require_decorator_order
-from tollgate._web.route import METHODS, UNMATCHED, Route, endpoint_of
+from tollgate._web.route import MAX_CACHED, METHODS, UNMATCHED, Route, endpoint_of
 
 #: Attribute of a dependency function that holds its checkpoint.
 DEPENDENCY = "_tollgate_dependency"
@@ -117,6 +118,7 @@ def classes_of(layers: list[Any]) -> tuple[type, ...]:
     return (*map(type, layers), *(each for each in added if isinstance(each, type)))
 
 
+@functools.lru_cache(MAX_CACHED)
 def has_class(classes: tuple[type, ...], name: str) -> bool:
     """True if one of the classes is Starlette's class `name` or derives from it."""
     return any(
