@@ -21,6 +21,9 @@ mod live_streams;
 mod options;
 mod pauses;
 mod permitted;
+mod program_epochs;
+mod program_table;
+mod programs;
 mod provider_client;
 mod proxy;
 mod redaction;
@@ -37,6 +40,9 @@ mod under_way;
 pub use answer::{Answer, AnswerBody};
 pub use call::{Attempts, Call, CallError};
 pub use options::{ProxyOptions, RecordOptions};
+pub use program_epochs::ProgramTenant;
+pub use program_table::ProgramFilter;
+pub use programs::{InvalidationError, Programs};
 pub use proxy::LlmProxy;
 
 /// Converts a duration to whole milliseconds, for records and peer messages.

@@ -25,6 +25,7 @@ use crate::client_stream::bounded;
 use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::options::ProxyOptions;
+use crate::programs::Programs;
 use crate::reserved::release;
 use crate::shared_answer::SharedAnswer;
 use crate::sharing::Part;
@@ -41,6 +42,7 @@ const STOP_PAUSE: Duration = Duration::from_millis(10);
 /// Calls LLM providers on behalf of clients.
 pub struct LlmProxy {
     caller: Caller,
+    programs: Programs,
     options: ProxyOptions,
 }
 
@@ -55,7 +57,14 @@ impl LlmProxy {
         entropy: Arc<dyn Entropy>,
         options: ProxyOptions,
     ) -> Result<Self, std::io::Error> {
-        Ok(Self { caller: Caller::new(gateway, clock, entropy, &options)?, options })
+        let caller = Caller::new(gateway, clock, entropy, &options)?;
+        let programs = Programs::new(Arc::clone(caller.gateway.node()), Arc::clone(&caller.sharing));
+        Ok(Self { caller, programs, options })
+    }
+
+    /// The service for programs that call providers themselves.
+    pub fn programs(&self) -> &Programs {
+        &self.programs
     }
 
     /// The gateway that enforces the proxy's limits.

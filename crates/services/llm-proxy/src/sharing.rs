@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
+use tollgate_api::LlmProgram;
 use tollgate_llm::{Usage, WireForm};
 use tollgate_node::{Entropy, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
@@ -23,12 +24,16 @@ use crate::live_stream::{LiveStream, Read};
 use crate::live_streams::LiveStreams;
 use crate::options::ProxyOptions;
 use crate::pauses::Pauses;
+use crate::program_table::{ProgramFilter, ProgramTable};
 use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
 use crate::trace::Trace;
 
 /// Timeout and maximum attempts for sending a progress message to a cache key's owner.
 const NOTE_DEADLINE: Duration = Duration::from_secs(5);
 const NOTE_ATTEMPTS: u32 = 3;
+
+/// Timeout for reading a peer's program reports.
+const PROGRAMS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Initial and maximum backoff before rejoining after a lost stream. Beyond the maximum, the call runs unshared.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -45,6 +50,8 @@ enum Question {
     Read(u64, u64),
     /// Pauses calls to a provider's model for this duration.
     Pause(String, Duration),
+    /// Reads the reports of these programs. Version 0.2.0 logs a warning and does not respond.
+    Programs(ProgramFilter),
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -52,6 +59,7 @@ enum Reply {
     Joined(Joined),
     Read(Read),
     Noted,
+    Programs(Vec<LlmProgram>),
 }
 
 /// This node's part in cluster-wide deduplication and caching.
@@ -65,6 +73,8 @@ pub(crate) struct Sharing {
     starts: Mutex<BTreeMap<NodeId, u64>>,
     live: Arc<LiveStreams>,
     pauses: Arc<Pauses>,
+    /// The reports that this node received, which peers can read.
+    pub(crate) programs: Arc<Mutex<ProgramTable>>,
 }
 
 /// The right to call the provider for all identical calls. If dropped without a response, a waiter takes over.
@@ -102,6 +112,7 @@ impl Sharing {
             starts: Mutex::default(),
             live: Arc::default(),
             pauses: Arc::default(),
+            programs: Arc::default(),
         });
 
         // The node owns the peer handler, so a strong reference would form a cycle.
@@ -139,6 +150,18 @@ impl Sharing {
             self.calls.ask(&self.node, other, question, NOTE_DEADLINE, || true)
         });
         join_all(told).await;
+    }
+
+    /// Returns the program reports that a node holds, or `None` if it does not respond.
+    pub(crate) async fn programs_at(&self, node: NodeId, filter: &ProgramFilter) -> Option<Vec<LlmProgram>> {
+        if node == self.node.number() {
+            return Some(self.programs.lock().list(filter, Instant::now()));
+        }
+        let question = Question::Programs(filter.clone());
+        match self.calls.ask(&self.node, node, question, PROGRAMS_DEADLINE, self.while_running(node)).await {
+            Some(Reply::Programs(programs)) => Some(programs),
+            _ => None,
+        }
     }
 
     fn owner(&self, identity: u128) -> NodeId {
@@ -369,6 +392,7 @@ impl PeerService for PeerSharing {
         }
         let (node, desk) = (Arc::clone(&sharing.node), Arc::clone(&sharing.desk));
         let (live, pauses) = (Arc::clone(&sharing.live), Arc::clone(&sharing.pauses));
+        let programs = Arc::clone(&sharing.programs);
         sharing.calls.answer(&sharing.node, (from, number), async move {
             match question {
                 Question::Join(identity, wishes) => {
@@ -384,6 +408,7 @@ impl PeerService for PeerSharing {
                     pauses.begin(model, pause);
                     Reply::Noted
                 }
+                Question::Programs(filter) => Reply::Programs(programs.lock().list(&filter, Instant::now())),
                 Question::Renew(calls) => {
                     calls.into_iter().for_each(|(identity, number)| desk.renew(identity, number));
                     Reply::Noted
