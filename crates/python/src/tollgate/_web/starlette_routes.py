@@ -55,7 +55,8 @@ class Target(NamedTuple):
     @property
     def is_websocket(self) -> bool:
         """True if the route serves no HTTP requests."""
-        return has_class((type(getattr(self.source, "original_route", self.source)),), "WebSocketRoute")
+        kind: type = type(getattr(self.source, "original_route", self.source))
+        return has_class((kind,), "WebSocketRoute")
 
     def route(self) -> Route:
         """The framework-independent description."""
