@@ -11,6 +11,7 @@ mod axum_service;
 mod blocking;
 mod failover;
 mod pipeline;
+mod process;
 mod slices;
 
 use std::time::Duration;

@@ -19,6 +19,7 @@
 
 mod calls;
 mod driver;
+mod process;
 
 use std::sync::Arc;
 use std::time::Duration;

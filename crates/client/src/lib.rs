@@ -23,6 +23,7 @@ mod error;
 mod local_slices;
 mod options;
 mod pipeline;
+pub mod process;
 mod reply;
 mod retries;
 mod route;
