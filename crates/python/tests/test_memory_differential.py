@@ -21,14 +21,14 @@ from tollgate._memory.node import MemoryNode
 from tollgate.models import AcquireRequest, LimitDocument
 
 SEEDS = range(int(os.environ.get("MEMORY_SEEDS", "4")))
-#: No unit refills during a test, and the current fixed window ends in 2069.
-SHAPES: list[dict[str, Any]] = [
-    {"per": "100d"},
-    {"per": "2400h", "burst_limit": 7},
-    {"per": "90d", "algorithm": "leaky_bucket"},
-    {"per": "36400d", "algorithm": "sliding_window"},
-    {"per": "36500d", "algorithm": "fixed_window"},
-    {"ttl": "1d", "algorithm": "concurrency"},
+#: Limits with their period in hours. No unit refills during a test, and the current fixed window ends in 2069.
+SHAPES: list[tuple[dict[str, Any], int]] = [
+    ({}, 24_000),
+    ({"burst_limit": 7}, 24_000),
+    ({"algorithm": "leaky_bucket"}, 24_000),
+    ({"algorithm": "sliding_window"}, 873_600),
+    ({"algorithm": "fixed_window"}, 876_000),
+    ({"algorithm": "concurrency", "ttl": None}, 24),
 ]
 #: Fields that depend on the node's layout, its wording or its learned batch size.
 IGNORED = {"shard", "detail", "title", "batch_size", "batch_size_reason", "concurrency", "history", "since_ms"}
@@ -78,6 +78,8 @@ class History:
 
     def __init__(self, pair: Pair, seed: int, prefix: str) -> None:
         self.pair, self.random, self.prefix = pair, Random(seed), prefix
+        # Periods differ, because timing would decide which of two equal waits is the longest.
+        self.extra_hours = iter(range(1, 100, 6))
         self.inline: list[dict[str, Any]] = [
             self.fields() | self.some(match={"endpoint": "*"}) | {"name": f"n{each}"} for each in range(6)
         ]
@@ -96,7 +98,8 @@ class History:
     def fields(self) -> dict[str, Any]:
         by = self.random.choice([["user"], ["ip/64"], ["user", "endpoint"]])
         options = self.some(by=by, unit="tokens", shadow=True, max_debt=2, ttl="2h")
-        return {**options, **self.random.choice(SHAPES), "rate": self.random.randint(4, 12)}
+        shape, hours = self.random.choice(SHAPES)
+        return {**options, **shape, "per": f"{hours + next(self.extra_hours)}h", "rate": self.random.randint(4, 12)}
 
     def request(self) -> dict[str, Any]:
         choice = self.random.choice

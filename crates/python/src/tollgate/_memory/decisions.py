@@ -47,7 +47,8 @@ class Decisions:
         answer = responses.decision(rulings)
         if not answer and not denies_oversized:
             _check_capacity([ruling.match for ruling in rulings])
-        if not answer or not (reserves or any(each.bucket and each.match.rule.is_of_permits for each in rulings)):
+        has_permits = any(each.match.rule.is_of_permits for each in rulings) and any(each.bucket for each in rulings)
+        if not answer or not (reserves or has_permits):
             return answer
         ttl = lifetime([ruling.match.rule for ruling in rulings], ttl)
         reservation = self._reservations.open(body["costs"], rulings, self._now() + ttl)
