@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
@@ -29,7 +30,9 @@ from tollgate.llm import (
     optimize_api_call,
 )
 from tollgate.llm._answers import AnswerCache
+from tollgate.llm._counts import MAX_ROWS, Counts, total
 from tollgate.llm._failure import Failure, classify
+from tollgate.models import AcquireBatchAnswer
 
 NOW = datetime(2026, 1, 1, tzinfo=timezone.utc)
 
@@ -78,6 +81,13 @@ class ProviderError(Exception):
         super().__init__(f"status {status}")
         self.response = httpx.Response(status, headers=headers)
         self.code = code
+
+
+def error_with(**attributes: object) -> Exception:
+    error = Exception()
+    for name, value in attributes.items():
+        setattr(error, name, value)
+    return error
 
 
 def test_the_basic_integration_works() -> None:
@@ -228,6 +238,20 @@ def test_a_call_within_an_equal_one_does_not_wait_for_it() -> None:
         (TimeoutError(), Failure("transient")),
         (httpx.ReadTimeout(""), Failure("transient")),
         (type("RateLimitError", (Exception,), {})(), Failure("throttled")),
+        (Exception("429: rate limit exceeded"), Failure("throttled")),
+        (RuntimeError("Rate limit reached. Please try again in 250ms."), Failure("throttled", 0.25)),
+        (ValueError("RESOURCE_EXHAUSTED"), Failure("throttled")),
+        (Exception("Error code: 529 - {}"), Failure("transient")),
+        (Exception("Request timed out"), Failure("transient")),
+        (Exception("Error code: 429 - insufficient_quota"), Failure("permanent")),
+        (Exception("400: invalid timeout"), Failure("permanent")),
+        (Exception("bad value in line 429"), Failure("permanent")),
+        (TypeError("unexpected keyword argument 'timeout'"), Failure("permanent")),
+        (error_with(code=429, headers={"Retry-After": "3"}), Failure("throttled", 3.0)),
+        (error_with(response={"Error": {"Code": "ThrottlingException"}}), Failure("throttled")),
+        (error_with(__cause__=ProviderError(503)), Failure("transient")),
+        (ProviderError(429, {"retry-after": "nan"}), Failure("throttled")),
+        (ProviderError(503, {"retry-after": "2"}), Failure("transient", 2.0)),
         (SyntaxError(), Failure("permanent")),
         (ValueError(), Failure("permanent")),
     ],
@@ -254,6 +278,57 @@ def test_calls_wait_for_the_limits_of_the_cluster(own_node: Node) -> None:
     for number in range(4):
         make_rate_limited_call(Model().invoke, "paced", (str(number),))
     assert time.monotonic() - began >= 0.3
+
+
+def test_invalid_requests_do_not_open_the_circuit_breaker() -> None:
+    for _ in range(7):
+        with pytest.raises(ProviderError):
+            make_rate_limited_call(Model(ProviderError(400)).invoke, "invalid", ("Hi",))
+
+
+def test_unknown_errors_open_the_circuit_breaker() -> None:
+    for expected in [RuntimeError] * 5 + [RateLimitExceeded]:
+        with pytest.raises(expected):
+            make_rate_limited_call(Model(RuntimeError("odd")).invoke, "unknown", ("Hi",))
+
+
+@pytest.mark.parametrize(("mode", "delay"), [("normal", 0), ("reduced", 0.5), ("emergency", 2)])
+@pytest.mark.parametrize("url", [None, "memory://"])
+def test_the_mode_spaces_calls_without_any_limit(
+    mode: str, delay: float, url: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pauses: list[float] = []
+    monkeypatch.setenv("TOLLGATE_URL", url or os.environ["TOLLGATE_URL"])
+    # Time stands still, as if the calls arrived together.
+    monkeypatch.setattr(Client, "_now", lambda _: 0.0)
+    monkeypatch.setattr(Client, "_sleep", lambda _, seconds: pauses.append(seconds))
+    system, model = AdvancedRateLimitSystem(), Model()
+    system.set_mode(mode)
+    try:
+        for prompt in "aba":
+            system.make_rate_limited_call(model.invoke, "slowed", (prompt,))
+    finally:
+        system.set_mode("adaptive" if url else "normal")
+    assert pauses == ([delay, 2 * delay] if delay else [])
+
+
+def test_the_fallback_does_not_admit_a_call_while_the_node_is_healthy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client's fallback responds like this when the endpoint's queue is full."""
+    send, fallbacks = Client.send, [AcquireBatchAnswer([0], 1, 1, 0)] * 3
+    monkeypatch.setattr(Client, "_sleep", lambda *_: None)
+    monkeypatch.setattr(
+        Client,
+        "send",
+        lambda client, call: fallbacks.pop() if fallbacks and call.answer is AcquireBatchAnswer else send(client, call),
+    )
+    assert make_rate_limited_call(lambda: len(fallbacks), "full") == 0
+
+
+def test_the_counts_are_bounded_and_lose_no_call() -> None:
+    counts = Counts()
+    for minute in range(900):
+        counts.add(replace(total([], f"f{minute % 300}"), at_ms=60_000 * minute, calls=1))
+    assert (len(counts.rows()), total(counts.rows()).calls) == (MAX_ROWS, 900)
 
 
 def test_an_open_circuit_breaker_spares_the_provider() -> None:

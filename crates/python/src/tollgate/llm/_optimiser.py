@@ -5,31 +5,39 @@ As in `tollgate._exchange`, `Optimiser.run` yields each step, receives the outco
 
 from __future__ import annotations
 
+import contextlib
+import inspect
 import logging
-import os
+import threading
 import time
-from collections.abc import Collection, Generator, Hashable, Mapping
+from collections.abc import Awaitable, Collection, Generator, Hashable, Mapping
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 from random import Random
-from typing import Any, Callable, Optional, Union
+from typing import Any, Callable, Optional, Union, cast
 
 from tollgate import calls
 from tollgate._call import Call
 from tollgate._gate import endpoint_of
-from tollgate._retries import Backoff, RetryBudget
-from tollgate.errors import RateLimitExceeded, TollgateError
-from tollgate.llm._answers import AnswerCache, SharedCalls, is_cacheable, key_of
+from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
+from tollgate.errors import RateLimitExceeded, TollgateError, Unavailable
+from tollgate.llm._answers import AnswerCache, SharedCalls
 from tollgate.llm._failure import Failure, classify
+from tollgate.llm._key import Key, key_of
+from tollgate.llm._pacer import Pacer
 from tollgate.llm._settings import Settings
 from tollgate.llm._tracker import Record, Source, Tracker
+from tollgate.llm._values import snapshot
+from tollgate.models import AcquireBatchAnswer
 
 logger = logging.getLogger("tollgate")
 
-#: Prefix of the calls in the cluster. The endpoint is the name of the function.
-PREFIX = "llm"
+#: Epoch of a process that has never received one from a node.
+LOCAL_EPOCH = "local"
+#: Maximum time in seconds that a delayed call takes to notice a change of mode.
+MODE_INTERVAL = 5.0
 #: Maximum time in seconds that a call waits for limits and retries.
 PATIENCE = 300.0
 #: Maximum queueing time of one request to the cluster, in seconds.
@@ -57,6 +65,8 @@ class Work:
     cache_enabled: bool = True
     #: True for a coroutine function.
     is_async: bool = False
+    #: False if calling the function again might not repeat the same call.
+    is_repeatable: bool = True
 
 
 @dataclass(frozen=True)
@@ -75,7 +85,18 @@ class Pause:
 
 @dataclass(frozen=True)
 class Invoke:
-    """Step: call the function."""
+    """Step: call the function, or await what it has already returned."""
+
+    pending: Optional[Awaitable[Any]] = None
+
+
+@dataclass
+class Deferred:
+    """Result of a blocking run whose function returned an awaitable. An asynchronous run completes the call."""
+
+    pending: Awaitable[Any]
+    #: The admission of the attempt.
+    batch_id: Optional[str]
 
 
 @dataclass(frozen=True)
@@ -101,74 +122,117 @@ class Optimiser:
         self._random = random
         self._clock = clock
         self._warned: set[str] = set()
+        self._pacer = Pacer()
+        #: The last known mode of the cluster.
+        self._mode = "normal"
+        #: The epoch to use without a node's response. None once the process follows a cluster's invalidations.
+        self._offline_epoch: Optional[str] = LOCAL_EPOCH
+        self._checks = CircuitBreaker(threshold=5, interval=1.0)
+        #: Number of invalidations in this process. The lock orders them with cache writes.
+        self._generation = 0
+        self._lock = threading.Lock()
 
-    def run(self, work: Work) -> Steps:
+    def invalidate(self, context: Optional[str], tag: Optional[str]) -> None:
+        """Removes the matching responses, and keeps later calls from reusing those of recent or in-flight calls."""
+        with self._lock:
+            self._generation += 1
+            self.cache.invalidate(context, tag)
+
+    def run(self, work: Work, deferred: Optional[Deferred] = None) -> Steps:
         """Serves a call from the cache, from an identical call, or by invoking the function."""
         if not self.settings.enable_advanced_rate_limiting:
             yield Pause(self.settings.rate_limit_delay)
             return (yield Invoke())
         progress = _Progress(self._clock())
-        error: Optional[str] = None
         try:
-            return (yield from self._answer(work, progress))
-        except BaseException as raised:
-            error = type(raised).__name__
+            answer = yield from (self._make(work, progress, deferred) if deferred else self._answer(work, progress))
+        except BaseException as error:
+            self._record(work, progress, type(error).__name__)
             raise
-        finally:
-            seconds = self._clock() - progress.began
-            record = Record(
-                time.time(), work.func_name, work.context, progress.source, seconds, max(progress.attempts, 1), error
-            )
-            self.tracker.add(record)
+        if not isinstance(answer, Deferred):
+            self._record(work, progress, None)
+        return answer
+
+    def _record(self, work: Work, progress: _Progress, error: Optional[str]) -> None:
+        seconds, attempts = self._clock() - progress.began, max(progress.attempts, 1)
+        self.tracker.add(Record(time.time(), work.func_name, work.context, progress.source, seconds, attempts, error))
+
+    def _check(self, work: Work) -> Generator[Step, Any, Optional[str]]:
+        """Updates the mode. Returns the call's epoch, or None if an invalidation may have been missed."""
+        if not self._checks.admits(self._clock()):
+            return self._offline_epoch
+        try:
+            answer = yield Ask(calls.check_llm_call(self.settings.prefix, context=work.context, tags=sorted(work.tags)))
+        except TollgateError as error:
+            is_outage = isinstance(error, Unavailable)
+            self._checks.observe(not is_outage, self._clock())
+            # An older node rejects the route with 401, 403 or 404. If the token is at fault, `_admit` raises.
+            if not is_outage:
+                with contextlib.suppress(TollgateError):
+                    self._mode = (yield Ask(calls.mode())).mode
+            return self._offline_epoch
+        self._checks.observe(True, self._clock())
+        self._mode, self._offline_epoch = answer.mode, None
+        return cast(Optional[str], answer.epoch)
 
     def _answer(self, work: Work, progress: _Progress) -> Steps:
-        # The key includes the process ID and `is_async` to prevent deadlocks. A child cannot wait for its parent's
-        # call, and a blocking call cannot wait for a coroutine on the event loop that it blocks.
-        owner = key_of(getattr(work.func, "__self__", None))
-        key = os.getpid(), work.is_async, work.func_name, work.context, owner, key_of(work.args), key_of(work.kwargs)
-        keeps = self.settings.enable_intelligent_caching and work.cache_enabled and is_cacheable(work.kwargs)
+        epoch = yield from self._check(work)
+        if epoch is None or not work.cache_enabled or (inputs := key_of(work.func, work.args, work.kwargs)) is None:
+            return (yield from self._make(work, progress))
+
+        keeps = self.settings.enable_intelligent_caching and inputs.is_cacheable
+        key = inputs, work.func_name, work.context, frozenset(work.tags)
+        call = _Identity(key, epoch, self._generation, keeps)
         while True:
-            if keeps and (kept := self.cache.get(key, self._clock())):
+            if keeps and (kept := self.cache.get(key, self._clock(), epoch)) and (own := snapshot(kept[0])):
                 progress.source = "cache"
-                return kept[0]
-            if not self.settings.enable_request_deduplication or key in _making.get():
-                return (yield from self._make_and_keep(work, progress, key if keeps else None))
-            equal = self._shared.join(key, self._clock())
+                return own[0]
+            if not self.settings.enable_request_deduplication or call in _making.get():
+                return (yield from self._make_and_keep(work, progress, call))
+            equal = self._shared.join(call, self._clock())
             if equal is None:
-                return (yield from self._make_for_all(work, progress, key, keeps))
-            if shared := (yield Wait(equal)):
+                return (yield from self._make_for_all(work, progress, call))
+            shared = yield Wait(equal)
+            if shared and (own := snapshot(shared[0])):
                 progress.source = "shared"
-                return shared[0]
+                return own[0]
+            if shared is not None:
+                return (yield from self._make(work, progress))
 
-    def _make_for_all(self, work: Work, progress: _Progress, key: Hashable, keeps: bool) -> Steps:
-        """Makes a call and shares the response with identical calls."""
-        token = _making.set(_making.get() | {key})
+    def _make_for_all(self, work: Work, progress: _Progress, call: _Identity) -> Steps:
+        """Makes a call and shares the response with identical calls. If it fails, one of them takes over."""
+        token, outcome = _making.set(_making.get() | {call}), None
         try:
-            answer = yield from self._make_and_keep(work, progress, key if keeps else None)
-        except BaseException:
-            self._shared.fail(key)
-            raise
+            answer = yield from self._make_and_keep(work, progress, call)
+            outcome = progress.shareable
         finally:
+            self._shared.finish(call, outcome, self._clock())
             _making.reset(token)
-        self._shared.succeed(key, answer, self._clock())
         return answer
 
-    def _make_and_keep(self, work: Work, progress: _Progress, key: Optional[Hashable]) -> Steps:
+    def _make_and_keep(self, work: Work, progress: _Progress, call: _Identity) -> Steps:
         answer = yield from self._make(work, progress)
-        if key is not None:
-            self.cache.put(key, answer, work.context, work.tags, self._clock())
+
+        # If the inputs changed during the call, it is unknown which of them the response belongs to.
+        if key_of(work.func, work.args, work.kwargs) == call.key[0]:
+            progress.shareable = snapshot(answer) or ()
+        with self._lock:
+            if progress.shareable and call.keeps and call.generation == self._generation:
+                self.cache.put(call.key, progress.shareable[0], work.context, work.tags, self._clock(), call.epoch)
         return answer
 
-    def _make(self, work: Work, progress: _Progress) -> Steps:
-        """Calls the function, with retries."""
-        self._budget.earn()
+    def _make(self, work: Work, progress: _Progress, deferred: Optional[Deferred] = None) -> Steps:
+        """Calls the function, with retries. `deferred` is a first attempt that is already admitted."""
+        if deferred is None:
+            self._budget.earn()
         attempt = 1
         while True:
-            batch_id = yield from self._admit(work, progress)
+            batch_id = deferred.batch_id if deferred else (yield from self._admit(work, progress))
+            invoke, deferred = Invoke(deferred.pending if deferred else None), None
             progress.attempts += 1
             began = self._clock()
             try:
-                answer = yield Invoke()
+                answer = yield invoke
             except Exception as error:
                 failure = classify(error, datetime.now(timezone.utc))
                 yield from self._report(work, batch_id, self._clock() - began, failure)
@@ -176,29 +240,52 @@ class Optimiser:
                 if pause is None:
                     raise
                 yield Pause(pause)
-                # A retry that follows the provider's Retry-After does not count as an attempt.
-                attempt += failure.retry_after is None
+                attempt += not failure.is_scheduled
             else:
+                if inspect.iscoroutine(answer) and not work.is_async:
+                    return Deferred(answer, batch_id)
                 yield from self._report(work, batch_id, self._clock() - began, None)
                 return answer
 
+    def _slow_down(self, work: Work, progress: _Progress) -> Generator[Step, Any, None]:
+        """Waits for the call's turn in reduced or emergency mode."""
+        mode = None
+        while mode != self._mode:
+            mode, now = self._mode, self._clock()
+            delay = self.settings.delay_in(mode)
+            start = self._pacer.reserve(delay, now, progress.began + PATIENCE)
+            if start is None:
+                raise RateLimitExceeded(
+                    AcquireBatchAnswer([], 1, 0, 0, reason="mode", retry_after_ms=int(1000 * delay))
+                )
+            while mode == self._mode and start - self._clock() > MODE_INTERVAL:
+                yield Pause(MODE_INTERVAL)
+                yield from self._check(work)
+            if delay and mode == self._mode:
+                yield Pause(max(start - self._clock(), 0))
+
     def _admit(self, work: Work, progress: _Progress) -> Generator[Step, Any, Optional[str]]:
         """Waits until the limits allow the call. Returns the batch ID, or None if the cluster made no decision."""
+        yield from self._slow_down(work, progress)
         endpoint = endpoint_of(work.func_name)
         labels = {"context": work.context} if work.context else None
         while True:
             left = progress.began + PATIENCE - self._clock()
             wait_ms = int(1000 * max(min(left, QUEUE_TIME), 0))
-            question = calls.acquire_batch(endpoint, count=1, prefix=PREFIX, labels=labels, max_wait_ms=wait_ms)
+            question = calls.acquire_batch(
+                endpoint, count=1, prefix=self.settings.prefix, labels=labels, max_wait_ms=wait_ms
+            )
             try:
                 batch = yield Ask(question)
-            except TollgateError as error:
+            except Unavailable as error:
                 yield from self._pace(str(error))
                 return None
             if batch.granted and not batch.batch_id:
-                # A response without a batch ID comes from the client's fallback.
-                yield from self._pace("no node responded")
-                return None
+                # A response without a batch ID comes from the client's fallback, which also covers a full queue.
+                if (yield from self._check(work)) in (None, LOCAL_EPOCH):
+                    yield from self._pace("no node responded")
+                    return None
+                batch = replace(batch, granted=0, allowed_items=[], reason="queued", retry_after_ms=1000)
             if batch.granted:
                 return str(batch.batch_id)
             if batch.reason == "breaker_open" or not batch.retry_after_ms or batch.retry_after_ms / 1000 > left:
@@ -222,8 +309,10 @@ class Optimiser:
         report = calls.report(
             batch_id,
             1000 * seconds,
-            int(kind in (None, "permanent")),
-            failed=int(kind == "transient"),
+            int(kind is None),
+            # An isolated failure counts for neither the circuit breaker nor the mode.
+            isolating=True if failure and failure.is_callers_fault else None,
+            failed=int(kind in ("transient", "permanent")),
             throttled=int(kind == "throttled"),
             retry_after_ms=int(1000 * ((failure and failure.retry_after) or 0)),
         )
@@ -236,24 +325,22 @@ class Optimiser:
         self, work: Work, failure: Failure, attempt: int, progress: _Progress
     ) -> Generator[Step, Any, Optional[float]]:
         """Returns the backoff in seconds, or None if the call must not be retried."""
-        if not self.settings.enable_smart_retries or failure.kind == "permanent":
+        if not self.settings.enable_smart_retries or failure.kind == "permanent" or not work.is_repeatable:
             return None
-        try:
-            mode = (yield Ask(calls.mode())).mode
-        except TollgateError:
-            mode = "normal"
+        yield from self._check(work)
 
         # Functions that fail often get fewer attempts and a longer backoff.
-        share, factor = MODES.get(mode, MODES["normal"])
+        share, factor = MODES.get(self._mode, MODES["normal"])
         rate = self.tracker.failure_rate(work.func_name)
         usual = THROTTLED_BACKOFF if failure.kind == "throttled" else BACKOFF
         attempts = max(round(usual.attempts * share * (1 - rate)), 1)
         backoff = replace(usual, attempts=attempts, base=min(usual.base * factor * (1 + 4 * rate), usual.cap))
 
-        if failure.retry_after is not None:
-            pause: Optional[float] = failure.retry_after + self._random.random() * backoff.base
+        if failure.is_scheduled:
+            pause: Optional[float] = self._random.random() * backoff.base
         else:
             pause = self._budget.pause(attempt, backoff)
+        pause = None if pause is None else pause + (failure.retry_after or 0)
         ends_in_time = pause is not None and self._clock() + pause < progress.began + PATIENCE
         return pause if ends_in_time else None
 
@@ -264,6 +351,18 @@ class Optimiser:
             logger.warning("%s: %s", consequence, problem)
 
 
+@dataclass(frozen=True)
+class _Identity:
+    """Equal for identical calls with no invalidation between them."""
+
+    #: The cache key: inputs, function name, context and tags.
+    key: tuple[Key, str, str, frozenset[str]]
+    epoch: str
+    generation: int
+    #: True if the response may be cached.
+    keeps: bool
+
+
 @dataclass
 class _Progress:
     """Progress of a call."""
@@ -271,3 +370,5 @@ class _Progress:
     began: float
     source: Source = "provider"
     attempts: int = 0
+    #: Copy of the response for other callers, in a tuple. Empty if it cannot be shared.
+    shareable: tuple[Any, ...] = ()

@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import logging
 import os
 import time
+import weakref
 from collections.abc import Collection, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from random import Random
 from typing import Any, Callable, Optional, TypeVar, cast
 
+from tollgate import calls
+from tollgate._call import Call
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
-from tollgate.errors import TollgateError
-from tollgate.llm._optimiser import Ask, Optimiser, Pause, Step, Wait, Work
+from tollgate.errors import Refused, TollgateError
+from tollgate.llm._counts import stats
+from tollgate.llm._optimiser import Ask, Deferred, Optimiser, Pause, Step, Wait, Work
+from tollgate.llm._reporter import Reporter
 from tollgate.llm._settings import Settings
-from tollgate.models import AnalyticsInterval, NodeMode
+from tollgate.llm._values import with_current_variables
+from tollgate.models import AnalyticsInterval, LlmProgram, NodeMode
 
 logger = logging.getLogger("tollgate")
 
@@ -28,6 +35,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 SCHEMA_VERSION = 1
 #: Valid modes. `adaptive` restores automatic mode selection.
 MODES = ("normal", "reduced", "emergency", "adaptive")
+#: Maximum number of tags of a call.
+MAX_TAGS = 64
+#: Age of a report at which its program counts as ended, and its cache as empty.
+SILENCE_MS = 30_000
 
 
 class AdvancedRateLimitSystem:
@@ -46,14 +57,20 @@ class AdvancedRateLimitSystem:
         self._start()
 
     def _start(self) -> None:
+        self._optimiser = Optimiser(self._settings, self._client._now, Random())  # noqa: S311 - jitter
+        self._reporter = Reporter(self._optimiser, self._client)
+        weakref.finalize(self, self._reporter.stop)
         self._pid = os.getpid()
-        self._optimiser = Optimiser(self._settings, time.monotonic, Random())  # noqa: S311 - jitter
 
     def _own_optimiser(self) -> Optimiser:
         """Returns this process's optimiser. A forked child gets a new one, so it never waits for its parent."""
         if self._pid != os.getpid():
             self._start()
         return self._optimiser
+
+    def _report_soon(self) -> None:
+        if self.is_enabled():
+            self._reporter.notify()
 
     def is_enabled(self) -> bool:
         """True unless `MAISD_ENABLE_ADVANCED_RATE_LIMITING` is off."""
@@ -73,22 +90,34 @@ class AdvancedRateLimitSystem:
         """Calls a function under the rate limits. Returns its result, or an awaitable for a coroutine function.
 
         Args:
-            func: Function that calls a model.
+            func: Function that calls a model. A call without arguments is never cached or shared.
             func_name: Name for limits and statistics, used as the endpoint under the prefix `llm`.
             args: Positional arguments for `func`.
             kwargs: Keyword arguments for `func`. The response is cached if `temperature` is absent or at most 0.3.
             context: Purpose of the call. Responses are shared only within a context.
             context_tags: Tags for cache invalidation.
-            cache_enabled: False to bypass the cache. Identical calls are still deduplicated.
+            cache_enabled: False to neither reuse nor share a response.
 
         Raises:
             RateLimitExceeded: The limits did not allow the call within five minutes, or a circuit breaker is open.
+            Refused: Tollgate rejected the token or the request.
             Exception: The last exception that `func` raised.
         """
+        if isinstance(args, (str, bytes)):
+            raise TypeError("args: must be a tuple, such as (prompt,)")
+        tags = _tags(context_tags)
         work = Work(
-            func, func_name, tuple(args), dict(kwargs or {}), context, context_tags, cache_enabled, _is_async(func)
+            func, func_name, tuple(args), dict(kwargs or {}), str(context or ""), tags, cache_enabled, _is_async(func)
         )
-        return self._await_answer(work) if work.is_async else self._get_answer(work)
+        if work.is_async:
+            return self._await_answer(work)
+        answer = self._get_answer(work)
+        if not isinstance(answer, Deferred):
+            return answer
+        fixed = with_current_variables(func)
+        return self._await_answer(
+            replace(work, func=fixed or func, is_async=True, is_repeatable=fixed is not None), answer
+        )
 
     def _get_answer(self, work: Work) -> Any:
         steps = self._own_optimiser().run(work)
@@ -103,18 +132,20 @@ class AdvancedRateLimitSystem:
                     step = steps.send(outcome)
         except StopIteration as end:
             return end.value
+        finally:
+            self._report_soon()
 
     def _carry_out(self, step: Step, work: Work) -> Any:
         if isinstance(step, Ask):
             return self._client.send(step.call)
         if isinstance(step, Pause):
-            return time.sleep(step.seconds)
+            return self._client._sleep(step.seconds)
         if isinstance(step, Wait):
             return step.answer.result()
         return work.func(*work.args, **work.kwargs)
 
-    async def _await_answer(self, work: Work) -> Any:
-        steps = self._own_optimiser().run(work)
+    async def _await_answer(self, work: Work, deferred: Optional[Deferred] = None) -> Any:
+        steps = self._own_optimiser().run(work, deferred)
         try:
             step = next(steps)
             while True:
@@ -126,16 +157,25 @@ class AdvancedRateLimitSystem:
                     step = steps.send(outcome)
         except StopIteration as end:
             return end.value
+        finally:
+            self._report_soon()
 
     async def _carry_out_async(self, step: Step, work: Work) -> Any:
         if isinstance(step, Ask):
             return await self._async_client.send(step.call)
         if isinstance(step, Pause):
-            return await asyncio.sleep(step.seconds)
+            return await self._async_client._sleep(step.seconds)
         if isinstance(step, Wait):
             # Shielded, because other calls wait for the same future.
             return await asyncio.shield(asyncio.wrap_future(step.answer))
-        return await work.func(*work.args, **work.kwargs)
+        return await (step.pending or work.func(*work.args, **work.kwargs))
+
+    def get_mode(self) -> str:
+        """Returns the mode of the cluster, or `"unknown"` if it is unavailable."""
+        for call in (calls.check_llm_call(self._settings.prefix), calls.mode()):
+            with contextlib.suppress(TollgateError):
+                return str(self._client.send(cast("Call[Any]", call)).mode)
+        return "unknown"
 
     def set_mode(self, mode: str) -> None:
         """Sets the cluster-wide mode for an hour. `"adaptive"` restores automatic mode selection.
@@ -151,36 +191,80 @@ class AdvancedRateLimitSystem:
         else:
             self._client.set_mode(cast(NodeMode, mode.lower()))
 
-    def invalidate_cache(self, context: Optional[str] = None, tag: Optional[str] = None) -> None:
-        """Removes cached responses from this process and the cluster's proxy, optionally by context or tag."""
-        self._own_optimiser().cache.invalidate(context, tag)
-        self._try_cluster(lambda: self._client.invalidate_llm_cache(context=context, tag=tag))
+    def invalidate_cache(
+        self, context: Optional[str] = None, tag: Optional[str] = None, *, strict: bool = False
+    ) -> None:
+        """Invalidates cached responses in all running programs of this tenant, optionally by context and tag.
+
+        With the scope `admin` and at most one filter, it also covers the other tenants and the cluster's proxy.
+
+        Raises:
+            TollgateError: `strict` is set and the cluster did not confirm. Without `strict`, this logs a warning.
+        """
+        self._own_optimiser().invalidate(context, tag)
+        try:
+            self._invalidate_in_cluster(context, tag)
+        except TollgateError as error:
+            if strict:
+                raise
+            logger.warning("failed to invalidate the caches of other processes: %s", error)
+
+    def _invalidate_in_cluster(self, context: Optional[str], tag: Optional[str]) -> None:
+        if context is None or tag is None:
+            # The tenant's route follows in any case, because an older node accepts this one without reaching programs.
+            try:
+                self._client.invalidate_llm_cache(context=context, tag=tag)
+            except Refused as error:
+                if error.status not in (401, 403):
+                    raise
+        self._client.send(calls.invalidate_llm_programs(prefix=self._settings.prefix, context=context, tag=tag))
 
     def cleanup(self) -> None:
         """Removes records older than `MAISD_STATS_RETENTION_HOURS`, in this process and in the cluster."""
         self._own_optimiser().tracker.forget(time.time() - 3600 * self._settings.stats_retention_hours)
         self._try_cluster(self._client.clean_up_llm)
 
-    def get_comprehensive_stats(self) -> dict[str, Any]:
-        """Statistics of this process, and the mode of the cluster."""
-        if not self.is_enabled():
+    def programs(self) -> list[LlmProgram]:
+        """Returns the latest statistics of each program that the token may read, including this one.
+
+        Raises:
+            TollgateError: The cluster is unavailable or rejected the request.
+        """
+        self._own_optimiser()
+        self._reporter.send()
+        answer = self._client.send(calls.llm_programs(prefix=self._settings.prefix))
+        if answer.missing_nodes:
+            logger.warning("statistics may be incomplete: no response from nodes %s", answer.missing_nodes)
+        return answer.programs
+
+    def get_comprehensive_stats(self, *, all_programs: bool = False) -> dict[str, Any]:
+        """Returns the mode of the cluster and the statistics of this process, or the totals of `all_programs`.
+
+        Raises:
+            TollgateError: `all_programs` is set, and the cluster is unavailable or rejected the request.
+        """
+        if not self.is_enabled() and not all_programs:
             return {"enabled": False, "reason": "MAISD_ENABLE_ADVANCED_RATE_LIMITING is off"}
         optimiser, now = self._own_optimiser(), time.time()
-        day = optimiser.tracker.stats(now - 86_400)
-        mode = self._try_cluster(self._client.mode)
+        since: Callable[[float], dict[str, Any]] = optimiser.tracker.stats
+        entries, size = len(optimiser.cache), optimiser.cache.size
+        if all_programs:
+            programs = self.programs()
+            since = functools.partial(stats, [row for program in programs for row in program.report.rows])
+            running = [program.report for program in programs if program.age_ms < SILENCE_MS]
+            entries, size = sum(each.cache_entries for each in running), sum(each.cache_bytes for each in running)
+
+        day = since(now - 86_400)
         return {
             "enabled": True,
             "config": asdict(self._settings),
-            "rate_limiting": {"current_mode": mode.mode if mode else "unknown"},
-            "api_tracking": {
-                "stats_15min": optimiser.tracker.stats(now - 900),
-                "stats_1hour": optimiser.tracker.stats(now - 3600),
-            },
+            "rate_limiting": {"current_mode": self.get_mode()},
+            "api_tracking": {"stats_15min": since(now - 900), "stats_1hour": since(now - 3600)},
             "optimization": {
                 "cache": {
                     "hit_rate": 100 * day["sources"].get("cache", 0) / max(day["total_calls"], 1),
-                    "total_entries": len(optimiser.cache),
-                    "total_size_mb": optimiser.cache.size / 2**20,
+                    "total_entries": entries,
+                    "total_size_mb": size / 2**20,
                 },
                 "optimization": {
                     "cache_saves": day["sources"].get("cache", 0),
@@ -199,8 +283,11 @@ class AdvancedRateLimitSystem:
         """
         return self._client.mode().mode, self._client.analytics(from_ms=int(1000 * since)).intervals
 
-    def export_analytics(self) -> dict[str, Any]:
-        """Exports this process's call records and the cluster's analytics."""
+    def export_analytics(self, *, all_programs: bool = False) -> dict[str, Any]:
+        """Exports the statistics, this process's call records, each program's counts and the cluster's analytics.
+
+        `all_programs` is as in `get_comprehensive_stats`.
+        """
         since_ms = int(1000 * (time.time() - 3600 * self._settings.stats_retention_hours))
         cluster = {
             "mode": self._try_cluster(self._client.mode),
@@ -211,7 +298,8 @@ class AdvancedRateLimitSystem:
             "schema_version": SCHEMA_VERSION,
             "timestamp": time.time(),
             "enabled": self.is_enabled(),
-            "comprehensive_stats": self.get_comprehensive_stats(),
+            "comprehensive_stats": self.get_comprehensive_stats(all_programs=all_programs),
+            "programs": [asdict(program) for program in self._try_cluster(self.programs) or ()],
             "detailed_tracking": self._own_optimiser().tracker.export(),
             "cluster": {name: asdict(answer) if answer else None for name, answer in cluster.items()},
         }
@@ -221,11 +309,20 @@ class AdvancedRateLimitSystem:
         try:
             return ask()
         except TollgateError as error:
-            logger.warning("cluster request failed; the operation covers only this process: %s", error)
+            logger.warning("skipped a cluster request that failed: %s", error)
             return None
 
 
+def _tags(given: Optional[Collection[str]]) -> frozenset[str]:
+    tags = frozenset([given] if isinstance(given, str) else map(str, given or ()))
+    if len(tags) > MAX_TAGS:
+        raise ValueError(f"context_tags: must have at most {MAX_TAGS} tags")
+    return tags
+
+
 def _is_async(func: Callable[..., Any]) -> bool:
+    while isinstance(func, functools.partial):
+        func = func.func
     return inspect.iscoroutinefunction(func) or inspect.iscoroutinefunction(getattr(func, "__call__", None))  # noqa: B004
 
 
@@ -241,9 +338,14 @@ def make_rate_limited_call(
     args: tuple[Any, ...] = (),
     kwargs: Optional[Mapping[str, Any]] = None,
     context: str = "",
+    *,
+    context_tags: Collection[str] = (),
+    cache_enabled: bool = True,
 ) -> Any:
     """Calls `AdvancedRateLimitSystem.make_rate_limited_call` on the process-wide instance."""
-    return get_advanced_rate_limiter().make_rate_limited_call(func, func_name, args, kwargs, context)
+    return get_advanced_rate_limiter().make_rate_limited_call(
+        func, func_name, args, kwargs, context, context_tags=context_tags, cache_enabled=cache_enabled
+    )
 
 
 def optimize_api_call(

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Iterable
+from collections import deque
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, Optional
+
+from tollgate._gate import endpoint_of
+from tollgate.llm._counts import Counts, stats, trend
+from tollgate.models import LlmCallCounts
 
 #: Maximum number of call records.
 MAX_RECORDS = 10_000
@@ -39,11 +42,24 @@ class Tracker:
 
     def __init__(self) -> None:
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
+        self.counts = Counts()
         self._failures: dict[str, float] = {}
 
     def add(self, record: Record) -> None:
         """Records a call."""
         self._records.append(record)
+        row = LlmCallCounts(
+            endpoint=endpoint_of(record.func_name),
+            at_ms=int(1000 * record.time),
+            calls=1,
+            errors=int(record.error is not None),
+            cached=int(record.source == "cache"),
+            shared=int(record.source == "shared"),
+            retried=int(record.attempts > 1),
+            rescued=int(record.attempts > 1 and record.error is None),
+            duration_ms=round(1000 * record.seconds) if record.source == "provider" else 0,
+        )
+        self.counts.add(row)
 
     def note_attempt(self, func_name: str, *, failed: bool) -> None:
         """Updates a function's failure rate with the outcome of an attempt."""
@@ -58,6 +74,7 @@ class Tracker:
 
     def forget(self, before: float) -> None:
         """Removes the records of calls that ended before the given time."""
+        self.counts.forget(1000 * before)
         self._records = deque((record for record in list(self._records) if record.time >= before), MAX_RECORDS)
 
     def export(self) -> list[dict[str, Any]]:
@@ -66,33 +83,5 @@ class Tracker:
 
     def stats(self, since: float) -> dict[str, Any]:
         """Returns statistics for calls that ended at or after `since`, with the legacy field names."""
-        records = [record for record in list(self._records) if record.time >= since]
-        errors = sum(record.error is not None for record in records)
-        made = [record for record in records if record.source == "provider"]
-        retried = [record for record in made if record.attempts > 1]
-        return {
-            "total_calls": len(records),
-            "total_errors": errors,
-            "error_rate": 100 * errors / max(len(records), 1),
-            "avg_response_time": _mean(record.seconds for record in made),
-            "performance_trend": _trend([record.seconds for record in made]),
-            "sources": dict(Counter(record.source for record in records)),
-            "retried_calls": len(retried),
-            "successful_retries": sum(record.error is None for record in retried),
-        }
-
-
-def _mean(values: Iterable[float]) -> float:
-    listed = list(values)
-    return sum(listed) / max(len(listed), 1)
-
-
-def _trend(seconds: list[float]) -> str:
-    """Returns the latency trend by comparing the newer half of the calls with the older, with a 20% tolerance."""
-    half = len(seconds) // 2
-    if half < 5:
-        return "stable"
-    earlier, later = _mean(seconds[:half]), _mean(seconds[half:])
-    if later > 1.2 * earlier:
-        return "degrading"
-    return "improving" if later < 0.8 * earlier else "stable"
+        made = [each.seconds for each in list(self._records) if each.time >= since and each.source == "provider"]
+        return {**stats(self.counts.rows(), since), "performance_trend": trend(made)}

@@ -1,0 +1,278 @@
+"""Identifies a call by its function, its arguments and the state that the function can reach."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import inspect
+import itertools
+import logging
+import os
+import pickle
+import sys
+import sysconfig
+from collections.abc import Iterable, Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from pathlib import Path
+from types import BuiltinMethodType, FunctionType, MethodType, ModuleType, SimpleNamespace
+from typing import Any, Callable, Optional
+
+from tollgate.llm._usage import Usage, usage_of
+from tollgate.llm._values import ATOMS, COLLECTIONS, attributes, is_consumable
+
+#: Maximum number of values in a key. A call that reaches more has no key.
+MAX_VALUES = 20_000
+#: Maximum temperature of a cacheable call. Above it, callers expect a different response each time.
+MAX_TEMPERATURE = 0.3
+
+
+@dataclass(frozen=True)
+class Key:
+    """Equal for calls that can share a response."""
+
+    digest: bytes
+    #: False if the temperature is too high for the cache.
+    is_cacheable: bool = field(compare=False)
+    #: The objects whose IDs are in the digest. Holding them prevents the reuse of those IDs.
+    pinned: list[object] = field(compare=False, repr=False)
+
+
+class UnidentifiableError(Exception):
+    """A value's content cannot be determined."""
+
+
+def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Optional[Key]:
+    """Returns the key of a call, or None if its inputs cannot be identified."""
+    try:
+        while isinstance(func, functools.partial):
+            args, kwargs, func = (*func.args, *args), {**func.keywords, **kwargs}, func.func
+        inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
+        if args and isinstance(inner, FunctionType) and inner.__code__.co_varnames[:1] in (("self",), ("cls",)):
+            func, args = MethodType(func, args[0]), args[1:]
+        if not args and not kwargs:
+            # The prompt comes from somewhere else, possibly a file or a database.
+            return None
+
+        walk = _Walk(getattr(func, "__module__", None) if inspect.isroutine(func) else None)
+        walk.add(func, Usage())
+        walk.add((args, dict(sorted(kwargs.items()))), None)
+        given = _temperature(func, args, kwargs)
+        is_cacheable = all(float(each) <= MAX_TEMPERATURE for each in (walk.temperatures if given is None else [given]))
+        return Key(walk.hash.digest(), is_cacheable, walk.pinned)
+    except Exception:  # noqa: BLE001 - the caller's objects may raise anything, or change in another thread
+        return None
+
+
+def _temperature(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+    """Returns the `temperature` argument or its default. None if there is neither, or only an SDK's placeholder."""
+    value = kwargs.get("temperature")
+    with contextlib.suppress(TypeError, ValueError):
+        bound = inspect.signature(func).bind(*args, **kwargs)
+        bound.apply_defaults()
+        value = bound.arguments.get("temperature", value)
+    return value if isinstance(value, str) or hasattr(value, "__float__") else None
+
+
+@functools.lru_cache(maxsize=4096)
+def _is_library(module: str) -> bool:
+    """True for a module of the standard library or of an installed package."""
+    package = module.partition(".")[0]
+    if module in sys.builtin_module_names or package == "tollgate":
+        return True
+    path = getattr(sys.modules.get(module), "__file__", None) or ""
+    if path.startswith(sysconfig.get_path("stdlib")) or "site-packages" in path or "dist-packages" in path:
+        return True
+
+    # `pip install --target` puts packages anywhere, with their metadata beside them.
+    folders = getattr(sys.modules.get(package), "__path__", ())
+    return any(any(Path(folder).parent.glob(f"{package}[-_]*.dist-info")) for folder in folders)
+
+
+class _Walk:
+    """Hashes a graph of values.
+
+    `usage` describes the code through which a value was reached. It is None for an argument, which has no bookkeeping.
+    """
+
+    def __init__(self, home: Optional[str]) -> None:
+        self.hash = hashlib.blake2b(digest_size=32)
+        self.pinned: list[object] = []
+        self.temperatures: list[float] = []
+        #: Module of the called function, which is application code wherever it is installed.
+        self._home = home
+        #: Each visited value's number, and the value, so that its ID is not reused.
+        self._seen: dict[tuple[int, Optional[Usage]], tuple[int, object]] = {}
+        self._left = MAX_VALUES
+
+    def add(self, value: Any, usage: Optional[Usage]) -> None:
+        """Adds a value with its type, because 1, 1.0 and True are equal."""
+        self._left -= 1
+        if self._left < 0:
+            raise UnidentifiableError
+        visit = id(value), None if type(value) is FunctionType else usage
+        if type(value) in ATOMS:
+            self._write(value)
+        elif visit in self._seen:
+            self._write(("seen", self._seen[visit][0]))
+        else:
+            self._seen[visit] = len(self._seen), value
+            self._pin(type(value))
+            self._content(value, usage)
+            self._write(("end",))
+
+    def _write(self, plain: object) -> None:
+        self.hash.update(pickle.dumps(plain))
+
+    def _pin(self, value: object) -> None:
+        self.pinned.append(value)
+        self._write(("id", id(value)))
+
+    def _is_own(self, module: Optional[str]) -> bool:
+        return module is None or module == self._home or not _is_library(module)
+
+    def _content(self, value: Any, usage: Optional[Usage]) -> None:
+        if hasattr(type(value), "_get_current_object"):
+            # A proxy such as `flask.request` stands for another object in each request.
+            raise UnidentifiableError
+        if isinstance(value, FunctionType):
+            self._function(value)
+        elif isinstance(value, (type, ModuleType)):
+            self._namespace(value, usage or Usage())
+        elif (parts := _wrapped(value)) is not None:
+            self.add(parts, usage and usage | _usage_by(value))
+        elif isinstance(value, (Enum, logging.Logger)) or (usage and isinstance(value, itertools.count)):
+            self._pin(value)
+        elif is_consumable(value) or (usage is None and isinstance(value, os.PathLike)):
+            raise UnidentifiableError
+        elif isinstance(value, (Mapping, *COLLECTIONS)):
+            self._collection(value, usage)
+        else:
+            self._object(value, usage)
+
+    def _collection(self, value: Any, usage: Optional[Usage]) -> None:
+        if isinstance(value, Mapping):
+            for name, item in value.items():
+                self._entry(name, item, usage)
+        else:
+            for item in value:
+                # A list of errors is bookkeeping.
+                if not (usage and isinstance(item, BaseException)):
+                    self.add(item, usage)
+        if self._is_own(type(value).__module__):
+            self._variables(attributes(value).items(), usage)
+
+    def _entry(self, name: object, value: object, usage: Optional[Usage]) -> None:
+        if isinstance(name, str) and name.lower() == "temperature" and isinstance(value, (int, float)):
+            self.temperatures.append(value)
+        self.add(name, usage)
+        self.add(value, usage)
+
+    def _variables(self, variables: Iterable[tuple[str, Any]], usage: Optional[Usage]) -> None:
+        self._write(("variables",))
+        for name, value in variables:
+            if not (usage and usage.is_bookkeeping(name, value)):
+                self._entry(name, value, usage)
+
+    def _function(self, func: FunctionType) -> None:
+        if not self._is_own(func.__globals__.get("__name__")):
+            self._pin(func)
+            self.add(getattr(func, "__wrapped__", None), Usage())
+            return
+
+        usage, scope = usage_of(func.__code__), func.__globals__
+        self._pin(func.__code__)
+        self._pin(scope)
+        self.add((func.__defaults__, func.__kwdefaults__), usage)
+        self._variables(vars(func).items(), usage)
+        self._variables(((name, scope[name]) for name in sorted(usage.global_names) if name in scope), usage)
+        for name, cell in zip(func.__code__.co_freevars, func.__closure__ or ()):
+            if usage.is_bookkeeping(name, cell.cell_contents):
+                self._pin(cell)
+            else:
+                self._entry(name, cell.cell_contents, usage)
+
+    def _namespace(self, value: Any, usage: Usage) -> None:
+        """Adds a module or class, with the members that the code names."""
+        self._pin(value)
+        if isinstance(value, type):
+            usage = self._with_methods(value, usage)
+            members = self._members(value)
+        elif value is os:
+            members = {"environ": os.environ, "getenv": os.environ}
+        else:
+            members = vars(value) if self._is_own(value.__name__) else {}
+        named = usage.read | {"__call__", "__init__"}
+        self._variables(((name, members[name]) for name in sorted(named & members.keys())), usage)
+
+    def _members(self, kind: type) -> dict[str, Any]:
+        own = (base for base in reversed(kind.__mro__) if self._is_own(base.__module__))
+        return {name: member for base in own for name, member in vars(base).items()}
+
+    def _with_methods(self, kind: type, usage: Usage) -> Usage:
+        """Adds the usage of a class's methods. Only those that the call can reach define its counters."""
+        # A data class reads all its fields in `__eq__` and `__repr__`, including its logs.
+        members = self._members(kind)
+        left = {name: _usage_by(members[name]) for name in members.keys() - {"__eq__", "__repr__"}}
+        while reached := (usage.read | {"__call__"}) & left.keys():
+            for name in reached:
+                usage |= left.pop(name)
+        return replace(functools.reduce(Usage.__or__, left.values(), usage), incremented=usage.incremented)
+
+    def _object(self, value: object, usage: Optional[Usage]) -> None:
+        kind: Any = type(value)
+        has_identity = kind.__eq__ is object.__eq__
+        if has_identity:
+            self._pin(value)
+
+        if self._is_own(kind.__module__) or kind is SimpleNamespace:
+            self.add(kind, usage)
+            self._variables(attributes(value).items(), usage and self._with_methods(kind, usage))
+            if kind is not SimpleNamespace and any(map(_is_native, kind.__mro__[:-1])):
+                self._write(value)
+        else:
+            self._library_object(value, usage, has_identity=has_identity)
+
+    def _library_object(self, value: object, usage: Optional[Usage], *, has_identity: bool) -> None:
+        """Adds data by its pickled content, and a client or lock by its identity and public settings."""
+        found = attributes(value)
+        if usage is None or not has_identity:
+            try:
+                self._write(value)
+            except Exception:
+                if usage is None and not (has_identity and found):
+                    raise
+                self._pin(value)
+        for name, item in found.items():
+            is_setting = type(item) in (*ATOMS, *COLLECTIONS, dict) or self._is_own(type(item).__module__)
+            if name == "__wrapped__" or (is_setting and not name.startswith("_")):
+                self._entry(name, item, usage)
+
+
+def _is_native(kind: type) -> bool:
+    """True for a class such as `str`, whose instances hold content outside their attributes."""
+    return isinstance(vars(kind).get("__new__"), BuiltinMethodType)
+
+
+def _wrapped(value: object) -> Optional[list[object]]:
+    """Returns the parts of a method, partial, property or context variable, or None for any other value."""
+    if isinstance(value, MethodType):
+        return [value.__func__, value.__self__]
+    if isinstance(value, BuiltinMethodType):
+        return [value.__qualname__, value.__self__]
+    if isinstance(value, functools.partial):
+        return [value.func, value.args, value.keywords]
+    if isinstance(value, (staticmethod, classmethod)):
+        return [value.__func__]
+    if isinstance(value, property):
+        return [value.fget]
+    return [value.get(None)] if isinstance(value, ContextVar) else None
+
+
+def _usage_by(member: object) -> Usage:
+    """Returns the usage of the function behind a method or property. It is empty for any other value."""
+    func = (_wrapped(member) or [member])[0]
+    inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
+    return usage_of(inner.__code__) if isinstance(inner, FunctionType) else Usage()
