@@ -4,6 +4,9 @@ use tollgate_limiter::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 
 use crate::step::RecoveredTime;
 
+/// How far a reported time may trail the wall clock, because of transit time and ordinary skew between nodes.
+const TOLERATED_LAG_NS: i64 = 2_000_000_000;
+
 /// A clock recovery that waits for the other replicas' reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockRecovery {
@@ -25,9 +28,18 @@ impl ClockRecovery {
         self.witnessed.is_some()
     }
 
-    /// True if the elapsed time remains unknown, which leaves the clock permanently late.
-    pub(crate) fn is_late(&self, time: RecoveredTime) -> bool {
-        self.witnessed.is_none() && time == RecoveredTime::Unknown
+    /// True if some of the elapsed time remains unknown, which leaves the clock permanently late.
+    ///
+    /// A replica that first receives the stamp from this leader has observed almost none of that time. The wall clock
+    /// reveals this, but is not trusted to correct it.
+    pub(crate) fn is_late(&self, time: RecoveredTime, clocks: ClockReading) -> bool {
+        let by_wall_clock = ShardClock::resume(self.stamp, clocks).now(clocks.mono_ns);
+        self.witnessed.is_none()
+            && match time {
+                RecoveredTime::Seen(at) => at.plus(TOLERATED_LAG_NS) < by_wall_clock,
+                RecoveredTime::NoWitness => false,
+                RecoveredTime::Unknown => true,
+            }
     }
 
     /// Returns the recovered clock. The longest observed time wins.
@@ -44,5 +56,18 @@ impl ClockRecovery {
             (None, RecoveredTime::NoWitness) => ShardClock::resume(self.stamp, clocks),
             (None, RecoveredTime::Unknown) => ShardClock::seen(self.stamp, clocks.mono_ns),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_that_misses_most_of_an_election_leaves_the_clock_late() {
+        let (stamp, clocks) = (Stamp::default(), ClockReading { mono_ns: 0, wall_ns: 15_000_000_000, boot: 1 });
+        let recovery = ClockRecovery::begin(stamp, None, clocks);
+        let is_late = |observed_ns| recovery.is_late(RecoveredTime::Seen(stamp.at.plus(observed_ns)), clocks);
+        assert_eq!([800_000_000, 14_900_000_000].map(is_late), [true, false]);
     }
 }

@@ -268,7 +268,7 @@ impl<W: Waiter> Shard<W> {
     /// The other replicas have reported how much time has passed.
     fn recovered(&mut self, context: &Context<'_>, time: RecoveredTime) {
         let Phase::RecoveringClock(recovery) = self.phase else { return };
-        if recovery.is_late(time) {
+        if recovery.is_late(time, context.clocks) {
             self.effects.push(Effect::Report(Milestone::ClockLate));
         }
         self.clock = recovery.clock(time, context.clocks);
@@ -635,6 +635,7 @@ impl<W: Waiter> Shard<W> {
             // A reset would hand out the units that a deposed leader may still spend a second time.
             return self.reply(waiter, Err::<(), _>(Unavailable));
         }
+        let bucket = leading.leader.location(bucket);
         if leading.leader.reset_once(leading.context.state, bucket, request, leading.now) {
             self.came_back(bucket, leading.now);
         } else if !leading.leader.is_resetting(bucket) {
