@@ -1,5 +1,6 @@
 //! Tests inline limits, which are defined in the request.
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::http::Answer;
 use tollgate_test_support::node::{Home, Node};
@@ -90,7 +91,6 @@ async fn fields_of_limits_of_the_cluster_are_refused() {
         (json!({"rate": 1, "per": "1s", "name": "a/b"}), "limit.name"),
         (json!({"rate": 1, "per": "1s", "match": {"endpoint": "e"}}), "limit.match"),
         (json!({"rate": 1, "per": "1s", "prefix": "app"}), "limit.prefix"),
-        (json!({"rate": 1, "per": "1s", "adaptive": true}), "limit.adaptive"),
         (json!({"rate": 1, "per": "0s"}), "limit.per"),
         (json!({"rat": 1}), "limit.rat"),
         (json!(null), "limit"),
@@ -166,5 +166,101 @@ async fn an_inline_reservation_is_refunded_after_a_clean_restart_unless_its_rate
     for (reserved, returned) in [(kept, 9), (moved, 0)] {
         let settled = node.post("/v1/settle", json!({"reservation": reserved.body["reservation"], "actual": 1})).await;
         assert_eq!(settled.body["returned"], returned, "{settled:?}");
+    }
+}
+
+/// A limit of 10 units for each algorithm.
+fn limits_of_ten() -> [Value; 4] {
+    [
+        json!({"rate": 10, "per": "24h"}),
+        json!({"rate": 10, "per": "24h", "algorithm": "sliding_window"}),
+        json!({"rate": 10, "per": "365d", "algorithm": "fixed_window"}),
+        json!({"rate": 10, "ttl": "24h", "algorithm": "concurrency"}),
+    ]
+}
+
+#[tokio::test]
+async fn a_reset_refills_the_bucket_durably_and_voids_earlier_reservations() {
+    let mut node = Node::start();
+    let mut reservations = Vec::new();
+    let request = |limit: &Value| json!({"endpoint": "e", "labels": {"user": "a"}, "cost": 10, "limit": limit});
+    for limit in limits_of_ten() {
+        assert_eq!(node.post("/v1/reset", request(&limit)).await.body, json!({"buckets": 1}), "an unused bucket");
+        reservations.push(node.post("/v1/reserve", request(&limit)).await.body["reservation"].clone());
+    }
+
+    node = node.stop().2.start();
+    for (limit, reservation) in limits_of_ten().iter().zip(reservations) {
+        assert_eq!(acquire(&node, limit, 1).await.status, 429, "{limit}");
+        let mut with_other_rate = request(limit);
+        with_other_rate["limit"]["rate"] = json!(20);
+        assert_eq!(node.post("/v1/reset", with_other_rate).await.status, 200);
+        assert_eq!(acquire(&node, limit, 10).await.status, 200, "{limit}");
+
+        let settled = node.post("/v1/settle", json!({"reservation": reservation, "actual": 0})).await;
+        assert_eq!((settled.status, acquire(&node, limit, 1).await.status), (200, 429), "{limit}: {settled:?}");
+        assert_eq!(node.post("/v1/reset", request(limit)).await.status, 200);
+    }
+
+    node = node.stop().2.start();
+    for limit in limits_of_ten() {
+        assert_eq!(acquire(&node, &limit, 10).await.status, 200, "{limit}");
+    }
+}
+
+#[tokio::test]
+async fn a_reset_covers_every_unit_but_no_configured_limit() {
+    let node = Node::start();
+    node.put_limit("all", json!({"rate": 2, "per": "24h"})).await;
+    let limits = json!([{"rate": 1, "per": "1h"}, {"rate": 5, "per": "1h", "unit": "tokens"}]);
+    for status in [200, 200, 429] {
+        let request = json!({"endpoint": "e", "costs": {"tokens": 5}, "limits": limits});
+        assert_eq!(node.post("/v1/acquire", request).await.status, status);
+        assert_eq!(node.post("/v1/reset", json!({"endpoint": "e", "limits": limits})).await.body["buckets"], 2);
+    }
+    assert_eq!(node.post("/v1/reset", json!({"endpoint": "e"})).await.body["field"], "limits");
+}
+
+#[tokio::test]
+async fn an_inline_limit_can_span_endpoints() {
+    let node = Node::start();
+    let limit = json!({"rate": 2, "per": "1h", "match": {"endpoint": "*"}});
+    for (endpoint, user, status) in [("a", "1", 200), ("b", "1", 200), ("c", "1", 429), ("c", "2", 200)] {
+        let request = json!({"endpoint": endpoint, "labels": {"user": user}, "limit": limit});
+        assert_eq!(node.post("/v1/acquire", request).await.status, status, "{endpoint}, {user}");
+    }
+}
+
+#[tokio::test]
+async fn adaptive_inline_limits_and_tiers_follow_the_mode_and_keep_their_usage() {
+    let node = Home::with_config("rate_limits: {pro: {requests_per_minute: 10, adaptive: true}}").start();
+    // (mode, capacity, status of a request for 2 units, remaining units)
+    let steps = [("normal", 10, 200, 8), ("reduced", 5, 200, 1), ("emergency", 1, 429, 0), ("normal", 10, 200, 4)];
+    for (mode, capacity, status, remaining) in steps {
+        node.call(Method::PUT, "/v1/mode", json!({"mode": mode, "ttl_ms": 600_000})).await;
+        for mut limit in limits_of_ten() {
+            limit["adaptive"] = json!(true);
+            let answer = acquire(&node, &limit, 2).await;
+            let state = &answer.body["limits"][0];
+            let found = json!([state["limit"], answer.status, state["remaining"]]);
+            assert_eq!(found, json!([capacity, status, remaining]), "{mode}: {limit}");
+        }
+        let tier = node.post("/v1/acquire", json!({"endpoint": "e", "labels": {"tier": "pro"}, "cost": 0})).await;
+        assert_eq!(tier.body["limits"][0]["limit"], capacity, "{mode}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_names_its_invalid_inline_limit() {
+    let node = Node::start();
+    for (fields, field) in [
+        (r#""limits": [{"rate": 1}]"#, "limits[0].per"),
+        (r#""limit": {"rate": "x"}"#, "limit.rate"),
+        (r#""limits": [], "limits": []"#, "limits"),
+        (r#""limts": []"#, "limts"),
+    ] {
+        let body = format!(r#"{{"endpoint": "e", {fields}, "count": 1}}"#);
+        let answer = node.call_text(Method::POST, "/v1/acquire_batch", body).await;
+        assert_eq!((answer.status, answer.body["field"].as_str()), (400, Some(field)), "{answer:?}");
     }
 }

@@ -53,9 +53,10 @@ pub struct AcquireRequest<'a> {
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    /// `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
-    /// in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per` or the
-    /// optional `name`, selects a separate bucket.
+    /// `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+    /// `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
+    /// `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+    /// bucket.
     #[serde(default, deserialize_with = "inline_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<Box<LimitDocument>>,
@@ -233,10 +234,13 @@ fn is_zero(number: &u64) -> bool {
 
 /// Validates an inline limit, rejecting the fields that only configured limits support.
 fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
+    if !limit.matches.iter().all(|(label, patterns)| label == "endpoint" && patterns.as_slice() == ["*"]) {
+        let problem = r#"is not supported in inline limits, except `{"endpoint": "*"}` for a bucket across endpoints"#;
+        return Err(FieldError::new("match", problem));
+    }
+
     let fields = [
         ("prefix", limit.prefix.is_none()),
-        ("match", limit.matches.is_empty()),
-        ("adaptive", !limit.adaptive),
         ("shared_strict", !limit.shared_strict),
         ("max_loss", limit.max_loss.is_none()),
     ];

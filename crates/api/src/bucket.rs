@@ -26,3 +26,12 @@ pub struct BucketAnswer {
     /// Milliseconds until the bucket is full, rounded up. It is 0 for a full bucket.
     pub reset_after_ms: u64,
 }
+
+/// The response to `POST /v1/reset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(expecting = "a reset response")]
+pub struct ResetAnswer {
+    /// Number of buckets that were reset: one for each inline limit.
+    pub buckets: u64,
+}

@@ -12,12 +12,12 @@ use serde::{Deserialize, Deserializer};
 const TWO_POW_64: f64 = 18_446_744_073_709_551_616.0;
 
 /// Reads a whole number; for `#[serde(deserialize_with)]`.
-pub(crate) fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+pub fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     deserializer.deserialize_any(WholeVisitor)
 }
 
 /// Reads an optional whole number, rejecting `null`.
-pub(crate) fn some_whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+pub fn some_whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     whole(deserializer).map(Some)
 }
 

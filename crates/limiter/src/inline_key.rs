@@ -16,7 +16,8 @@ impl Limit {
         }
 
         let mut hasher = blake3::Hasher::new();
-        let (period_ns, calendar) = self.algorithm.period();
+        // Scaling an adaptive limit can change its period, but must not change its bucket.
+        let (period_ns, calendar) = self.adaptive.as_deref().unwrap_or(&self.algorithm).period();
         let slices = self.slices.map_or((0, 0), |slices| (slices.max_permille.into(), slices.ttl_ns.cast_unsigned()));
         let numbers = [
             period_ns.cast_unsigned(),

@@ -468,6 +468,9 @@ impl Leader {
     /// could be spent twice. A reset frees all of the bucket's permits, including those still in use.
     pub fn reset(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
         debug_assert!(!state.has_deposed(now), "a deposed leader may still spend from {bucket:?}");
+        if bucket.limit.is_inline() {
+            return self.reset_inline(state, bucket, now);
+        }
         let (Some(granted), Some(spending)) = (state.limit(bucket.limit), self.limits.get_mut(&bucket.limit)) else {
             return;
         };

@@ -56,6 +56,16 @@ impl LimitName {
         Ok(Self(format!("request/{}", Self::new(name)?).into()))
     }
 
+    /// The name under which a denial by an open circuit breaker is reported.
+    pub fn breaker_open() -> Self {
+        Self("guard/breaker_open".into())
+    }
+
+    /// The name under which a denial by the penalty box is reported.
+    pub fn penalty() -> Self {
+        Self("guard/penalty".into())
+    }
+
     /// Returns the provider's id if this is a provider's limit.
     pub fn provider(&self) -> Option<&str> {
         let (provider, _) = self.0.strip_prefix("provider/")?.split_once('/')?;

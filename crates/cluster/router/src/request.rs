@@ -36,6 +36,9 @@ pub struct Request<'a> {
     pub reserve: Option<ReserveOptions>,
 }
 
+/// Replaces the endpoint in the key of an inline limit that spans endpoints. It is not a valid endpoint.
+const ANY_ENDPOINT: &str = "*";
+
 /// An inline limit, with the hashes that are the same for all of its requests.
 #[derive(Clone, Debug)]
 pub struct InlineLimit {
@@ -43,6 +46,7 @@ pub struct InlineLimit {
     id: LimitId,
     /// The bits that [`Limit::toggle_variant`] flips.
     variant: u128,
+    spans_endpoints: bool,
 }
 
 impl InlineLimit {
@@ -50,12 +54,19 @@ impl InlineLimit {
     pub fn id(&self) -> LimitId {
         self.id
     }
+
+    /// Returns whether all endpoints of a prefix share its buckets.
+    pub fn spans_endpoints(&self) -> bool {
+        self.spans_endpoints
+    }
 }
 
 impl From<Limit> for InlineLimit {
     fn from(limit: Limit) -> Self {
         let variant = !limit.toggle_variant(Key::from_bits(u128::MAX)).bits();
-        Self { id: LimitId::inline(&limit.algorithm), variant, limit: Arc::new(limit) }
+        let spans_endpoints =
+            limit.selectors.iter().any(|selector| selector.label == "endpoint" && selector.takes(ANY_ENDPOINT));
+        Self { id: LimitId::inline(&limit.algorithm), variant, spans_endpoints, limit: Arc::new(limit) }
     }
 }
 
@@ -121,7 +132,7 @@ impl<'a> Request<'a> {
         static NAME: LazyLock<LimitName> = LazyLock::new(LimitName::inline);
 
         let cost = self.costs.of(&limit.unit)?;
-        // The endpoint is always part of the key, so skip a label of that name.
+        // The endpoint has its own place in the key, so skip a label of that name.
         let labels = self.labels.iter().filter(|(name, _)| name != "endpoint");
         let mut labels: SmallVec<[_; 4]> =
             labels.map(|(name, value)| (&**name, Some(Grouping::new(name).normalised(value)))).collect();
@@ -131,7 +142,8 @@ impl<'a> Request<'a> {
         }
         labels.sort_unstable();
         let labels = labels.iter().flat_map(|(name, value)| [Some(*name), value.as_deref()]);
-        let kind = [limit.algorithm.kind(), limit.unit.as_str(), self.endpoint].map(Some);
+        let endpoint = if limit.spans_endpoints { ANY_ENDPOINT } else { self.endpoint };
+        let kind = [limit.algorithm.kind(), limit.unit.as_str(), endpoint].map(Some);
         let key = Key::of_bucket(self.prefix, &NAME, kind.into_iter().chain(labels));
         let bucket = BucketId::new(limit.id, Key::from_bits(key.bits() ^ limit.variant));
         Some(Resolved { bucket, limit: &limit.limit, cost, base: Some(key) })

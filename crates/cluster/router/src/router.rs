@@ -468,8 +468,7 @@ impl Router {
                 return Ok(());
             }
             let taken = Matched { cost, ..matched.clone() };
-            let options = AcquireOptions::new(self.limits.load().version());
-            let taken = self.buckets.acquire_one(taken, options).await?;
+            let taken = self.buckets.acquire_one(taken, self.immediate()).await?;
             if taken.answer.degraded && taken.share.is_none() {
                 return Err(AcquireError::Unavailable);
             }
@@ -480,11 +479,25 @@ impl Router {
         Err(AcquireError::Contended)
     }
 
+    /// Returns the options of a peek or a charge, whose bucket may belong to an inline limit.
+    fn immediate(&self) -> AcquireOptions {
+        let options = AcquireOptions::new(self.limits.load().version());
+        AcquireOptions { has_older_peer: self.census.has_older_peer(), ..options }
+    }
+
+    /// Returns the buckets that a request's inline limits charge.
+    pub fn inline_buckets(&self, request: &Request<'_>) -> Vec<Matched> {
+        let mut matched = request.matching(&Limits::default());
+        if self.census.has_older_peer() {
+            use_base_key(request, &mut matched);
+        }
+        matched
+    }
+
     /// State of one bucket of a limit.
     pub fn peek(&self, matched: Matched) -> BoxFuture<'_, Result<Option<BucketStatus>, AcquireError>> {
         Box::pin(async move {
-            let version = self.limits.load().version();
-            let taken = self.buckets.acquire_one(matched, AcquireOptions::new(version)).await?;
+            let taken = self.buckets.acquire_one(matched, self.immediate()).await?;
             if taken.answer.degraded { Err(AcquireError::Unavailable) } else { Ok(taken.status()) }
         })
     }

@@ -210,6 +210,31 @@ impl Leader {
         self.inline_limits.holders.insert(to.key, Holder { limit: to.limit, since: now.plus(1) });
     }
 
+    /// Returns where a bucket's usage is stored. An inline bucket stays in the table of its last request's parameters.
+    pub fn location(&self, bucket: BucketId) -> BucketId {
+        let table = self.inline_limits.table_of(bucket.key).filter(|_| bucket.limit.is_inline());
+        BucketId::new(table.unwrap_or(bucket.limit), bucket.key)
+    }
+
+    /// Resets an inline bucket. Any caller may do this, so it voids receipts as a move does, and cannot exhaust the
+    /// records that configured limits need.
+    pub(super) fn reset_inline(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
+        let bucket = self.location(bucket);
+        let Some(granted) = state.limit(bucket.limit).filter(|_| !self.wanted.is_removing(bucket.limit)) else {
+            return;
+        };
+        if !granted.algorithm.is_of_permits() {
+            // A bucket without a location is already full.
+            if self.inline_limits.table_of(bucket.key).is_none() {
+                return;
+            }
+            self.inline_limits.holders.insert(bucket.key, Holder { limit: bucket.limit, since: now.plus(1) });
+        }
+        self.wanted.reset(bucket);
+        self.limits.entry(bucket.limit).or_insert_with(|| Spending::new(granted)).reset(granted, bucket.key);
+        self.resets.note_move(bucket, Reset { at: now, until: granted.counts_until(now) });
+    }
+
     /// The bucket under a base key, if it has usage of a limit with the same period.
     fn inherited(&self, state: &State, base: Key, algorithm: Algorithm) -> Option<BucketId> {
         let limit = self.inline_limits.holders.get(base)?.limit;

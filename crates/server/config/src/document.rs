@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use bytesize::ByteSize;
 use serde::Deserialize;
-use tollgate_api::{FieldError, LimitDocument, ProviderDocument, RouteDocument, TierDocument};
+use tollgate_api::{FieldError, LimitDocument, ProviderDocument, RouteDocument};
 use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
-use tollgate_limit_spec::{limit_from_document, limit_from_tier};
+use tollgate_limit_spec::limit_from_document;
 use tollgate_limiter::{Limit, LimitName};
 
 use super::checks::in_range;
+use super::tier::Tier;
 use super::{
     Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, Connections, HttpTls, Jobs, Llm, Load, Log,
     Metrics, Modes, Penalty, Queue, Redis, Secrets, Webhooks,
@@ -64,7 +65,7 @@ pub(super) struct Document {
     /// Tiers by name. A tier is a per-user limit selected by the request's `tier` label. If omitted, the tiers are
     /// `basic` (100 requests per minute, burst 20), `pro` (500, burst 100) and `enterprise` (1,000, burst 200). Use
     /// `{}` for no tiers.
-    rate_limits: BTreeMap<String, TierDocument>,
+    rate_limits: BTreeMap<String, Tier>,
     /// Limits to enforce. Names must be unique across limits and tiers.
     limits: Vec<LimitDocument>,
     /// Upstream LLM APIs, each with a unique ID. A node applies only the entries that changed since it last applied its
@@ -199,7 +200,7 @@ impl Document {
     pub(super) fn limits(&self) -> Result<Vec<Limit>, FieldError> {
         let tiers = self.rate_limits.iter().map(|(name, tier)| {
             let path = format!("rate_limits.{name}");
-            limit_from_tier(name, tier).map_err(|error| tier_error(&path, error)).map(|limit| (path, limit))
+            tier.to_limit(name).map_err(|error| tier_error(&path, error)).map(|limit| (path, limit))
         });
 
         let limits = self.limits.iter().enumerate().map(|(index, document)| {

@@ -44,6 +44,7 @@ mod secret_file;
 mod secrets;
 mod sources;
 mod text_file;
+mod tier;
 mod tls;
 mod webhooks;
 mod yaml;

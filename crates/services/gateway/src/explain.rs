@@ -24,7 +24,8 @@ impl Gateway {
         sent: &Labels<'_>,
     ) -> Result<Explanation, FieldError> {
         request.validate()?;
-        let (configured, inline) = (self.node.limits(), inline_limits::convert(grant, request)?);
+        let (configured, inline) =
+            (self.node.limits(), inline_limits::convert(grant, request, self.lanes.guard().permille())?);
         let request = to_decide(grant.tenant(), request, &inline, None);
         let matches = request.matching(&configured);
 

@@ -21,6 +21,7 @@ pub(crate) struct InlineCache(Box<[Mutex<Option<Entry>>]>);
 
 struct Entry {
     tenant: Option<TenantId>,
+    permille: u64,
     text: Box<str>,
     expires: Instant,
     limits: Arc<[InlineLimit]>,
@@ -34,25 +35,31 @@ impl Default for InlineCache {
 
 impl InlineCache {
     /// Returns the cached limits, or calls `convert`. The key includes the tenant, whose bound labels affect the
-    /// result.
+    /// result, and the scale factor of adaptive limits.
     pub(crate) fn get(
         &self,
         tenant: Option<TenantId>,
+        permille: u64,
         text: &str,
         now: Instant,
         convert: impl FnOnce() -> Option<Vec<InlineLimit>>,
     ) -> Option<Arc<[InlineLimit]>> {
         let slot = &self.0[FxBuildHasher.hash_one((tenant, text)) as usize % SLOTS];
         if let Some(entry) = &*slot.lock()
-            && (entry.tenant, &*entry.text) == (tenant, text)
+            && (entry.tenant, entry.permille, &*entry.text) == (tenant, permille, text)
             && now < entry.expires
         {
             return Some(Arc::clone(&entry.limits));
         }
         let limits: Arc<[_]> = convert()?.into();
         if text.len() <= MAX_TEXT_BYTES {
-            *slot.lock() =
-                Some(Entry { tenant, text: text.into(), expires: now + LIFETIME, limits: Arc::clone(&limits) });
+            *slot.lock() = Some(Entry {
+                tenant,
+                permille,
+                text: text.into(),
+                expires: now + LIFETIME,
+                limits: Arc::clone(&limits),
+            });
         }
         Some(limits)
     }
@@ -65,8 +72,8 @@ mod tests {
     #[test]
     fn an_entry_serves_only_its_tenant_and_text_until_it_expires() {
         let (cache, now, owner) = (InlineCache::default(), Instant::now(), Some(TenantId::of("owner")));
-        cache.get(owner, "{}", now, || Some(Vec::new()));
-        let is_cached = |tenant, text: &str, at| cache.get(tenant, text, at, || None).is_some();
+        cache.get(owner, 1_000, "{}", now, || Some(Vec::new()));
+        let is_cached = |tenant, text: &str, at| cache.get(tenant, 1_000, text, at, || None).is_some();
 
         assert!(is_cached(owner, "{}", now));
         assert!(!is_cached(owner, "{}", now + LIFETIME));

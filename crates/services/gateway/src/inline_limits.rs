@@ -6,12 +6,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::inline_limit_from_document;
-use tollgate_limiter::{Key, Limit, Pattern, Selector};
-use tollgate_node::{InlineLimit, ReserveOptions};
+use tollgate_limiter::{Costs, Key, Limit, Pattern, Selector, Unit, UnitCost};
+use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
-use crate::{Gateway, Grant, NotDecided};
+use crate::{Gateway, Grant, NotDecided, to_decide};
 
 const SAME_BUCKET: &str = "differs from another inline limit of this request only in rate or burst: give each a `name`";
+
+const NOTHING_TO_RESET: &str = "is missing: to reset a configured limit, use `DELETE /v1/buckets/{limit}`";
 
 impl Gateway {
     /// The inline limits of a request, counted against the share of its tenant.
@@ -24,12 +26,13 @@ impl Gateway {
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Vec<InlineLimit>, NotDecided> {
-        self.admit_shapes(grant, self.check(convert(grant, request))?, reserve)
+        self.admit_shapes(grant, self.check(convert(grant, request, self.lanes.guard().permille()))?, reserve)
     }
 
     /// Like [`Gateway::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
     pub fn inline_limits_of_text(&self, grant: &Grant, text: &str) -> Option<Arc<[InlineLimit]>> {
-        self.inline_cache.get(grant.tenant(), text, Instant::now(), || {
+        let permille = self.lanes.guard().permille();
+        self.inline_cache.get(grant.tenant(), permille, text, Instant::now(), || {
             let limits = if text.starts_with('[') {
                 serde_json::from_str(text).ok()?
             } else {
@@ -37,8 +40,28 @@ impl Gateway {
             };
             let request = AcquireRequest { limits, ..AcquireRequest::new("any") };
             request.validate().ok()?;
-            self.admit_shapes(grant, convert(grant, &request).ok()?, None).ok()
+            self.admit_shapes(grant, convert(grant, &request, permille).ok()?, None).ok()
         })
+    }
+
+    /// Resets the buckets of a request's inline limits, and returns their number.
+    ///
+    /// # Errors
+    /// Fails if the request is invalid or has no inline limit, or a shard has no leader.
+    pub async fn reset_inline(&self, grant: &Grant, request: &AcquireRequest<'_>) -> Result<usize, NotDecided> {
+        self.check(request.validate())?;
+        let inline = self.check(convert(grant, request, self.lanes.guard().permille()))?;
+        if inline.is_empty() {
+            return Err(FieldError::new("limits", NOTHING_TO_RESET).into());
+        }
+
+        // A limit matches only requests with a cost in its unit.
+        let mut units: Vec<UnitCost<'_>> = inline.iter().map(|limit| (limit.unit.as_str().into(), 0)).collect();
+        units.retain(|(unit, _)| unit != Unit::REQUESTS);
+        units.sort_unstable();
+        units.dedup();
+        let costs = Costs::new(Some(0), &units);
+        Ok(self.node.reset_inline(&Request { costs, ..to_decide(grant.tenant(), request, &inline, None) }).await?)
     }
 
     fn admit_shapes(
@@ -60,25 +83,31 @@ impl Gateway {
     }
 }
 
-/// Converts the inline limits of a request, without counting their shapes.
-pub(crate) fn convert(grant: &Grant, request: &AcquireRequest<'_>) -> Result<Vec<InlineLimit>, FieldError> {
+/// Converts the inline limits of a request, without counting their shapes. Adaptive limits are scaled to `permille`.
+pub(crate) fn convert(
+    grant: &Grant,
+    request: &AcquireRequest<'_>,
+    permille: u64,
+) -> Result<Vec<InlineLimit>, FieldError> {
     let mut limits: Vec<InlineLimit> = Vec::new();
     for (index, document) in request.inline_limits().enumerate() {
         let mut limit =
             inline_limit_from_document(document).map_err(|error| error.within(request.inline_field(index)))?;
 
-        // Otherwise a token could reach the buckets of other tokens by omitting its own labels from `by`.
-        if !limit.by.is_empty() {
-            let omitted = grant.bound_labels().filter(|(label, _)| !limit.by.contains(label));
-            let selectors = omitted
-                .map(|(label, value)| Selector { label: label.clone(), any_of: vec![Pattern::new(value)].into() });
-            limit.selectors = selectors.collect();
-        }
+        // Otherwise a token could reach the buckets of other tokens by omitting its own labels from the key.
+        let spans_endpoints = !limit.selectors.is_empty();
+        let omitted = grant.bound_labels().filter(|(label, _)| match limit.by.as_slice() {
+            [] => spans_endpoints && *label == "endpoint",
+            by => !by.contains(label),
+        });
+        let selectors =
+            omitted.map(|(label, value)| Selector { label: label.clone(), any_of: vec![Pattern::new(value)].into() });
+        limit.selectors.extend(selectors);
 
         if limits.iter().any(|other| share_buckets(other, &limit)) {
             return Err(FieldError::new(request.inline_field(index), SAME_BUCKET));
         }
-        limits.push(limit.into());
+        limits.push(limit.at_load(permille).into());
     }
     Ok(limits)
 }

@@ -1,16 +1,20 @@
-//! Handlers that read and reset a bucket at `/v1/buckets/{limit}?label=value`.
+//! Handlers that read and reset buckets: `/v1/buckets/{limit}?label=value` and `/v1/reset`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
 use axum::http::StatusCode;
-use tollgate_api::{BucketAnswer, DEFAULT_PREFIX, Problem, validate_labels, validate_prefix};
+use tollgate_api::{
+    AcquireRequest, BucketAnswer, DEFAULT_PREFIX, Problem, ResetAnswer, parse_json, validate_labels, validate_prefix,
+};
 use tollgate_limiter::Limit;
 
+use crate::access;
+use crate::body::Raw;
 use crate::place::{Name, Parameters};
 use crate::render::wait_ms;
-use crate::respond::{ProblemResponse, bad_field, millis, not_found, problem, refusal};
+use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, millis, not_found, problem, refusal};
 use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
 
 /// The bucket key from a query string.
@@ -124,4 +128,27 @@ pub(crate) async fn reset(
         true => Ok(StatusCode::NO_CONTENT),
         false => Err(not_found(format!("limit {name:?} not found"))),
     }
+}
+
+/// Resets the buckets of a request's inline limits to full.
+///
+/// The body is that of `POST /v1/acquire`. Nothing is charged, and configured limits keep their usage.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/reset", request_body = AcquireRequest<'_>,
+    responses(
+        (status = 200, description = "The buckets were reset", body = ResetAnswer),
+        (status = 400, description = "The request is invalid, or has no inline limit"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "Not all resets could be committed"),
+    )
+))]
+pub(crate) async fn reset_inline(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Raw(body): Raw,
+) -> Result<axum::Json<ResetAnswer>, FullResponse> {
+    let mut request: AcquireRequest<'_> = parse_json(&body).map_err(Problem::from)?;
+    gateway.bind(&grant, &request.prefix, &mut request.labels).map_err(|error| access::refusal(&error))?;
+    let buckets = gateway.reset_inline(&grant, &request).await.map_err(acquire_problem)?;
+    Ok(axum::Json(ResetAnswer { buckets: buckets as u64 }))
 }

@@ -28,8 +28,11 @@ pub(super) fn for_match(matched: &Matched, request: &Request<'_>) -> Vec<String>
         Some(value) => format!("{entry}={value:?}"),
         None => format!("{entry} (missing)"),
     });
+    let spans_endpoints = request.inline.iter().any(|inline| inline.spans_endpoints() && **inline == **limit);
     reasons.push(match (key.collect::<Vec<_>>().join(", ").as_str(), is_inline) {
         ("", false) => "one shared bucket".to_owned(),
+        ("", true) if spans_endpoints => "keyed by all labels, across endpoints".to_owned(),
+        (key, true) if spans_endpoints => format!("keyed by {key}, across endpoints"),
         ("", true) => "keyed by the endpoint and all labels".to_owned(),
         (key, false) => format!("keyed by {key}"),
         (key, true) => format!("keyed by the endpoint and {key}"),

@@ -105,6 +105,22 @@ impl Node {
         }
     }
 
+    /// Refills the buckets of a request's inline limits, and returns their number.
+    ///
+    /// # Errors
+    /// Fails if a shard has no leader, or no memory is left to record the resets. Earlier buckets stay reset.
+    pub async fn reset_inline(&self, request: &crate::Request<'_>) -> Result<usize, AcquireError> {
+        if !self.census.may_reserve() {
+            return Err(AcquireError::NoRoom);
+        }
+        let buckets = self.router.inline_buckets(request);
+        for matched in &buckets {
+            self.router.reset(matched).await?;
+            self.have_forgotten(matched).await;
+        }
+        Ok(buckets.len())
+    }
+
     /// Invalidates the bucket's cached denial on all peers. An unresponsive peer may keep it until it expires.
     async fn have_forgotten(&self, matched: &Matched) {
         let nodes: Vec<NodeId> = self.view.load().nodes.keys().copied().filter(|node| *node != self.me).collect();
