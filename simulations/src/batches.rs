@@ -135,6 +135,7 @@ impl Batches {
             attempts: 3,
             priority: None,
             tile: 1,
+            inline: Vec::new(),
         };
         world.machines[&node].spawn_with_lanes(move |lanes| async move {
             let answer = match lanes.acquire(request).await {
@@ -151,8 +152,15 @@ impl Batches {
         let answers = Arc::clone(&self.answers);
         let (succeeded, failed) = if has_failed { (0, items as u32) } else { (items as u32, 0) };
         let latency = Duration::from_millis(20);
-        let report =
-            CallReport { succeeded, failed, throttled: 0, latency, retry_after: Duration::ZERO, is_bound: false };
+        let report = CallReport {
+            succeeded,
+            failed,
+            throttled: 0,
+            latency,
+            retry_after: Duration::ZERO,
+            is_bound: false,
+            is_isolating: false,
+        };
         world.machines[&node].spawn_with_lanes(move |lanes| async move {
             lanes.report(&id, report).await.ok();
             answers.lock().push((number, Answer::Reported));

@@ -1,7 +1,5 @@
 //! Tests the middleware and the client through a leader election and a cluster outage.
 
-mod layers;
-
 use axum::Router;
 use axum::routing::get;
 use futures::future::{join, join_all};

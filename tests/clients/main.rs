@@ -10,6 +10,7 @@ mod axum_service;
 #[allow(dead_code, reason = "as above")]
 mod blocking;
 mod failover;
+mod layers;
 mod pipeline;
 mod process;
 mod slices;

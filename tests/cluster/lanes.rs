@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tollgate_test_support::cluster::{Cluster, HEALED, patient_places};
+use tollgate_test_support::cluster::{Cluster, HEALED, Place, patient_places};
 use tollgate_test_support::wait::until;
 
 /// Calls that fail before a breaker opens.
@@ -66,5 +66,32 @@ async fn an_open_breaker_and_open_batches_outlive_the_node_that_decides() {
         let report = json!({"batch_id": batch, "succeeded": 1, "latency_ms": 5});
         let reported = cluster.post(3, "/v1/report", report).await;
         assert_eq!(reported.status, 200, "{endpoint}: {reported:?}");
+    }
+}
+
+#[tokio::test]
+async fn penalties_outcomes_and_inline_limits_work_through_any_node() {
+    let with_penalty = |place: Place| place.with("TOLLGATE_PENALTY", "{after: 3, for: 10m}");
+    let cluster = Cluster::of(&patient_places(3).into_iter().map(with_penalty).collect::<Vec<_>>()).await;
+    let limits = json!([{"rate": 6, "per": "24h"}]);
+    for node in 1..=3 {
+        let batch =
+            cluster.post(node, "/v1/acquire_batch", json!({"endpoint": "e", "count": 2, "limits": limits})).await;
+        let report = json!({"batch_id": batch.body["batch_id"], "succeeded": 0, "failed": 2, "latency_ms": 5});
+        assert_eq!(cluster.post(node, "/v1/report?isolating=true", report).await.status, 200, "{batch:?}");
+        assert_eq!(cluster.post(node, "/v1/outcomes", json!({"endpoint": "e", "failed": [true]})).await.status, 200);
+        cluster.post(node, "/v1/outcomes", json!({"endpoint": "down", "failed": [true, true]})).await;
+    }
+
+    // Each node denies only once. The isolating reports have not opened the breaker.
+    for node in 1..=3 {
+        let denied = cluster.post(node, "/v1/acquire", json!({"endpoint": "e", "limits": limits})).await;
+        assert_eq!(denied.body["violated-policies"], json!(["request/limit"]), "{denied:?}");
+    }
+    for node in 1..=3 {
+        for (endpoint, cause) in [("e", "guard/penalty"), ("down", "guard/breaker_open")] {
+            let acquire = async || cluster.post(node, "/v1/acquire", json!({"endpoint": endpoint})).await.body;
+            until(cause, HEALED, async || acquire().await["violated-policies"] == json!([cause])).await;
+        }
     }
 }

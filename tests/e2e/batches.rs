@@ -323,3 +323,17 @@ async fn items_come_back_as_they_were_written() {
     let answer = node.send(reqwest::Method::POST, "/v1/acquire_batch", body).await.text().await.expect("a body");
     assert!(answer.contains(r#""allowed_items":[123456789012345678901234,1.10,{"b":1,"a":[ ]}]"#), "{answer}");
 }
+
+#[tokio::test]
+async fn a_batch_is_counted_once_by_the_items_that_succeeded() {
+    let node = Node::start();
+    for reports in [&[][..], &[(4, 0), (6, 0)], &[(1, 9)], &[(0, 4), (0, 6)]] {
+        let id = acquire_batch(&node, json!({"endpoint": "pay", "count": 10})).await.body["batch_id"].clone();
+        for (succeeded, failed) in reports {
+            let report = json!({"batch_id": id, "succeeded": succeeded, "failed": failed, "latency_ms": 5});
+            assert_eq!(node.post("/v1/report", report).await.status, 200);
+        }
+    }
+    let stats = node.get("/v1/stats?endpoint=pay").await.body;
+    assert_eq!(stats["lane"]["batches"], json!({"successful": 2, "partial": 1, "failed": 1}));
+}

@@ -49,7 +49,7 @@ async fn the_default_tiers_are_those_of_the_older_systems() {
 }
 
 /// All calls of the API.
-const PATHS: [&str; 67] = [
+const PATHS: &[&str] = &[
     "/health",
     "/metrics",
     "/ready",
@@ -82,9 +82,13 @@ const PATHS: [&str; 67] = [
     "/v1/llm/cache",
     "/v1/llm/call",
     "/v1/llm/cleanup",
+    "/v1/llm/programs",
+    "/v1/llm/programs/cache",
+    "/v1/llm/programs/check",
     "/v1/llm/stats",
     "/v1/messages/{message}",
     "/v1/mode",
+    "/v1/outcomes",
     "/v1/pipeline",
     "/v1/providers",
     "/v1/providers/{id}",
@@ -103,6 +107,7 @@ const PATHS: [&str; 67] = [
     "/v1/renew",
     "/v1/report",
     "/v1/reserve",
+    "/v1/reset",
     "/v1/restore",
     "/v1/routes",
     "/v1/routes/{name}",

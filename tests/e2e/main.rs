@@ -15,6 +15,7 @@ mod decisions;
 mod disks;
 mod explain;
 mod first_minutes;
+mod guards;
 mod inline_limits;
 mod installation;
 mod manual;

@@ -52,6 +52,7 @@ examples! {
     limits: "docs/guides/limits.md", after [], prints ["settled", "request/daily"], errors [];
     llm_proxy: "docs/guides/llm-proxy.md", after [NODE], prints ["chat.completion", r#""private":true"#], errors [];
     migration: "docs/guides/migration.md", after [], prints ["[1, 2, 3]"], errors [];
+    optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
     replay: "docs/guides/replay.md", after [], prints ["20 allowed", "10 denied"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];

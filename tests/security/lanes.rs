@@ -65,3 +65,30 @@ async fn a_tenant_that_floods_and_fails_affects_no_other() {
     let mode = call(&admin.client, Method::GET, format!("{}/v1/mode", node.url), String::new()).await;
     assert_eq!(mode.expect("the node responds").body["mode"], "normal");
 }
+
+#[tokio::test]
+async fn outcomes_and_resets_affect_only_their_tenant() {
+    let node = Node::start();
+    let anonymous = Caller { node: &node, client: client(), prefix: "app" };
+    let admin = anonymous.create("app", json!({"name": "admin", "scopes": ["admin"]})).await;
+    let (one, other) = (admin.tenant("app", json!({"org": "1"})).await, admin.tenant("app", json!({"org": "2"})).await);
+
+    for by in [json!([]), json!(["user"])] {
+        let limit = json!({"rate": 2, "per": "24h", "by": by, "match": {"endpoint": "*"}});
+        let request = json!({"endpoint": "a", "limit": limit});
+        for tenant in [&one, &other] {
+            let batch = tenant.post("/v1/acquire_batch", json!({"endpoint": "b", "count": 3, "limit": limit})).await;
+            assert_eq!(batch.body["granted"], 2, "{batch:?}");
+        }
+        assert_eq!(one.post("/v1/reset", request.clone()).await.status, 200);
+        assert_eq!(one.post("/v1/acquire", request.clone()).await.status, 200);
+        assert_eq!(other.post("/v1/acquire", request).await.status, 429);
+    }
+
+    for (prefix, status) in [("web", 403), ("app", 200)] {
+        let outcomes = json!({"prefix": prefix, "endpoint": "pay", "failed": vec![true; 5]});
+        assert_eq!(one.post("/v1/outcomes", outcomes).await.status, status);
+    }
+    assert_eq!(one.post("/v1/acquire", json!({"endpoint": "pay"})).await.status, 429);
+    assert_eq!(other.post("/v1/acquire", json!({"endpoint": "pay"})).await.status, 200);
+}

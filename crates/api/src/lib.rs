@@ -29,7 +29,8 @@ mod field_error;
 pub mod frames;
 pub mod headers;
 mod health;
-mod integer;
+#[doc(hidden)]
+pub mod integer;
 mod job_answers;
 mod jobs;
 mod join_token;
@@ -38,9 +39,11 @@ mod label_patterns;
 mod labels;
 mod limit_document;
 mod llm_call;
+mod llm_programs;
 mod llm_stats;
 mod mode;
 mod object;
+mod outcomes;
 mod period;
 mod problem;
 mod provider;
@@ -75,7 +78,7 @@ pub use analytics::{ANALYTICS_SCHEMA, AnalyticsAnswer, AnalyticsInterval, ModelC
 pub use audit::{AuditEntryAnswer, AuditList};
 pub use backup::{BACKUP_FORMAT, Backup, BackupProvider, RestoreAnswer};
 pub use body::{BodyError, parse_json, parse_value};
-pub use bucket::BucketAnswer;
+pub use bucket::{BucketAnswer, ResetAnswer};
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer};
 pub use explanation::{ExplainedLimit, Explanation};
 pub use field_error::FieldError;
@@ -93,8 +96,12 @@ pub use label_patterns::LabelPatterns;
 pub use labels::{Label, Labels};
 pub use limit_document::{Algorithm, Calendar, Consistency, LimitDocument, LimitList, LimitSource, OnUnavailable};
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};
+pub use llm_programs::{
+    LlmCallCounts, LlmCheckAnswer, LlmCheckRequest, LlmProgram, LlmProgramList, LlmProgramReport, LlmReportAnswer,
+};
 pub use llm_stats::{LlmCleanupAnswer, LlmModelStats, LlmStatsAnswer};
 pub use mode::{GuardEvent, GuardSubject, ModeAnswer, ModeRequest, SizingRequest, json_name};
+pub use outcomes::{MAX_OUTCOMES, OutcomesAnswer, OutcomesRequest};
 pub use period::{Period, PeriodError, PeriodUnit};
 pub use problem::Problem;
 pub use provider::{

@@ -72,7 +72,7 @@ pub struct WindowStats {
     pub error_rate: f64,
     /// Decision latency percentiles, in milliseconds.
     pub latency_ms: LatencyStats,
-    /// Batch counts by outcome. They are tracked per node, so this is `null` for an endpoint.
+    /// Batch counts by outcome. Granted items count as succeeded unless a report says otherwise. They are tracked per node, so this is `null` for an endpoint.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub batches: Option<BatchStats>,
 }
@@ -99,11 +99,11 @@ pub struct LatencyStats {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(expecting = "the statistics of batches")]
 pub struct BatchStats {
-    /// Number of batches in which all items were granted.
+    /// Number of batches in which all items succeeded.
     pub successful: u64,
-    /// Number of batches in which only some items were granted.
+    /// Number of batches in which only some items succeeded.
     pub partial: u64,
-    /// Number of batches in which no item was granted.
+    /// Number of batches in which no item succeeded.
     pub failed: u64,
 }
 
@@ -120,7 +120,7 @@ pub struct LaneStats {
     pub batch_size_reason: Option<SizeReason>,
     /// Recommended number of concurrent upstream calls, across all callers.
     pub concurrency: u64,
-    /// Numbers of batches that were granted fully, partly or not at all.
+    /// Numbers of batches that succeeded fully, partly or not at all.
     pub batches: BatchStats,
     /// Number of reported upstream calls.
     pub calls: u64,

@@ -11,10 +11,10 @@ use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, JoinTokenAnswer,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer,
-    RenewRequest, ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer,
-    SilenceList, SilenceRequest, SizingRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
-    TokenRequest,
+    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, ProviderAnswer,
+    ProviderDocument, ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument,
+    RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, TestAlertAnswer,
+    TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use crate::call::Call;
@@ -157,6 +157,31 @@ impl<T: Target> Api<T> {
     /// See [`Api`].
     pub async fn report(&self, request: &ReportRequest) -> Result<ReportAnswer, Error> {
         self.send(&Call::report(request)).await?.answer()
+    }
+
+    /// Reports a call that retried part of a failed chunk to isolate a bad item. Its failure does not count against
+    /// the upstream.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn report_isolating(&self, request: &ReportRequest) -> Result<ReportAnswer, Error> {
+        self.send(&Call::report_isolating(request)).await?.answer()
+    }
+
+    /// Reports the outcomes of admitted requests to the endpoint's circuit breaker.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn report_outcomes(&self, request: &OutcomesRequest) -> Result<OutcomesAnswer, Error> {
+        self.send(&Call::report_outcomes(request)).await?.answer()
+    }
+
+    /// Resets the buckets of the request's inline limits to full.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn reset(&self, request: &AcquireRequest<'_>) -> Result<ResetAnswer, Error> {
+        self.send(&Call::reset(request)).await?.answer()
     }
 
     /// Returns the cluster's mode, with recent mode and circuit breaker changes.

@@ -7,8 +7,8 @@ use reqwest::Method;
 use serde::Serialize;
 use tollgate_api::{
     AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ModeRequest,
-    ProviderDocument, QueueChange, RedisImportRequest, RenewRequest, ReportRequest, RouteDocument, SettleRequest,
-    SilenceRequest, SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
+    OutcomesRequest, ProviderDocument, QueueChange, RedisImportRequest, RenewRequest, ReportRequest, RouteDocument,
+    SettleRequest, SilenceRequest, SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
 };
 
 use crate::BucketQuery;
@@ -243,6 +243,19 @@ impl Call {
 
     pub(crate) fn report(request: &ReportRequest) -> Self {
         Self::post("report", request)
+    }
+
+    pub(crate) fn report_isolating(request: &ReportRequest) -> Self {
+        Self { query: vec![("isolating".to_owned(), "true".to_owned())], ..Self::report(request) }
+    }
+
+    pub(crate) fn report_outcomes(request: &OutcomesRequest) -> Self {
+        Self::post("outcomes", request)
+    }
+
+    /// Not idempotent: a retry would erase the usage since the first attempt.
+    pub(crate) fn reset(request: &AcquireRequest<'_>) -> Self {
+        Self::post("reset", request)
     }
 
     pub(crate) fn alerts() -> Self {

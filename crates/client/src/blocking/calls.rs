@@ -6,10 +6,10 @@ use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, Health, JoinTokenAnswer,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, ProviderAnswer, ProviderDocument, ProviderList, RenewAnswer,
-    RenewRequest, ReportAnswer, ReportRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer,
-    SilenceList, SilenceRequest, SizingRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList,
-    TokenRequest,
+    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, ProviderAnswer,
+    ProviderDocument, ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument,
+    RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, StatsAnswer,
+    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use super::{Api, Client};
@@ -52,6 +52,9 @@ impl<T: Target> Api<T> {
         settle(request: &SettleRequest) -> SettleAnswer;
         acquire_batch(request: &AcquireBatchRequest<'_>) -> AcquireBatchAnswer;
         report(request: &ReportRequest) -> ReportAnswer;
+        report_isolating(request: &ReportRequest) -> ReportAnswer;
+        report_outcomes(request: &OutcomesRequest) -> OutcomesAnswer;
+        reset(request: &AcquireRequest<'_>) -> ResetAnswer;
         mode() -> ModeAnswer;
         freeze_sizes(request: &SizingRequest) -> ModeAnswer;
         choose_mode(request: &ModeRequest) -> ModeAnswer;

@@ -27,7 +27,9 @@ use tollgate_storage::{GroupId, LogBatch, MetadataKey, Storage, StorageError};
 use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
 use crate::peers::client::{PeerError, Peers};
-use crate::peers::wire::{ALLOWANCES_REVISION, CheckIn, Fill, Generation, LASTING_HOLDS_REVISION, REVISION, Request};
+use crate::peers::wire::{
+    ALLOWANCES_REVISION, CheckIn, Fill, Generation, LANE_EXTENSIONS_REVISION, LASTING_HOLDS_REVISION, REVISION, Request,
+};
 use generations::Generations;
 use wall_clocks::WallClocks;
 
@@ -166,6 +168,11 @@ impl Census {
         let (reports, known) = (self.reports(), self.known.lock());
         nodes
             .all(|node| node == self.me || reports.contains_key(&node) && known.has_revision(node, ALLOWANCES_REVISION))
+    }
+
+    /// Returns whether a peer is known to lack the lane messages of revision 4.
+    pub fn has_older_lanes(&self, peer: NodeId) -> bool {
+        self.known.lock().revisions.get(&peer).is_some_and(|revision| *revision < LANE_EXTENSIONS_REVISION)
     }
 
     /// The peers that this node has checked in with.

@@ -18,11 +18,13 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of tracked users. Further users get no penalty.
 const MAX_USERS: usize = 10_000;
 
-/// Tracks the denials and penalties of a lane's users.
+/// Tracks the denials and penalties of one tenant's users.
 #[derive(Debug)]
 pub struct PenaltyBox {
     rule: PenaltyRule,
     users: BTreeMap<String, Record>,
+    /// A full table is searched for expired records at most once per second.
+    next_sweep: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +37,7 @@ struct Record {
 impl PenaltyBox {
     /// Creates an empty penalty box.
     pub fn new(rule: PenaltyRule) -> Self {
-        Self { rule, users: BTreeMap::new() }
+        Self { rule, users: BTreeMap::new(), next_sweep: Duration::ZERO }
     }
 
     /// Returns the remaining time of a user's penalty, if any.
@@ -46,8 +48,31 @@ impl PenaltyBox {
 
     /// Records a denial, which may start a penalty.
     pub fn denied(&mut self, user: &str, now: Duration) {
-        if self.users.len() >= MAX_USERS && !self.users.contains_key(user) {
+        self.denied_times(user, 1, now);
+    }
+
+    /// Returns the number of tracked users.
+    pub fn users(&self) -> usize {
+        self.users.len()
+    }
+
+    /// Returns whether a user is tracked.
+    pub fn tracks(&self, user: &str) -> bool {
+        self.users.contains_key(user)
+    }
+
+    /// Drops expired records.
+    pub fn sweep(&mut self, now: Duration) {
+        if now >= self.next_sweep {
+            self.next_sweep = now.saturating_add(Duration::from_secs(1));
             self.users.retain(|_, record| record.until > now);
+        }
+    }
+
+    /// Records several denials, which may start a penalty.
+    pub fn denied_times(&mut self, user: &str, count: u32, now: Duration) {
+        if self.users.len() >= MAX_USERS && !self.tracks(user) {
+            self.sweep(now);
             if self.users.len() >= MAX_USERS {
                 return;
             }
@@ -58,8 +83,9 @@ impl PenaltyBox {
         if record.until <= now {
             *record = new;
         }
-        record.denials = record.denials.saturating_add(1);
-        if record.denials == self.rule.after {
+        let was_blocked = record.denials >= self.rule.after;
+        record.denials = record.denials.saturating_add(count);
+        if !was_blocked && record.denials >= self.rule.after {
             record.until = now.saturating_add(self.rule.lasts);
         }
     }

@@ -40,8 +40,12 @@ from tollgate.models import (
     LimitList,
     LimitSource,
     LlmCacheWishes,
+    LlmCallCounts,
     LlmCallKind,
+    LlmCheckAnswer,
     LlmCleanupAnswer,
+    LlmProgramList,
+    LlmReportAnswer,
     LlmStatsAnswer,
     MessageAnswer,
     MessageList,
@@ -49,6 +53,7 @@ from tollgate.models import (
     ModelDocument,
     NodeMode,
     OnUnavailable,
+    OutcomesAnswer,
     Period,
     ProviderAnswer,
     ProviderKind,
@@ -61,6 +66,7 @@ from tollgate.models import (
     RedriveAnswer,
     RenewAnswer,
     ReportAnswer,
+    ResetAnswer,
     RestoreAnswer,
     ResultList,
     RotationAnswer,
@@ -109,9 +115,10 @@ def acquire(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by
-            prefix, endpoint and labels (those in `by`, if set). Changing the rate or burst preserves
-            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
+            except `prefix`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
+            labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the
+            endpoint from the key. Changing the rate, the burst or `adaptive` preserves usage. Any other
+            difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -164,9 +171,10 @@ def explain(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by
-            prefix, endpoint and labels (those in `by`, if set). Changing the rate or burst preserves
-            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
+            except `prefix`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
+            labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the
+            endpoint from the key. Changing the rate, the burst or `adaptive` preserves usage. Any other
+            difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -215,6 +223,8 @@ def acquire_batch(
     items: Optional[Sequence[Any]] = None,
     keys: Optional[Sequence[str]] = None,
     labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+    limit: Optional[LimitDocument] = None,
+    limits: Optional[Sequence[LimitDocument]] = None,
     max_retries: Optional[int] = None,
     max_wait_ms: Optional[int] = None,
     prefix: Optional[str] = None,
@@ -237,6 +247,13 @@ def acquire_batch(
             granted in order.
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
+        limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
+            except `prefix`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
+            labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the
+            endpoint from the key. Changing the rate, the burst or `adaptive` preserves usage. Any other
+            difference, such as `per` or the optional `name`, selects a separate bucket.
+        limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
+            its limits or none.
         max_retries: Maximum number of times that the node retries acquiring units within `max_wait_ms`, 0
             to 1,000.
         max_wait_ms: Maximum time to wait for units, in milliseconds, 0 to 600,000 (ten minutes). With 0,
@@ -259,6 +276,8 @@ def acquire_batch(
                 "items": items,
                 "keys": keys,
                 "labels": labels,
+                "limit": limit,
+                "limits": limits,
                 "max_retries": max_retries,
                 "max_wait_ms": max_wait_ms,
                 "prefix": prefix,
@@ -274,6 +293,7 @@ def report(
     latency_ms: float,
     succeeded: int,
     *,
+    isolating: Optional[bool] = None,
     failed: Optional[int] = None,
     retry_after_ms: Optional[int] = None,
     throttled: Optional[int] = None,
@@ -284,6 +304,8 @@ def report(
         batch_id: The `batch_id` returned by `POST /v1/acquire_batch`.
         latency_ms: Latency of the call in milliseconds, 0 to 86,400,000 (one day). Fractions are allowed.
         succeeded: Number of items that succeeded.
+        isolating: True if the call retried part of a failed call to isolate a bad item. Its failure then
+            affects neither the breaker, the mode, the batch size nor alerts
         failed: Number of items that failed. The call counts as failed if some items failed and none
             succeeded.
         retry_after_ms: Retry delay that the upstream requested, in milliseconds.
@@ -294,6 +316,7 @@ def report(
         "POST",
         "/v1/report",
         ReportAnswer,
+        query=present({"isolating": isolating}),
         body=present(
             {
                 "batch_id": batch_id,
@@ -302,6 +325,74 @@ def report(
                 "retry_after_ms": retry_after_ms,
                 "succeeded": succeeded,
                 "throttled": throttled,
+            }
+        ),
+    )
+
+
+def report_outcomes(endpoint: str, failed: Sequence[bool], *, prefix: Optional[str] = None) -> Call[OutcomesAnswer]:
+    """Reports the outcomes of admitted requests to an endpoint's circuit breaker.
+
+    Args:
+        endpoint: Endpoint of the requests.
+        failed: Whether each request failed, in the order in which they ended. 1 to 1,000 entries.
+        prefix: Namespace of the requests.
+    """
+    return Call(
+        "POST", "/v1/outcomes", OutcomesAnswer, body=present({"endpoint": endpoint, "failed": failed, "prefix": prefix})
+    )
+
+
+def reset(
+    endpoint: str,
+    *,
+    cost: Optional[int] = None,
+    costs: Optional[Mapping[str, int]] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+    limit: Optional[LimitDocument] = None,
+    limits: Optional[Sequence[LimitDocument]] = None,
+    prefix: Optional[str] = None,
+    slice: Optional[int] = None,
+    wait_ms: Optional[int] = None,
+) -> Call[ResetAnswer]:
+    """Resets the buckets of a request's inline limits to full.
+
+    Args:
+        endpoint: Endpoint of the request, such as `users/list`; also the value of the label `endpoint`.
+        cost: Cost in `requests`, the default unit. A cost of 0 checks the limits without charging them.
+            Equivalent to `costs.requests`.
+        costs: Amounts by unit, such as `{"tokens": 1200, "requests": 1}`.
+        labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
+            UTF-8. Integers and booleans are converted to strings.
+        limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
+            except `prefix`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
+            labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the
+            endpoint from the key. Changing the rate, the burst or `adaptive` preserves usage. Any other
+            difference, such as `per` or the optional `name`, selects a separate bucket.
+        limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
+            its limits or none.
+        prefix: Namespace of the request. Each prefix has its own buckets.
+        slice: Number of further identical requests that the client wants to decide locally, up to
+            1,000,000. If this request is allowed and all its limits enable `slices`, the response may
+            contain a `slice` of up to this size. Only `POST /v1/acquire` grants slices.
+        wait_ms: Maximum queueing time in milliseconds, 0 to 600,000 (ten minutes). With 0, the request
+            does not wait.
+    """
+    return Call(
+        "POST",
+        "/v1/reset",
+        ResetAnswer,
+        body=present(
+            {
+                "cost": cost,
+                "costs": costs,
+                "endpoint": endpoint,
+                "labels": labels,
+                "limit": limit,
+                "limits": limits,
+                "prefix": prefix,
+                "slice": slice,
+                "wait_ms": wait_ms,
             }
         ),
     )
@@ -1085,6 +1176,84 @@ def invalidate_llm_cache(*, context: Optional[str] = None, tag: Optional[str] = 
 def clean_up_llm() -> Call[LlmCleanupAnswer]:
     """Deletes expired LLM call records."""
     return Call("POST", "/v1/llm/cleanup", LlmCleanupAnswer, idempotent=True)
+
+
+def llm_programs(*, prefix: Optional[str] = None) -> Call[LlmProgramList]:
+    """Lists the LLM call statistics that programs reported to any node.
+
+    Args:
+        prefix: Prefix of the programs' calls. Defaults to `llm`
+    """
+    return Call("GET", "/v1/llm/programs", LlmProgramList, query=present({"prefix": prefix}), idempotent=True)
+
+
+def report_llm_program(
+    cache_bytes: int, cache_entries: int, prefix: str, program: str, rows: Sequence[LlmCallCounts], sequence: int
+) -> Call[LlmReportAnswer]:
+    """Reports a program's LLM call statistics.
+
+    Args:
+        cache_bytes: Size of the cached responses.
+        cache_entries: Number of cached responses.
+        prefix: Prefix of the program's calls.
+        program: Unique ID of the process, up to 256 bytes.
+        rows: Call counts by period and function, up to 500 rows.
+        sequence: Number of the report. It replaces the program's reports with lower numbers.
+    """
+    return Call(
+        "POST",
+        "/v1/llm/programs",
+        LlmReportAnswer,
+        body=present(
+            {
+                "cache_bytes": cache_bytes,
+                "cache_entries": cache_entries,
+                "prefix": prefix,
+                "program": program,
+                "rows": rows,
+                "sequence": sequence,
+            }
+        ),
+        idempotent=True,
+    )
+
+
+def check_llm_call(
+    prefix: str, *, context: Optional[str] = None, tags: Optional[Sequence[str]] = None
+) -> Call[LlmCheckAnswer]:
+    """Returns the cache epoch and the mode for a program's LLM call.
+
+    Args:
+        prefix: Prefix of the program's calls.
+        context: Context of the call.
+        tags: Tags of the call, up to 64.
+    """
+    return Call(
+        "POST",
+        "/v1/llm/programs/check",
+        LlmCheckAnswer,
+        body=present({"context": context, "prefix": prefix, "tags": tags}),
+        idempotent=True,
+    )
+
+
+def invalidate_llm_programs(
+    *, prefix: Optional[str] = None, context: Optional[str] = None, tag: Optional[str] = None
+) -> Call[None]:
+    """Invalidates the LLM responses that the caller's programs have cached.
+
+    Args:
+        prefix: Prefix of the programs' calls. Defaults to `llm`
+        context: Invalidate only responses to calls with this context
+        tag: Invalidate only responses to calls with this tag
+    """
+    return Call(
+        "DELETE",
+        "/v1/llm/programs/cache",
+        type(None),
+        query=present({"prefix": prefix, "context": context, "tag": tag}),
+        idempotent=True,
+    )
 
 
 def queues() -> Call[QueueList]:

@@ -186,6 +186,14 @@ class AcquireBatchRequest:
     priority: Optional[int] = None
     #: The recommended batch size is a multiple of this number, 1 to 10,000.
     tile: Optional[int] = None
+    #: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none.
+    limits: Optional[list[LimitDocument]] = None
+    #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
+    #: `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+    #: `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst
+    #: or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+    #: bucket.
+    limit: Optional[LimitDocument] = None
 
 
 @dataclass(frozen=True)
@@ -219,9 +227,10 @@ class AcquireRequest:
     #: booleans are converted to strings.
     labels: Optional[dict[str, str]] = None
     #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    #: `match`, `adaptive`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels
-    #: (those in `by`, if set). Changing the rate or burst preserves usage. Any other difference, such as `per` or the
-    #: optional `name`, selects a separate bucket.
+    #: `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
+    #: `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst
+    #: or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
+    #: bucket.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request. Each prefix has its own buckets.
     prefix: Optional[str] = None
@@ -988,6 +997,30 @@ class LlmCacheWishes:
 
 
 @dataclass(frozen=True)
+class LlmCallCounts:
+    """The calls of one function in one period."""
+
+    #: End of the period's last call, in Unix milliseconds.
+    at_ms: int
+    #: Calls served from the cache.
+    cached: int
+    #: Total number of calls.
+    calls: int
+    #: Total duration of the calls that were neither cached nor shared.
+    duration_ms: int
+    #: Name of the function.
+    endpoint: str
+    #: Calls that ended with an error.
+    errors: int
+    #: Calls that succeeded after a retry.
+    rescued: int
+    #: Calls that were retried.
+    retried: int
+    #: Calls served by an identical call.
+    shared: int
+
+
+@dataclass(frozen=True)
 class LlmCallRequest:
     """The body of `POST /v1/llm/call`."""
 
@@ -1012,6 +1045,28 @@ class LlmCallRequest:
     #: Priority, 1 (highest) to 5. While providers are failing, low priorities are rejected. Calls without a priority
     #: are exempt.
     priority: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class LlmCheckAnswer:
+    """The response to `POST /v1/llm/programs/check`."""
+
+    #: Mode of the cluster.
+    mode: NodeMode
+    #: A cached response is valid only if its call started in this epoch. Omitted if the node has no quorum.
+    epoch: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class LlmCheckRequest:
+    """The body of `POST /v1/llm/programs/check`."""
+
+    #: Prefix of the program's calls.
+    prefix: str
+    #: Context of the call.
+    context: Optional[str] = None
+    #: Tags of the call, up to 64.
+    tags: Optional[list[str]] = None
 
 
 @dataclass(frozen=True)
@@ -1052,6 +1107,54 @@ class LlmModelStats:
     tokens_saved: int
     #: Average latency of the last few hundred calls, in milliseconds.
     usual_latency_ms: float
+
+
+@dataclass(frozen=True)
+class LlmProgram:
+    """The latest report of a program."""
+
+    #: Time since the report arrived.
+    age_ms: int
+    #: The labels that the program's token is bound to.
+    labels: dict[str, str]
+    #: The report.
+    report: LlmProgramReport
+
+
+@dataclass(frozen=True)
+class LlmProgramList:
+    """The response to `GET /v1/llm/programs`."""
+
+    #: The nodes that did not respond. Reports that only they hold are missing.
+    missing_nodes: list[int]
+    #: The programs that reported in the last 24 hours.
+    programs: list[LlmProgram]
+
+
+@dataclass(frozen=True)
+class LlmProgramReport:
+    """The body of `POST /v1/llm/programs`: the statistics of one process."""
+
+    #: Size of the cached responses.
+    cache_bytes: int
+    #: Number of cached responses.
+    cache_entries: int
+    #: Prefix of the program's calls.
+    prefix: str
+    #: Unique ID of the process, up to 256 bytes.
+    program: str
+    #: Call counts by period and function, up to 500 rows.
+    rows: list[LlmCallCounts]
+    #: Number of the report. It replaces the program's reports with lower numbers.
+    sequence: int
+
+
+@dataclass(frozen=True)
+class LlmReportAnswer:
+    """The response to `POST /v1/llm/programs`."""
+
+    #: Changes when an epoch may have changed, so that an idle program can free its invalidated responses.
+    version: int
 
 
 @dataclass(frozen=True)
@@ -1225,6 +1328,26 @@ class NodeAnswer:
     leads: int
     #: Address at which the other nodes reach this node, as `host:port`.
     peer: str
+
+
+@dataclass(frozen=True)
+class OutcomesAnswer:
+    """The response to `POST /v1/outcomes`."""
+
+    #: Number of outcomes that were recorded.
+    recorded: int
+
+
+@dataclass(frozen=True)
+class OutcomesRequest:
+    """The body of `POST /v1/outcomes`."""
+
+    #: Endpoint of the requests.
+    endpoint: str
+    #: Whether each request failed, in the order in which they ended. 1 to 1,000 entries.
+    failed: list[bool]
+    #: Namespace of the requests.
+    prefix: Optional[str] = None
 
 
 @dataclass(frozen=True)
@@ -1651,6 +1774,14 @@ class ReserveRequest:
     wait_ms: Optional[int] = None
     #: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none.
     limits: Optional[list[LimitDocument]] = None
+
+
+@dataclass(frozen=True)
+class ResetAnswer:
+    """The response to `POST /v1/reset`."""
+
+    #: Number of buckets that were reset: one for each inline limit.
+    buckets: int
 
 
 @dataclass(frozen=True)

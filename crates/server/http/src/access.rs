@@ -75,8 +75,10 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (
             &Method::POST,
             "/v1/acquire" | "/v1/acquire_many" | "/v1/acquire_batch" | "/v1/pipeline" | "/v1/report" | "/v1/reserve"
-            | "/v1/renew" | "/v1/settle" | "/v1/explain",
+            | "/v1/renew" | "/v1/settle" | "/v1/explain" | "/v1/outcomes" | "/v1/reset",
         ) => Some(Scope::Acquire),
+        (&Method::POST, "/v1/llm/programs" | "/v1/llm/programs/check")
+        | (&Method::DELETE, "/v1/llm/programs/cache") => Some(Scope::Acquire),
         _ if calls::is_call(path) => Some(Scope::Llm),
         // These routes expose identities or secrets.
         (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
@@ -85,9 +87,9 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
     }
 }
 
-/// True for the routes of limit definitions, whose handlers filter by the token.
-fn is_limit_definition(path: &str) -> bool {
-    path == "/v1/limits" || path.starts_with("/v1/limits/")
+/// True for the routes of limit definitions and program statistics, whose handlers filter by the token.
+fn filters_by_token(path: &str) -> bool {
+    path == "/v1/limits" || path.starts_with("/v1/limits/") || path == "/v1/llm/programs"
 }
 
 /// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work
@@ -129,10 +131,10 @@ async fn answer(
     next: Next,
 ) -> Result<Response, AccessError> {
     // Authorize from the head, so that the body of an unauthorized request is never read.
-    let reads_limits = scope == Scope::Read && is_limit_definition(request.uri().path());
+    let is_filtered = scope == Scope::Read && filters_by_token(request.uri().path());
     let (grant, scope) = match gateway.authorize(caller, scope) {
-        // A client needs the limits for its local fallback.
-        Err(error @ AccessError::Scope(_)) if reads_limits => {
+        // A client needs the limits for its local fallback, and can read the statistics that it reported.
+        Err(error @ AccessError::Scope(_)) if is_filtered => {
             (gateway.authorize(caller, Scope::Acquire).map_err(|_| error)?, Scope::Acquire)
         }
         authorized => (authorized?, scope),
@@ -143,7 +145,7 @@ async fn answer(
     }
 
     // A bound token must not read data that covers other prefixes or labels.
-    if scope == Scope::Read && grant.is_bound() && !reads_limits && !request.uri().path().starts_with("/v1/buckets/") {
+    if scope == Scope::Read && grant.is_bound() && !is_filtered && !request.uri().path().starts_with("/v1/buckets/") {
         return Err(AccessError::Bound);
     }
 
@@ -165,6 +167,9 @@ async fn answer(
     gateway.confirm(&grant, caller, scope)?;
 
     request.extensions_mut().insert(grant.clone());
+    if is_filtered {
+        request.extensions_mut().insert(scope);
+    }
     let response = acting_for(grant.author(caller), next.run(request)).await;
 
     // The token may also be revoked while the request is queued. Its units are not refunded.

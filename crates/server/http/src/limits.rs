@@ -1,6 +1,7 @@
 //! Routes that decide requests and manage limits.
 
 pub(crate) mod acquire;
+mod batch_body;
 pub(crate) mod batches;
 pub(crate) mod buckets;
 pub(crate) mod deciding;

@@ -52,6 +52,7 @@ fn generate() -> Value {
         add_security(operation, method, path);
     }
     add_security_components(&mut document["components"]);
+    add_batch_limits(&mut document["components"]["schemas"]);
     remove_null_defaults(&mut document);
     document
 }
@@ -93,6 +94,13 @@ fn add_security(operation: &mut Value, method: &str, path: &str) {
     let responses = operation["responses"].as_object_mut().expect("an operation has responses");
     for (status, name) in [("401", "Unauthorized"), ("403", "Forbidden")] {
         responses.entry(status).or_insert_with(|| json!({"$ref": format!("#/components/responses/{name}")}));
+    }
+}
+
+/// Adds the fields that `BatchBody` accepts beside those of `AcquireBatchRequest`.
+fn add_batch_limits(schemas: &mut Value) {
+    for field in ["limit", "limits"] {
+        schemas["AcquireBatchRequest"]["properties"][field] = schemas["AcquireRequest"]["properties"][field].clone();
     }
 }
 

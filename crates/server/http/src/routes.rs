@@ -17,7 +17,7 @@ use tollgate_gateway::Gateway;
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
 use crate::erased::documented;
 use crate::limits::{acquire, batches, buckets, definitions, explain, mode, pipeline, settle, stats};
-use crate::llm::{calls, providers, stats as llm_stats};
+use crate::llm::{calls, programs, providers, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{jobs, legacy};
 
@@ -32,6 +32,8 @@ documented! {
         post "/v1/pipeline" => pipeline::pipeline,
         post "/v1/acquire_batch" => batches::acquire,
         post "/v1/report" => batches::report,
+        post "/v1/outcomes" => batches::outcomes,
+        post "/v1/reset" => buckets::reset_inline,
         post "/v1/reserve" => settle::reserve,
         post "/v1/renew" => settle::renew,
         post "/v1/settle" => settle::settle,
@@ -75,6 +77,10 @@ documented! {
         delete "/v1/llm/cache" => providers::invalidate_answers,
         get "/v1/llm/stats" => llm_stats::get,
         post "/v1/llm/cleanup" => llm_stats::clean_up,
+        get "/v1/llm/programs" => programs::list,
+        post "/v1/llm/programs" => programs::report,
+        post "/v1/llm/programs/check" => programs::check,
+        delete "/v1/llm/programs/cache" => programs::invalidate,
         get "/v1/audit" => audit::get,
         get "/v1/stats" => stats::get,
         get "/v1/analytics" => analytics::get,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tollgate_api::{AcquireBatchRequest, FieldError, ItemCosts as WrittenCosts, Labels, ReportRequest};
-use tollgate_limiter::Costs;
-use tollgate_node::Request;
+use tollgate_limiter::{Costs, Limit};
+use tollgate_node::{InlineLimit, Request};
 use tollgate_telemetry::BatchOutcome;
 use tollgate_upstreams::{
     BatchError, BatchGrant, BatchRequest, CallReport, ItemCosts, LaneName, PROVIDER_PREFIX, ReportError, Tenant,
@@ -46,6 +46,7 @@ impl Gateway {
         &self,
         caller: &Grant,
         request: &AcquireBatchRequest<'_>,
+        inline: &[InlineLimit],
     ) -> Result<BatchGrant, BatchNotDecided> {
         self.check(request.validate())?;
         let one_item = Request {
@@ -53,7 +54,7 @@ impl Gateway {
             endpoint: &request.endpoint,
             labels: &request.labels,
             costs: Costs::of_requests(1),
-            inline: &[],
+            inline,
             tenant: None,
             patience: Duration::ZERO,
             reserve: None,
@@ -61,9 +62,12 @@ impl Gateway {
         if self.shared_limit(&one_item).is_some() {
             return Err(FieldError::new("endpoint", IS_SHARED).into());
         }
+        if let Some(charging) = self.legacy_usage(&[one_item]) {
+            charging.await;
+        }
 
         let tenant = lane_tenant(caller, &request.prefix);
-        let grant = self.lanes.acquire(batch_request(request).for_tenant(tenant)).await?;
+        let grant = self.lanes.acquire(batch_request(request, inline).for_tenant(tenant)).await?;
         let (granted, items) = (grant.granted.len(), request.len());
         let outcome = match granted {
             0 => BatchOutcome::Failed,
@@ -98,7 +102,7 @@ impl Gateway {
     /// # Errors
     /// Fails if the report is invalid, the batch is unknown or already reported, or no node is available for the
     /// endpoint.
-    pub async fn report(&self, grant: &Grant, request: &ReportRequest) -> Result<u32, NotReported> {
+    pub async fn report(&self, grant: &Grant, request: &ReportRequest, is_isolating: bool) -> Result<u32, NotReported> {
         self.check(request.validate())?;
         if grant.is_bound() && !self.lanes.lane_of(&request.batch_id).is_some_and(|lane| may_report(grant, &lane)) {
             return Err(ReportError::Unknown.into());
@@ -112,13 +116,20 @@ impl Gateway {
             latency: request.latency(),
             retry_after: Duration::from_millis(request.retry_after_ms),
             is_bound: grant.is_bound(),
+            is_isolating,
         };
-        Ok(self.lanes.report(&request.batch_id, report).await?)
+        let size = self.lanes.report(&request.batch_id, report).await?;
+        if is_isolating {
+            self.telemetry.batch_isolated(request.succeeded + request.failed + request.throttled);
+        } else {
+            self.telemetry.batch_reported(request.succeeded, request.failed, request.throttled);
+        }
+        Ok(size)
     }
 }
 
 /// Returns the caller's tenant if the prefix alone does not separate its lanes from those of others.
-fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
+pub(crate) fn lane_tenant(caller: &Grant, prefix: &str) -> Option<Tenant> {
     let mut labels = Labels::default();
     caller.bind(prefix, &mut labels).ok()?;
     let shares_prefix = !labels.is_empty() || (caller.is_bound() && prefix == PROVIDER_PREFIX);
@@ -133,7 +144,7 @@ fn may_report(caller: &Grant, lane: &LaneName) -> bool {
 }
 
 /// Converts an API request to a lane request.
-fn batch_request(request: &AcquireBatchRequest<'_>) -> BatchRequest {
+fn batch_request(request: &AcquireBatchRequest<'_>, inline: &[InlineLimit]) -> BatchRequest {
     let items = request.len();
     let costs = match &request.item_costs {
         Some(WrittenCosts::Each(costs)) => ItemCosts::Each(costs.clone()),
@@ -150,5 +161,6 @@ fn batch_request(request: &AcquireBatchRequest<'_>) -> BatchRequest {
         attempts: u32::try_from(request.max_retries).unwrap_or(u32::MAX).saturating_add(1),
         priority: request.priority.and_then(|priority| u8::try_from(priority).ok()),
         tile: u32::try_from(request.tile).unwrap_or(u32::MAX),
+        inline: inline.iter().map(|limit| Limit::clone(limit)).collect(),
     }
 }

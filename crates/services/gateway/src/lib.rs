@@ -6,11 +6,13 @@ mod access;
 mod batches;
 mod byte_budget;
 mod explain;
+mod guards;
 mod import;
 mod inline_cache;
 mod inline_limits;
 mod inline_shapes;
 mod joining;
+mod legacy_usage;
 mod lists;
 mod observer;
 mod providers;
@@ -182,16 +184,25 @@ impl Gateway {
     ///
     /// # Errors
     /// Fails without charging if the request is invalid or the node cannot decide it.
-    pub fn acquire<'a>(
-        &'a self,
-        grant: &'a Grant,
-        request: &'a AcquireRequest<'a>,
+    pub async fn acquire(
+        &self,
+        grant: &Grant,
+        request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
-    ) -> impl Future<Output = Result<Verdict, NotDecided>> + 'a {
-        self.acquire_for(grant.tenant(), grant, request, reserve)
+    ) -> Result<Verdict, NotDecided> {
+        self.check(request.validate())?;
+        let inline = self.inline_limits(grant, request, reserve)?;
+        let request = to_decide(grant.tenant(), request, &inline, reserve);
+        if let Some(denial) = self.blocked(grant, &request) {
+            return denial;
+        }
+        let decided = self.decide_and_count(&request).await;
+        self.count_if_denied(grant, &request, &decided);
+        decided
     }
 
-    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not available.
+    /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not available. It checks no breaker or
+    /// penalty, because the LLM proxy has a breaker for each provider and model.
     ///
     /// # Errors
     /// As for [`Gateway::acquire`].
@@ -203,12 +214,18 @@ impl Gateway {
         reserve: Option<ReserveOptions>,
     ) -> Result<Verdict, NotDecided> {
         self.check(request.validate())?;
-        let started = Instant::now();
-        let span = tracing::debug_span!("acquire", endpoint = &*request.endpoint);
         let inline = self.inline_limits(grant, request, reserve)?;
-        let request = to_decide(tenant, request, &inline, reserve);
-        let decided = self.decide(&request).instrument(span).await;
-        self.count(&request, decided, started.elapsed())
+        self.decide_and_count(&to_decide(tenant, request, &inline, reserve)).await
+    }
+
+    async fn decide_and_count(&self, request: &Request<'_>) -> Result<Verdict, NotDecided> {
+        if let Some(charging) = self.legacy_usage(std::slice::from_ref(request)) {
+            charging.await;
+        }
+        let started = Instant::now();
+        let span = tracing::debug_span!("acquire", endpoint = request.endpoint);
+        let decided = self.decide(request).instrument(span).await;
+        self.count(request, decided, started.elapsed())
     }
 
     /// Records a decision or an error in the metrics.
@@ -243,9 +260,16 @@ impl Gateway {
     }
 }
 
+/// The prefix of the units in which nested middleware charges only its own inline limits.
+const LAYER_UNIT: &str = "layer.";
+
 /// Converts the costs of an API request to the node's type.
 pub fn costs_of<'a>(request: &'a AcquireRequest<'_>) -> Costs<'a> {
-    Costs::new(Some(request.cost_in_requests()), request.costs.others())
+    let (requests, others) = (request.cost_in_requests(), request.costs.others());
+
+    // A cost of 0 would still require a free unit in each limit, although the outer layer may have taken the last one.
+    let is_inner_layer = requests == 0 && others.iter().any(|(unit, _)| unit.starts_with(LAYER_UNIT));
+    Costs::new((!is_inner_layer).then_some(requests), others)
 }
 
 /// Converts an API request to the node's request type.

@@ -5,7 +5,7 @@ use tollgate_node::{Decisions, Request, TimeSlice, Verdict, VerdictView};
 
 use crate::byte_budget::HeldBytes;
 use crate::observer::Decided;
-use crate::{Gateway, NotDecided};
+use crate::{Gateway, Grant, NotDecided};
 
 /// Measured memory use of a pending request, and of each matching limit after the first.
 const REQUEST_BYTES: usize = 2 << 10;
@@ -26,12 +26,29 @@ impl Gateway {
     /// unless the list is long, or a request waits or is forwarded.
     pub async fn acquire_each(
         &self,
+        grant: &Grant,
+        requests: &[Request<'_>],
+        render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
+    ) {
+        if self.lanes.guard().concerns(requests) {
+            Box::pin(self.acquire_guarded(grant, requests, render)).await;
+        } else {
+            self.decide_each(requests, render).await;
+        }
+    }
+
+    /// Like [`Gateway::acquire_each`], by the limits alone.
+    pub(crate) async fn decide_each(
+        &self,
         requests: &[Request<'_>],
         render: &mut (dyn FnMut(&Request<'_>, Outcome<'_>) + Send),
     ) {
         let Ok(mut held) = self.in_flight.hold(requests.len() * REQUEST_BYTES) else {
             return requests.iter().for_each(|request| render(request, Outcome::OverBudget));
         };
+        if let Some(charging) = self.legacy_usage(requests) {
+            charging.await;
+        }
         let (started, limits) = (Instant::now(), self.node.limits());
         let mut decisions = Decisions::new(&limits, requests);
         self.node.router().decide_directly(&mut decisions).await;

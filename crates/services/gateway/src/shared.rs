@@ -154,7 +154,7 @@ impl Gateway {
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Builds the verdict for a denial that did not involve a shard.
-fn denied(limit: Arc<Limit>, status: BucketStatus, degraded: bool) -> Verdict {
+pub(crate) fn denied(limit: Arc<Limit>, status: BucketStatus, degraded: bool) -> Verdict {
     let verdict = LimitVerdict { limit, allowed: false, status, is_undecided: false, shard: ShardId::default() };
     Verdict { degraded, ..Verdict::new(false, vec![verdict]) }
 }

@@ -168,6 +168,7 @@ impl Caller {
             latency,
             retry_after: pause.unwrap_or_default(),
             is_bound,
+            is_isolating: false,
         };
         permitted.end(report);
         if let Some(pause) = pause {

@@ -33,6 +33,7 @@ impl BatchActor {
             tokio::select! {
                 _ = looks.tick() => {
                     decider.table.look_after();
+                    decider.penalties.iter().for_each(|penalties| penalties.sweep());
                     self.modes.look_after();
                 }
                 () = sleep(TURNS_EVERY), if is_any_waiting => {}

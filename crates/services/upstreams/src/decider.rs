@@ -1,6 +1,5 @@
 //! Grants batch items and processes call reports on the leader of a lane's shard.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +11,13 @@ use crate::ID_PREFIX;
 use crate::breakers::Breakers;
 use crate::lane::BatchId;
 use crate::modes::Modes;
-use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError};
-use crate::table::{LaneTable, key_of};
+use crate::penalties::{LaneUser, Penalties};
+use crate::request::{
+    BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError, user_of,
+};
+use crate::table::{LaneTable, OwnLane, key_of};
 use crate::taking::{Items, Pass};
 use crate::turns::{Turn, TurnRequest, Turns};
-
-/// The label used as the fair queuing key.
-const USER: &str = "user";
 
 /// The label that selects a request's queue weight.
 const TIER: &str = "tier";
@@ -30,6 +29,7 @@ const EMERGENCY_SIZE: u32 = 10;
 pub(crate) struct Decider {
     pub(crate) table: Arc<LaneTable>,
     pub(crate) turns: Turns,
+    pub(crate) penalties: Option<Arc<Penalties>>,
     breakers: Breakers,
     modes: Arc<Modes>,
 }
@@ -42,16 +42,27 @@ struct Decided {
 
 impl Decider {
     pub(crate) fn new(table: Arc<LaneTable>, modes: Arc<Modes>) -> Self {
-        Self { turns: Turns::new(Arc::clone(&table)), breakers: Breakers::new(Arc::clone(&table)), table, modes }
+        Self {
+            penalties: Penalties::start(&table),
+            turns: Turns::new(Arc::clone(&table)),
+            breakers: Breakers::new(Arc::clone(&table)),
+            table,
+            modes,
+        }
     }
 
     /// Grants units for as many items as fit, queuing up to the request's maximum wait.
     pub(crate) async fn acquire(&self, request: &BatchRequest) -> Result<BatchGrant, BatchError> {
         let lane_name = request.tenant_lane();
         let lacks_quorum = self.table.node.lacks_quorum_for(key_of(&lane_name));
-        let user = user_of(request);
+        let labels = request.plain_labels();
+        let user = user_of(&labels);
         let mut items = Items::new(request);
         let Decided { pass, kind } = self.take_in_turn(request, &lane_name, &user, &mut items).await?;
+
+        if let (Some(penalties), Some(Hold::Limited), true) = (&self.penalties, pass.hold, items.granted.is_empty()) {
+            penalties.denied(LaneUser::new(&lane_name, &user));
+        }
 
         // Items with a blocked key may have been granted out of order.
         items.granted.sort_unstable();
@@ -59,14 +70,10 @@ impl Decider {
         let permits = std::mem::take(&mut items.permits);
         let (id, advice, calls_at_once, queued) = self.table.with(&lane_name, |lane, now| {
             lane.last_used = now;
-            lane.count(items.granted.len(), request.costs.items());
-            if let (Some(penalties), Some(Hold::Limited), true) =
-                (&mut lane.penalties, pass.hold, items.granted.is_empty())
-            {
-                penalties.denied(&user, now);
-            }
+
             let granted = u32::try_from(items.granted.len()).unwrap_or(u32::MAX);
             let id = (granted > 0).then(|| lane.grant(&lane_name, (granted, kind, permits), granted_ms, now));
+            lane.count(id.as_ref(), request.costs.items());
             (id, lane.advice(), lane.calls_at_once(), lane.queue.len() as u64)
         });
 
@@ -158,7 +165,7 @@ impl Decider {
         if !admits(self.table.node.mode(), request.priority) {
             return Err(refused(Hold::Mode, None));
         }
-        let penalty = self.table.with(lane, |lane, now| lane.penalties.as_ref()?.left(user, now));
+        let penalty = self.penalties.as_ref().and_then(|penalties| penalties.left(&LaneUser::new(lane, user)));
         if penalty.is_some() {
             return Err(refused(Hold::Penalty, penalty));
         }
@@ -196,7 +203,7 @@ impl Decider {
             self.table.node.settle(permit, Costs::new(None, &[])).await.ok();
         }
 
-        if !report.is_bound {
+        if !report.is_bound && !report.is_isolating {
             self.modes.count_call(reported.has_failed).await;
         }
         Ok(capped(size, self.table.node.mode()))
@@ -213,18 +220,35 @@ impl Decider {
         let Some(report) = report else {
             return self.table.with(lane, |lane, _| lane.breaker.give_back(kind));
         };
+        self.update(lane, |lane, now| lane.learn((kind, true), report, now, chance)).await;
+        if !report.is_bound {
+            self.modes.count_call(report.has_failed()).await;
+        }
+    }
+
+    /// Records the outcomes of single requests, which affect only the breaker. Runs in its own task, as `report` does.
+    pub(crate) async fn record_outcomes(self: &Arc<Self>, lane: LaneName, failed: Vec<bool>) {
+        let decider = Arc::clone(self);
+        let recording = tokio::spawn(async move {
+            // Single requests take no probes, so the first outcome after the timeout serves as one.
+            let kind = decider.permit(&lane).await.unwrap_or_default();
+            let chance = decider.table.chance();
+            decider.update(&lane, |lane, now| lane.record_outcomes(&failed, kind, now, chance)).await;
+        });
+        recording.await.ok();
+    }
+
+    /// Updates a lane, and commits its breaker if that has changed state.
+    async fn update(&self, lane: &LaneName, update: impl FnOnce(&mut OwnLane, Duration)) {
         let has_changed = self.table.with(lane, |lane, now| {
             let before = lane.breaker.state();
-            lane.learn((kind, true), report, now, chance);
+            update(lane, now);
             let has_changed = lane.breaker.state() != before;
             lane.is_unwritten |= has_changed;
             has_changed
         });
         if has_changed {
             self.breakers.changed(lane).await;
-        }
-        if !report.is_bound {
-            self.modes.count_call(report.has_failed()).await;
         }
     }
 
@@ -251,14 +275,6 @@ impl Decider {
             unreported: lane.unreported,
         });
         Some(status)
-    }
-}
-
-/// The fair queuing key of a request: its `user` label, or else all its labels.
-fn user_of(request: &BatchRequest) -> Cow<'_, str> {
-    match request.labels.iter().find(|(name, _)| name == USER) {
-        Some((_, user)) => user.into(),
-        None => request.labels.iter().flat_map(|(name, value)| [name.as_str(), "=", value, "\n"]).collect(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{
     Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, FairQueue, LaneLimits, Outcome,
-    PenaltyBox, PenaltyRule, Reason, Sizing,
+    PenaltyRule, Reason, Sizing,
 };
 use tollgate_node::BreakerRecord;
 
@@ -95,6 +95,27 @@ struct OpenBatch {
     left: u32,
     since: Duration,
     permits: Vec<String>,
+    /// `None` if another node counted the batch.
+    tally: Option<Tally>,
+}
+
+/// The item counts that make a batch successful, partial or failed.
+#[derive(Clone, Copy, Debug)]
+struct Tally {
+    requested: usize,
+    /// Granted items that have succeeded or are not reported yet.
+    viable: usize,
+}
+
+impl Tally {
+    fn counter(self, counts: &mut BatchCounts) -> &mut u64 {
+        debug_assert!(self.viable <= self.requested, "{self:?}");
+        match self.viable {
+            0 => &mut counts.failed,
+            viable if viable < self.requested => &mut counts.partial,
+            _ => &mut counts.successful,
+        }
+    }
 }
 
 /// A lane. `W` is the handle that wakes a queued request.
@@ -114,7 +135,6 @@ pub(crate) struct Lane<W> {
     pub(crate) is_unwritten: bool,
     pub(crate) trips: u64,
     pub(crate) queue: FairQueue<W>,
-    pub(crate) penalties: Option<PenaltyBox>,
     pub(crate) counts: BatchCounts,
     pub(crate) calls: u64,
     pub(crate) failed_calls: u64,
@@ -146,7 +166,6 @@ impl<W> Lane<W> {
             is_unwritten: false,
             trips: 0,
             queue: FairQueue::new(options.max_queued),
-            penalties: options.penalty.map(PenaltyBox::new),
             counts: BatchCounts::default(),
             calls: 0,
             failed_calls: 0,
@@ -188,15 +207,13 @@ impl<W> Lane<W> {
         self.concurrency.advised()
     }
 
-    /// Counts a request as fully granted, partially granted or denied.
-    pub(crate) fn count(&mut self, granted: usize, items: usize) {
-        debug_assert!(granted <= items, "{granted} of {items} items");
-        let count = match granted {
-            0 => &mut self.counts.failed,
-            granted if granted < items => &mut self.counts.partial,
-            _ => &mut self.counts.successful,
-        };
-        *count += 1;
+    /// Counts a request for `items` items by its grant. Reports may reclassify it.
+    pub(crate) fn count(&mut self, grant: Option<&BatchId>, items: usize) {
+        let tally = Tally { requested: items, viable: grant.map_or(0, |id| id.items) as usize };
+        *tally.counter(&mut self.counts) += 1;
+        if let Some(batch) = grant.and_then(|id| self.open.get_mut(&(id.instance, id.number))) {
+            batch.tally = Some(tally);
+        }
     }
 
     /// Records a granted batch with its item count, call kind and permit reservations. Returns its ID.
@@ -210,7 +227,7 @@ impl<W> Lane<W> {
         let number = self.next_number;
         self.next_number += 1;
         self.uses_permits |= !permits.is_empty();
-        self.open_batch((self.instance, number), OpenBatch { left: items, since: now, permits });
+        self.open_batch((self.instance, number), OpenBatch { left: items, since: now, permits, tally: None });
         BatchId { lane: lane.clone(), instance: self.instance, number, items, granted_ms, kind }
     }
 
@@ -242,7 +259,7 @@ impl<W> Lane<W> {
             }
 
             // Another node granted the batch, and its reports are unknown here.
-            self.open_batch(key, OpenBatch { left: id.items, since: now, permits: Vec::new() });
+            self.open_batch(key, OpenBatch { left: id.items, since: now, permits: Vec::new(), tally: None });
         }
 
         let Some(batch) = self.open.get_mut(&key) else { return Err(ReportError::Unknown) };
@@ -252,6 +269,12 @@ impl<W> Lane<W> {
         }
         if items > batch.left {
             return Err(ReportError::TooMany { left: batch.left });
+        }
+
+        if let Some(tally) = &mut batch.tally {
+            *tally.counter(&mut self.counts) -= 1;
+            tally.viable -= (items - report.succeeded) as usize;
+            *tally.counter(&mut self.counts) += 1;
         }
 
         // Retain a finished batch from another node, to detect duplicate reports.
@@ -270,14 +293,31 @@ impl<W> Lane<W> {
 
     /// Updates the circuit breaker and the advised size from a call. `is_over` is true for the last call of its batch.
     pub(crate) fn learn(&mut self, (kind, is_over): (CallKind, bool), report: &CallReport, now: Duration, chance: f64) {
-        self.observe(report, now);
-        let was_open = self.breaker.state() == BreakerState::Open;
-        if report.items() > report.throttled {
-            self.breaker.observe(report.has_failed() || self.breaker.is_slow(report.latency), kind, now, chance);
+        // The failure of an isolating call is due to a bad item, and its size was not advised.
+        if !report.is_isolating {
+            self.observe(report, now);
+        }
+        if report.items() > report.throttled && !(report.is_isolating && report.has_failed()) {
+            self.update_breaker(report.has_failed() || self.breaker.is_slow(report.latency), kind, now, chance);
         } else if is_over {
-            // A throttled probe is inconclusive, so allow another.
+            // The probe was inconclusive, so allow another.
             self.breaker.give_back(kind);
         }
+    }
+
+    /// Records the outcomes of single requests. If `kind` is a probe, the first one decides it.
+    pub(crate) fn record_outcomes(&mut self, failed: &[bool], kind: CallKind, now: Duration, chance: f64) {
+        self.last_used = now;
+        for has_failed in failed {
+            self.calls += 1;
+            self.failed_calls += u64::from(*has_failed);
+            self.update_breaker(*has_failed, kind, now, chance);
+        }
+    }
+
+    fn update_breaker(&mut self, has_failed: bool, kind: CallKind, now: Duration, chance: f64) {
+        let was_open = self.breaker.state() == BreakerState::Open;
+        self.breaker.observe(has_failed, kind, now, chance);
         self.trips += u64::from(!was_open && self.breaker.state() == BreakerState::Open);
     }
 
@@ -303,7 +343,8 @@ impl<W> Lane<W> {
         if matches!(self.advice.reason, Reason::Best | Reason::Growth | Reason::Ceiling | Reason::Headroom) {
             self.settled = self.advice;
         }
-        self.concurrency.observe(report.latency, !report.has_failed() && report.throttled == 0, now);
+        let succeeded = if report.throttled == 0 { report.succeeded } else { 0 };
+        self.concurrency.observe_items(report.latency, f64::from(succeeded) / f64::from(report.items().max(1)), now);
         debug_assert!((1..=self.options.max_size.max(1)).contains(&self.advice.size), "{:?}", self.advice);
     }
 
@@ -338,7 +379,15 @@ mod tests {
 
     fn call(succeeded: u32, failed: u32) -> CallReport {
         let latency = Duration::from_millis(100);
-        CallReport { succeeded, failed, throttled: 0, latency, retry_after: Duration::ZERO, is_bound: false }
+        CallReport {
+            succeeded,
+            failed,
+            throttled: 0,
+            latency,
+            retry_after: Duration::ZERO,
+            is_bound: false,
+            is_isolating: false,
+        }
     }
 
     #[test]

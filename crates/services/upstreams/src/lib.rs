@@ -17,7 +17,9 @@ mod lane_map;
 mod modes;
 mod owner_permits;
 mod peers;
+mod penalties;
 mod request;
+mod request_guard;
 mod table;
 mod taking;
 mod tenant;
@@ -43,6 +45,7 @@ pub use lane::LaneOptions;
 pub use request::{
     BatchCounts, BatchError, BatchGrant, BatchRequest, CallReport, Hold, ItemCosts, LaneName, LaneStatus, ReportError,
 };
+pub use request_guard::{Blocked, RequestGuard};
 pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
 
 /// The prefix of a batch ID.
@@ -66,6 +69,7 @@ pub struct Lanes {
     modes: Arc<Modes>,
     decider: Arc<Decider>,
     forwarded: OwnerPermits,
+    guard: RequestGuard,
 }
 
 impl Lanes {
@@ -82,11 +86,18 @@ impl Lanes {
         let modes = Arc::new(Modes::new(Arc::clone(&table), Arc::clone(&calls), rules));
         let decider = Arc::new(Decider::new(Arc::clone(&table), Arc::clone(&modes)));
         BatchActor::spawn(&decider, Arc::clone(&modes));
-        let lanes = Arc::new(Self { node, calls, table, modes, decider, forwarded: OwnerPermits::new(MAX_FORWARDED) });
+        let guard = RequestGuard::new(Arc::clone(&table), decider.penalties.clone());
+        let lanes =
+            Arc::new(Self { node, guard, calls, table, modes, decider, forwarded: OwnerPermits::new(MAX_FORWARDED) });
 
         // The node owns the peer handler, so a strong reference would form a cycle.
         lanes.node.serve_peers(PeerPart::Lanes, Arc::new(PeerLanes(Arc::downgrade(&lanes))));
         lanes
+    }
+
+    /// The breakers and penalties as they apply to single requests.
+    pub fn guard(&self) -> &RequestGuard {
+        &self.guard
     }
 
     /// Grants units for as many items as fit.
@@ -96,31 +107,26 @@ impl Lanes {
     pub fn acquire(&self, request: BatchRequest) -> BoxFuture<'_, Result<BatchGrant, BatchError>> {
         Box::pin(async move {
             let within = request.patience.saturating_add(DEADLINE);
-            for _attempt in 0..ATTEMPTS {
-                let Some(home) = home_of(&self.node, &request.lane) else {
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
-                };
+            let home = self.await_home(&request.lane).await.ok_or(BatchError::Unavailable)?;
 
-                if home == self.node.number() {
-                    return self.decider.acquire(&request).await;
-                }
-
-                let Ok(_permit) = self.forwarded.of(&request.tenant_lane()).try_acquire_owned() else {
-                    return Err(BatchError::QueueFull { queued: MAX_FORWARDED as u64, retry_after: DEADLINE });
-                };
-
-                // Do not retry: a leader that did not respond may still have granted units.
-                let is_asked = || home_of(&self.node, &request.lane) == Some(home);
-                let question = Question::Acquire(request.clone());
-                return match self.calls.ask(&self.node, home, question, within, is_asked).await {
-                    Some(Reply::Acquire(answer)) => {
-                        answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
-                    }
-                    _ => Err(BatchError::Unavailable),
-                };
+            // An older leader cannot enforce inline limits. Any node can, although without the lane's queue and sizes.
+            if home == self.node.number() || !request.inline.is_empty() && self.node.has_older_lanes(home) {
+                return self.decider.acquire(&request).await;
             }
-            Err(BatchError::Unavailable)
+
+            let Ok(_permit) = self.forwarded.of(&request.tenant_lane()).try_acquire_owned() else {
+                return Err(BatchError::QueueFull { queued: MAX_FORWARDED as u64, retry_after: DEADLINE });
+            };
+
+            // Do not retry: a leader that did not respond may still have granted units.
+            let is_asked = || home_of(&self.node, &request.lane) == Some(home);
+            let question = Question::acquire(&request);
+            match self.calls.ask(&self.node, home, question, within, is_asked).await {
+                Some(Reply::Acquire(answer)) => {
+                    answer.map(|grant| BatchGrant { is_degraded: request.lacks_quorum(&self.node), ..grant })
+                }
+                _ => Err(BatchError::Unavailable),
+            }
         })
     }
 
@@ -146,25 +152,53 @@ impl Lanes {
                 return Err(ReportError::Expired);
             }
 
-            for _attempt in 0..ATTEMPTS {
-                let Some(home) = home_of(&self.node, &id.lane) else {
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
-                };
+            let home = self.await_home(&id.lane).await.ok_or(ReportError::Unavailable)?;
 
-                if home == self.node.number() {
-                    return self.decider.report(id, report).await;
-                }
-
-                let is_asked = || home_of(&self.node, &id.lane) == Some(home);
-                let question = Question::Report(id.clone(), report.clone());
-                return match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
-                    Some(Reply::Report(answer)) => answer,
-                    _ => Err(ReportError::Unavailable),
-                };
+            if home == self.node.number() {
+                return self.decider.report(id, report).await;
             }
-            Err(ReportError::Unavailable)
+
+            let is_asked = || home_of(&self.node, &id.lane) == Some(home);
+            let question = if report.is_isolating && !self.node.has_older_lanes(home) {
+                Question::ReportIsolating(id.clone(), report)
+            } else {
+                Question::Report(id.clone(), report)
+            };
+            match self.calls.ask(&self.node, home, question, DEADLINE, is_asked).await {
+                Some(Reply::Report(answer)) => answer,
+                _ => Err(ReportError::Unavailable),
+            }
         })
+    }
+
+    /// Reports the outcomes of single requests to a lane's breaker. Waits for the commit of any resulting change.
+    ///
+    /// # Errors
+    /// Fails if the lane's leader is unavailable, or runs an older version.
+    pub async fn record_outcomes(&self, lane: LaneName, failed: Vec<bool>) -> Result<(), ReportError> {
+        let home = self.await_home(&lane).await.filter(|home| !self.node.has_older_lanes(*home));
+        let home = home.ok_or(ReportError::Unavailable)?;
+        if home == self.node.number() {
+            self.decider.record_outcomes(lane, failed).await;
+            return Ok(());
+        }
+
+        let _permit = self.forwarded.of(&lane).try_acquire_owned().map_err(|_| ReportError::Unavailable)?;
+        let is_asked = || home_of(&self.node, &lane) == Some(home);
+        let reply =
+            self.calls.ask(&self.node, home, Question::Outcomes(lane.clone(), failed), DEADLINE, is_asked).await;
+        reply.map(drop).ok_or(ReportError::Unavailable)
+    }
+
+    /// Returns the node that serves a lane, waiting for an election if necessary.
+    async fn await_home(&self, lane: &LaneName) -> Option<NodeId> {
+        for _ in 0..ATTEMPTS {
+            if let Some(home) = home_of(&self.node, lane) {
+                return Some(home);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        None
     }
 
     /// Checks a lane's circuit breaker for a call whose units are granted elsewhere, such as an LLM call.
@@ -288,6 +322,20 @@ impl PeerService for PeerLanes {
             match *question {
                 Question::Acquire(request) => Reply::Acquire(decider.acquire(&request).await),
                 Question::Report(id, report) => Reply::Report(decider.report(id, report).await),
+                Question::AcquireWithLimits(request, inline) => {
+                    Reply::Acquire(decider.acquire(&BatchRequest { inline, ..request }).await)
+                }
+                Question::ReportIsolating(id, report) => {
+                    Reply::Report(decider.report(id, CallReport { is_isolating: true, ..report }).await)
+                }
+                Question::Outcomes(lane, failed) => {
+                    decider.record_outcomes(lane, failed).await;
+                    Reply::Observed
+                }
+                Question::Denials(denials) => {
+                    decider.penalties.iter().for_each(|penalties| penalties.merge(&denials));
+                    Reply::Observed
+                }
                 Question::Status(lane) => Reply::Status(decider.status(&lane)),
                 Question::Permit(lane) => Reply::Permit(decider.permit(&lane).await),
                 Question::Observe(lane, kind, report) => {

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{CallKind, CallWindow};
+use tollgate_limiter::Limit;
 use tollgate_node::PeerMessage;
 
 use crate::lane::BatchId;
+use crate::penalties::Denials;
 use crate::request::{BatchError, BatchGrant, BatchRequest, CallReport, LaneName, LaneStatus, ReportError};
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -21,6 +23,22 @@ pub(crate) enum Question {
     /// To the metadata leader: the sender's call counts, rebased to [`SHOWN`], and its scale factor for adaptive
     /// limits, in thousandths.
     Calls(CallWindow, u64),
+    /// `Acquire` with inline limits. This and the following messages need revision 4.
+    AcquireWithLimits(BatchRequest, Vec<Limit>),
+    /// `Report` of a call that isolates a bad item.
+    ReportIsolating(BatchId, CallReport),
+    /// Reports whether each of several single requests failed. The reply is `Observed`.
+    Outcomes(LaneName, Vec<bool>),
+    /// To every node: the sender's denials since its last message. The sender does not wait for the reply.
+    Denials(Denials),
+}
+
+impl Question {
+    pub(crate) fn acquire(request: &BatchRequest) -> Self {
+        let mut request = request.clone();
+        let inline = std::mem::take(&mut request.inline);
+        if inline.is_empty() { Self::Acquire(request) } else { Self::AcquireWithLimits(request, inline) }
+    }
 }
 
 #[derive(Debug, Deserialize, Serialize)]

@@ -1,9 +1,12 @@
 //! Request, response and error types of adaptive batching.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{BreakerState, Mode, Reason};
+use tollgate_limiter::Limit;
+use tollgate_node::Label;
 
 /// Identifies a lane: the calls of one kind to one upstream.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -42,6 +45,19 @@ pub struct BatchRequest {
     pub priority: Option<u8>,
     /// The advised call size is a multiple of this value. At least 1.
     pub tile: u32,
+    /// The inline limits. Between nodes they travel beside the request, whose encoding older nodes must read.
+    #[serde(skip)]
+    pub inline: Vec<Limit>,
+}
+
+/// Returns the key for fair queuing and penalties: the `user` label, or else all labels.
+pub(crate) fn user_of<'a>(labels: &'a [Label<'_>]) -> Cow<'a, str> {
+    if let Some((_, user)) = labels.iter().find(|(name, _)| name == "user") {
+        return Cow::Borrowed(user);
+    }
+    let mut sorted: Vec<_> = labels.iter().collect();
+    sorted.sort_unstable();
+    sorted.into_iter().flat_map(|(name, value)| [&**name, "=", &**value, "\n"]).collect()
 }
 
 /// Costs of items in requests.
@@ -144,6 +160,9 @@ pub struct CallReport {
     /// Whether the client is bound to certain prefixes or labels. Such reports affect the lane, but not the cluster's
     /// mode.
     pub is_bound: bool,
+    /// Whether the call retried part of a failed call to isolate a bad item. Between nodes, the message type holds it.
+    #[serde(skip)]
+    pub is_isolating: bool,
 }
 
 impl CallReport {
@@ -200,7 +219,7 @@ pub struct LaneStatus {
     pub queue_limit: u64,
     /// Mode of the cluster.
     pub mode: Mode,
-    /// Counts of fully granted, partially granted and denied batches.
+    /// Counts of batches by outcome.
     pub batches: BatchCounts,
     /// Number of reported calls.
     pub calls: u64,
@@ -213,10 +232,10 @@ pub struct LaneStatus {
 /// Counts of batch requests by outcome.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct BatchCounts {
-    /// Batches with all items granted.
+    /// Batches whose items were all granted, and none reported as unsuccessful.
     pub successful: u64,
-    /// Batches with some items granted.
+    /// Batches with some items denied or unsuccessful.
     pub partial: u64,
-    /// Batches with no items granted.
+    /// Batches with all items denied or unsuccessful.
     pub failed: u64,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tollgate_limiter::{BucketStatus, Costs, UnitCost};
-use tollgate_node::{AcquireError, Label, Node, Request, Verdict};
+use tollgate_node::{AcquireError, InlineLimit, Label, Node, Request, Verdict};
 
 use crate::request::{BatchRequest, Hold};
 
@@ -65,8 +65,7 @@ impl<'a> Items<'a> {
     /// Fails if the limits could not be checked and no item has been granted.
     pub(crate) async fn take(&mut self, node: &Node, most: usize) -> Result<Pass, AcquireError> {
         let most = self.granted.len().saturating_add(most);
-        let labels: Vec<Label<'_>> =
-            self.request.labels.iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let (labels, inline) = (self.request.plain_labels(), self.request.inline_limits());
         let (mut room, mut pass) = (Room::UNKNOWN, Pass::default());
         let (mut blocked, mut denials) = (BTreeSet::new(), 0);
 
@@ -77,7 +76,7 @@ impl<'a> Items<'a> {
             let group = self.group(Room { items: room.items.min(left), ..room }, &blocked);
             let Some(first) = group.first().copied() else { break };
             let costs = self.request.cost_of(&group);
-            let decided = acquire(node, self.request, &labels, &costs).await;
+            let decided = node.acquire(&self.request.to_decide(&labels, &inline, &costs)).await;
             self.is_degraded |= decided.as_ref().is_ok_and(|verdict| verdict.degraded);
             let (is_single, wait) = (group.len() == 1, decided.as_ref().ok().and_then(retry_after));
             let never_fits = matches!(decided, Err(AcquireError::NeverFits { .. }));
@@ -182,13 +181,32 @@ impl BatchRequest {
         if !node.lacks_any_quorum() {
             return false;
         }
-        let label = |name: &str| match name {
-            "endpoint" => Some(self.lane.endpoint.as_str()),
-            _ => self.labels.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str()),
-        };
-        let (limits, (cost, others)) = (node.limits(), self.cost_of(&[0]));
-        let mut matched = limits.matching(&self.lane.prefix, Costs::new(Some(cost), &others), label);
-        matched.any(|matched| node.lacks_quorum_for(matched.bucket.key))
+        let (labels, inline, costs) = (self.plain_labels(), self.inline_limits(), self.cost_of(&[0]));
+        let matched = self.to_decide(&labels, &inline, &costs).matching(&node.limits());
+        matched.iter().any(|matched| node.lacks_quorum_for(matched.bucket.key))
+    }
+
+    fn inline_limits(&self) -> Vec<InlineLimit> {
+        self.inline.iter().cloned().map(InlineLimit::from).collect()
+    }
+
+    /// Builds the acquire request for a group of items with these costs.
+    fn to_decide<'a>(
+        &'a self,
+        labels: &'a [Label<'_>],
+        inline: &'a [InlineLimit],
+        (cost, others): &'a (u64, Vec<UnitCost<'_>>),
+    ) -> Request<'a> {
+        Request {
+            prefix: &self.lane.prefix,
+            endpoint: &self.lane.endpoint,
+            labels,
+            costs: Costs::new(Some(*cost), others),
+            inline,
+            tenant: Some(self.owner()),
+            patience: Duration::ZERO,
+            reserve: None,
+        }
     }
 
     /// Costs of these items, in requests and in other units.
@@ -200,25 +218,6 @@ impl BatchRequest {
             .map(|(unit, cost)| -> UnitCost<'_> { (unit.as_str().into(), cost.saturating_mul(group.len() as u64)) });
         (cost, of_group.collect())
     }
-}
-
-async fn acquire(
-    node: &Node,
-    request: &BatchRequest,
-    labels: &[Label<'_>],
-    (cost, others): &(u64, Vec<UnitCost<'_>>),
-) -> Result<Verdict, AcquireError> {
-    let request = Request {
-        prefix: &request.lane.prefix,
-        endpoint: &request.lane.endpoint,
-        labels,
-        costs: Costs::new(Some(*cost), others),
-        inline: &[],
-        tenant: Some(request.owner()),
-        patience: Duration::ZERO,
-        reserve: None,
-    };
-    node.acquire(&request).await
 }
 
 /// Returns the retry delay of a denied request, or `None` if it is banned.

@@ -5,6 +5,7 @@
 //! contain `@`, which is invalid in the endpoints and label names of clients.
 
 use tollgate_limiter::{Key, LimitName, TenantId};
+use tollgate_node::Label;
 
 use crate::request::{BatchRequest, LaneName};
 
@@ -72,6 +73,11 @@ impl BatchRequest {
     /// Returns the owner whose share of buckets the request uses: its tenant, or else its prefix.
     pub(crate) fn owner(&self) -> TenantId {
         TenantId::of(self.labels.iter().find(|(name, _)| name == LABEL).map_or(&self.lane.prefix, |(_, id)| id))
+    }
+
+    /// Returns the caller's labels, without the tenant.
+    pub(crate) fn plain_labels(&self) -> Vec<Label<'_>> {
+        self.labels.iter().filter(|(name, _)| name != LABEL).map(|(name, value)| (name.into(), value.into())).collect()
     }
 
     /// Returns the lane that holds the request's queue, breaker and sizes.

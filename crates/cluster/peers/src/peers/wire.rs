@@ -13,13 +13,16 @@ use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since version 0.2.0.
-pub const REVISION: u32 = LASTING_HOLDS_REVISION;
+pub const REVISION: u32 = LANE_EXTENSIONS_REVISION;
 
 /// The first revision that supports allowances and `max_loss`.
 pub(crate) const ALLOWANCES_REVISION: u32 = 2;
 
 /// The first revision that supports [`ShardRequest::AcquirePart`].
 pub(crate) const LASTING_HOLDS_REVISION: u32 = 3;
+
+/// The revision whose lanes accept inline limits, isolating reports, request outcomes and denial counts.
+pub(crate) const LANE_EXTENSIONS_REVISION: u32 = 4;
 
 /// A request between nodes. Each variant documents its response type.
 #[derive(Debug, Deserialize, Serialize)]
@@ -173,11 +176,13 @@ pub enum PeerPart {
     Lanes,
     /// Calls to LLM providers.
     Llm,
+    /// Reports of traffic by key. Requires revision 4.
+    Traffic,
 }
 
 impl PeerPart {
     /// The number of variants.
-    pub const COUNT: usize = 2;
+    pub const COUNT: usize = 3;
 }
 
 /// A one-way message between nodes.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Extension, State};
+use axum::extract::{Extension, RawQuery, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -49,7 +49,7 @@ impl FastCall<'_> {
                 .await;
             }
             Call::AcquireBatch => batches::acquire(state(), extension(), raw()).boxed(),
-            Call::Report => batches::report(state(), extension(), raw()).boxed(),
+            Call::Report => batches::report(state(), extension(), RawQuery(None), raw()).boxed(),
             Call::Reserve => settle::reserve(state(), extension(), raw()).map(either).boxed(),
             Call::Settle => settle::settle(state(), raw()).map(either).boxed(),
         };

@@ -1,14 +1,15 @@
-//! Handlers for adaptive batching: `POST /v1/acquire_batch` and `POST /v1/report`.
+//! Handlers for adaptive batching: `POST /v1/acquire_batch`, `POST /v1/report` and `POST /v1/outcomes`.
 
 use std::sync::Arc;
 
-use axum::extract::{Extension, State};
+use axum::extract::{Extension, RawQuery, State};
 use axum::http::StatusCode;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use tollgate_api::headers::retry_after;
 use tollgate_api::{
-    AcquireBatchAnswer, AcquireBatchRequest, HoldReason, Problem, ReportAnswer, ReportRequest, parse_json,
+    AcquireBatchAnswer, AcquireRequest, FieldError, HoldReason, Labels, OutcomesAnswer, OutcomesRequest, Problem,
+    ReportAnswer, ReportRequest, parse_json,
 };
 use tollgate_gateway::{BatchNotDecided, Gateway, Grant, NotReported};
 use tollgate_telemetry::analytics::documents;
@@ -16,7 +17,8 @@ use tollgate_upstreams::{BatchError, BatchGrant, Hold, ReportError};
 
 use crate::access::refusal;
 use crate::body::Raw;
-use crate::respond::{FullResponse, RETRY_AFTER, problem};
+use crate::limits::batch_body::BatchBody;
+use crate::respond::{FullResponse, RETRY_AFTER, acquire_problem, problem};
 
 /// Adds `degraded` to [`AcquireBatchAnswer`], which cannot gain a field without breaking code that constructs it.
 #[derive(Serialize)]
@@ -32,10 +34,11 @@ struct BatchResponse {
 /// Grants as many items as fit now, in order. Send the granted items in calls of `batch_size`, and report each call.
 /// Without a quorum, each limit follows its `on_unavailable`, and the response has `"degraded": true`.
 #[cfg_attr(test, utoipa::path(
-    post, path = "/v1/acquire_batch", request_body = AcquireBatchRequest<'_>,
+    post, path = "/v1/acquire_batch", request_body = tollgate_api::AcquireBatchRequest<'_>,
     responses(
         (status = 200, description = "The granted items, possibly none", body = AcquireBatchAnswer),
         (status = 400, description = "The request is invalid"),
+        (status = 409, description = "Too many distinct inline limits are in use"),
         (status = 413, description = "The request body is too large"),
         (status = 503, description = "The endpoint's queue is full, or no node is available to decide for the endpoint"),
     )
@@ -45,15 +48,22 @@ pub(crate) async fn acquire(
     Extension(grant): Extension<Grant>,
     Raw(body): Raw,
 ) -> FullResponse {
-    let mut request: AcquireBatchRequest<'_> = match parse_json(&body) {
-        Ok(request) => request,
+    let BatchBody { mut request, limit, limits } = match parse_json(&body) {
+        Ok(body) => body,
         Err(error) => return Problem::from(error).into(),
     };
     if let Err(error) = gateway.bind(&grant, &request.prefix, &mut request.labels) {
         return refusal(&error);
     }
 
-    match gateway.acquire_batch(&grant, &request).await {
+    let carrier = AcquireRequest { limit, limits, ..AcquireRequest::new(&*request.endpoint) };
+    let validated = gateway.check(carrier.validate()).map_err(Into::into);
+    let inline = match validated.and_then(|()| gateway.inline_limits(&grant, &carrier, None)) {
+        Ok(inline) => inline,
+        Err(error) => return acquire_problem(error).into(),
+    };
+
+    match gateway.acquire_batch(&grant, &request, &inline).await {
         Ok(grant) => {
             let answer = BatchResponse { degraded: grant.is_degraded, answer: answer(request.items, grant) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -119,6 +129,8 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
 /// If the report changes a circuit breaker or the mode, the change is committed before the response.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/report", request_body = ReportRequest,
+    params(("isolating" = Option<bool>, Query, description = "True if the call retried part of a failed call to isolate a \
+        bad item. Its failure then affects neither the breaker, the mode, the batch size nor alerts")),
     responses(
         (status = 200, description = "The report was recorded", body = ReportAnswer),
         (status = 400, description = "The report is invalid, or has more items than the batch has left"),
@@ -132,13 +144,20 @@ fn hold_reason_of(hold: Hold) -> HoldReason {
 pub(crate) async fn report(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
+    RawQuery(query): RawQuery,
     Raw(body): Raw,
 ) -> FullResponse {
+    let mut parameters = query.as_deref().unwrap_or_default().split('&');
+    let is_isolating = match parameters.find_map(|parameter| parameter.strip_prefix("isolating")) {
+        None | Some("=false") => false,
+        Some("=true") => true,
+        Some(_) => return Problem::from(FieldError::new("isolating", "must be `true` or `false`")).into(),
+    };
     let request: ReportRequest = match parse_json(&body) {
         Ok(request) => request,
         Err(error) => return Problem::from(error).into(),
     };
-    match gateway.report(&grant, &request).await {
+    match gateway.report(&grant, &request, is_isolating).await {
         Ok(size) => {
             let answer = ReportAnswer { batch_size: u64::from(size) };
             FullResponse::json(serde_json::to_vec(&answer).expect("the response serializes to JSON"))
@@ -154,5 +173,33 @@ pub(crate) async fn report(
             };
             problem(status, error.to_string()).with_field(field).into()
         }
+    }
+}
+
+/// Reports the outcomes of admitted requests to an endpoint's circuit breaker.
+///
+/// Report successes too: they reset the count of consecutive failures, and close the breaker after its timeout. The
+/// outcomes affect neither batch sizes nor the cluster's mode.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/outcomes", request_body = OutcomesRequest,
+    responses(
+        (status = 200, description = "The outcomes were recorded", body = OutcomesAnswer),
+        (status = 400, description = "The report is invalid"),
+        (status = 413, description = "The request body is too large"),
+        (status = 503, description = "No node is available to decide for the endpoint"),
+    )
+))]
+pub(crate) async fn outcomes(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    Raw(body): Raw,
+) -> Result<axum::Json<OutcomesAnswer>, FullResponse> {
+    let request: OutcomesRequest = parse_json(&body).map_err(Problem::from)?;
+    gateway.bind(&grant, &request.prefix, &mut Labels::default()).map_err(|error| refusal(&error))?;
+    let recorded = request.failed.len() as u64;
+    match gateway.record_outcomes(&grant, request).await {
+        Ok(()) => Ok(axum::Json(OutcomesAnswer { recorded })),
+        Err(NotReported::Invalid(error)) => Err(Problem::from(error).into()),
+        Err(NotReported::Refused(error)) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()),
     }
 }

@@ -75,7 +75,7 @@ impl Exchange<'_> {
         };
         response.body.extend_from_slice(opening);
 
-        let (gateway, mut place) = (self.gateway, 0);
+        let (gateway, grant, mut place) = (self.gateway, self.grant, 0);
         let mut render = |request: &Request<'_>, outcome: Outcome<'_>| {
             while let Some((_, problem)) = problems.pop_front_if(|(other, _)| *other == place) {
                 self.write_problem(place, problem);
@@ -84,7 +84,7 @@ impl Exchange<'_> {
             self.write_outcome(place, request, outcome);
             place += 1;
         };
-        gateway.acquire_each(requests, &mut render).await;
+        gateway.acquire_each(grant, requests, &mut render).await;
         problems.into_iter().for_each(|(place, problem)| self.write_problem(place, problem));
         self.renderer.response.body.extend_from_slice(closing);
     }

@@ -6,8 +6,8 @@ use tollgate_test_support::generated::{code_list, table};
 /// The sections of the page, each with the first path segments (after `/v1`) of its routes.
 const TOPICS: [(&str, &[&str]); 8] = [
     ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline"]),
-    ("Limits and buckets", &["limits", "buckets", "redis"]),
-    ("Adaptive batching", &["acquire_batch", "report", "mode", "sizing"]),
+    ("Limits and buckets", &["limits", "buckets", "reset", "redis"]),
+    ("Adaptive batching", &["acquire_batch", "report", "outcomes", "mode", "sizing"]),
     ("LLM proxy", &["llm", "providers", "routes"]),
     ("Batch jobs", &["queues", "batches", "messages", "workers", "webhooks"]),
     ("Cluster", &["cluster", "drain", "backup", "restore"]),

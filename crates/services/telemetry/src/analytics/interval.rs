@@ -72,7 +72,10 @@ impl Interval {
                 let sum = self.lanes.entry(name.to_string());
                 sum.and_modify(|sum| *sum = combine(new, sum, u64::saturating_add)).or_insert(new);
             }
-            seen.insert(name.clone(), now);
+
+            // A report can reclassify a batch that is already counted. The next batch of that class makes up for it.
+            let reported = before.filter(|_| now.calls > 0);
+            seen.insert(name.clone(), reported.map_or(now, |before| combine(now, &before, u64::max)));
         }
         self.seen = seen;
         if self.lanes.len() > MAX_TRACKED {

@@ -24,6 +24,18 @@ impl Node {
         self.meta.state().read(|state| state.guard().clone())
     }
 
+    /// Returns a lock-free check of whether the metadata, which includes the guard, has changed since this call.
+    pub fn watch_metadata(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let mut changes = self.meta.state().changes();
+        changes.mark_unchanged();
+        move || changes.has_changed().unwrap_or(false)
+    }
+
+    /// Returns whether a peer is known to lack the lane messages of revision 4.
+    pub fn has_older_lanes(&self, peer: NodeId) -> bool {
+        self.census.has_older_lanes(peer)
+    }
+
     /// Returns this node's copy of the cluster mode.
     pub fn mode(&self) -> Mode {
         self.meta.state().read(|state| state.guard().mode().status.mode)

@@ -1,0 +1,39 @@
+//! Selects the inline limits that count the requests of legacy rate limiters.
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use tollgate_limiter::{Limit, Unit};
+use tollgate_node::Request;
+
+use crate::Gateway;
+
+impl Gateway {
+    /// Announces the shared inline buckets of `requests` to the observer. If the earlier usage of any is not charged
+    /// yet, returns a future that the caller must await before it decides.
+    #[inline]
+    pub(crate) fn legacy_usage(&self, requests: &[Request<'_>]) -> Option<BoxFuture<'static, ()>> {
+        let observer = self.observer.as_ref()?;
+        let mut pending = Vec::new();
+        for request in requests.iter().filter(|request| request.inline.iter().any(|limit| is_shared(request, limit))) {
+            let buckets = self.node.router().inline_buckets(request).into_iter();
+            let shared = buckets.filter(|matched| is_shared(request, &matched.limit));
+            pending.extend(shared.filter_map(|matched| observer.follow_inline(request, matched)));
+        }
+        (!pending.is_empty()).then(|| join_all(pending).map(drop).boxed())
+    }
+}
+
+/// True if an inline limit counts all requests to one endpoint in one bucket, as legacy limiters do.
+fn is_shared(request: &Request<'_>, limit: &Limit) -> bool {
+    let has_one_bucket = match limit.by.as_slice() {
+        [] => request.labels.iter().all(|(label, _)| label == "endpoint"),
+        by => by.iter().all(|label| label == "endpoint"),
+    };
+
+    // The selectors of an inline limit either span endpoints or hold the labels of the caller's token.
+    has_one_bucket
+        && limit.selectors.iter().all(|selector| selector.label == "endpoint" && !selector.takes("*"))
+        && limit.unit.as_str() == Unit::REQUESTS
+        && !limit.is_ban
+        && !limit.algorithm.is_of_permits()
+}
