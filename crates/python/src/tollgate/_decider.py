@@ -93,7 +93,8 @@ class Decider:
             return (yield from self._ask(cluster, call, policy, began))
         except Refused as error:
             self.reached()
-            if call.fallback in (None, "deny"):
+            # A cost above a limit's capacity is a denial, which no fallback may override.
+            if call.fallback in (None, "deny") or (error.status == 422 and "cost" in (error.field or "")):
                 raise
             if error.status == 409 and inline_limits(call.body or {}):
                 with self._lock:
