@@ -1,9 +1,11 @@
 """Python client for Tollgate, a clustered rate limiter.
 
-`Client` and `AsyncClient` wrap the HTTP API. `RateLimiter` has the interface of the legacy Redis limiter. Middleware is
-in `tollgate.asgi`, `.fastapi`, `.flask`, `.wsgi` and `.django`. The LLM call optimiser is in `tollgate.llm`.
+`Client` and `AsyncClient` wrap the HTTP API. `Limiter` paces your own code, and `RateLimiter` has the interface of the
+legacy Redis limiter. Middleware is in `tollgate.asgi`, `.fastapi`, `.starlette`, `.flask`, `.wsgi` and `.django`, with
+shared helpers in `tollgate.web`. The LLM call optimiser is in `tollgate.llm`.
 """
 
+from tollgate._limit_validation import InvalidLimit
 from tollgate.async_client import AsyncClient, AsyncReservation
 from tollgate.client import Client, Reservation
 from tollgate.errors import (
@@ -17,6 +19,7 @@ from tollgate.errors import (
     Unavailable,
     UnexpectedAnswer,
 )
+from tollgate.limiter import Limiter
 from tollgate.rate_limiter import AggregatorRateLimiter, BaseRateLimiter, RateLimiter
 
 __all__ = [
@@ -28,6 +31,8 @@ __all__ = [
     "ConnectionFailed",
     "ConnectionLost",
     "DeadlineExceeded",
+    "InvalidLimit",
+    "Limiter",
     "NotServed",
     "RateLimitExceeded",
     "RateLimiter",
