@@ -118,8 +118,11 @@ impl Gateway {
             is_bound: grant.is_bound(),
             is_isolating,
         };
+        let is_release = report.is_release();
         let size = self.lanes.report(&request.batch_id, report).await?;
-        if is_isolating {
+        if is_release {
+            self.telemetry.batch_released(request.throttled);
+        } else if is_isolating {
             self.telemetry.batch_isolated(request.succeeded + request.failed + request.throttled);
         } else {
             self.telemetry.batch_reported(request.succeeded, request.failed, request.throttled);

@@ -313,6 +313,13 @@ impl Telemetry {
         self.parts.batch_reported(BatchItems { succeeded, failed }, throttled);
     }
 
+    /// Counts a batch by its grant, because its caller will report no outcome.
+    pub fn batch_released(&self, items: u64) {
+        if let Some(outcome) = self.parts.match_report(items) {
+            self.parts.count_batch(outcome);
+        }
+    }
+
     /// Excludes a call that retried `items` items to isolate a bad one from the batch counts.
     pub fn batch_isolated(&self, items: u64) {
         self.parts.match_report(items);

@@ -180,7 +180,7 @@ impl Parts {
         self.state.pending.lock().expire(Instant::now(), |outcome| self.count_batch(outcome));
     }
 
-    fn count_batch(&self, outcome: BatchOutcome) {
+    pub(super) fn count_batch(&self, outcome: BatchOutcome) {
         let (count, shown) = match outcome {
             BatchOutcome::Successful => (&self.state.successful, &self.shown.successful),
             BatchOutcome::Partial => (&self.state.partial, &self.shown.partial),

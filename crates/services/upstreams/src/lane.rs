@@ -271,7 +271,7 @@ impl<W> Lane<W> {
             return Err(ReportError::TooMany { left: batch.left });
         }
 
-        if let Some(tally) = &mut batch.tally {
+        if let Some(tally) = batch.tally.as_mut().filter(|_| !report.is_release()) {
             *tally.counter(&mut self.counts) -= 1;
             tally.viable -= (items - report.succeeded) as usize;
             *tally.counter(&mut self.counts) += 1;

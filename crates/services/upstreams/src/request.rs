@@ -171,6 +171,11 @@ impl CallReport {
         self.succeeded.saturating_add(self.failed).saturating_add(self.throttled)
     }
 
+    /// Returns whether the report only ends a batch whose outcome the caller does not know.
+    pub fn is_release(&self) -> bool {
+        self.is_isolating && self.succeeded == 0 && self.failed == 0
+    }
+
     /// Returns whether items failed and none succeeded. Throttling is not a failure.
     pub fn has_failed(&self) -> bool {
         self.failed > 0 && self.succeeded == 0
