@@ -41,3 +41,24 @@ async fn a_leader_that_is_killed_loses_and_doubles_nothing_in_redis() {
     let refilled = (begun.elapsed() * 5_000 / 3_600).as_secs();
     assert!(remaining <= 5_000 - all + refilled, "{remaining} are left after {all}");
 }
+
+#[tokio::test]
+async fn all_nodes_together_charge_legacy_usage_to_an_inline_limit_once() {
+    let redis = Redis::start().await;
+    let url = format!("redis://127.0.0.1:{}", redis.port);
+    let places: Vec<_> = patient_places(3).into_iter().map(|place| place.with("TOLLGATE_REDIS__URL", &url)).collect();
+    let mut cluster = Cluster::of(&places).await;
+    let remaining = async |cluster: &Cluster, node| {
+        let peek = json!({"endpoint": "users", "cost": 0, "limit": {"rate": 10, "per": "1d"}});
+        cluster.post(node, "/v1/acquire", peek).await.body["remaining"].clone()
+    };
+
+    (0..3).for_each(|_| redis.admit("users"));
+    let first = tokio::join!(remaining(&cluster, 1), remaining(&cluster, 2));
+    assert_eq!(first, (json!(7), json!(7)));
+
+    cluster.kill(1);
+    until("the bucket has a leader", HEALED, async || remaining(&cluster, 2).await == 7).await;
+    redis.admit("users");
+    until("another node continues", HEALED, async || remaining(&cluster, 3).await == 6).await;
+}

@@ -2,6 +2,7 @@
 
 mod faults;
 mod import;
+mod inline;
 mod mirror;
 mod server;
 mod servers;

@@ -30,7 +30,7 @@ use crate::strict::StrictLimits;
 use crate::tally::{COUNT_EVERY, Tally};
 
 /// Interval between reads of legacy requests.
-const READ_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const READ_EVERY: Duration = Duration::from_millis(100);
 
 /// Interval between limit refreshes, and the idle time after which Redis is pinged.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const START_EVERY: Duration = Duration::from_secs(60);
 
 /// Maximum number of endpoints per read pipeline.
-const READ_AT_ONCE: usize = 50;
+pub(crate) const READ_AT_ONCE: usize = 50;
 
 /// Minimum age of the requests that a bucket's new leader counts in bulk, in microseconds.
 const COUNTED_AFTER_US: i64 = 500_000;
@@ -120,6 +120,7 @@ impl RedisActor {
         self.tally.bound_prefixes = self.node.tokens().iter().flat_map(|(_, token)| token.prefixes.clone()).collect();
         self.tally.shared = shared::subjects(&self.node.limits(), self.tally.prefixes());
         self.reader.follow(&self.tally.shared);
+        self.tally.shared.extend(self.tally.intake.inline.all().into_iter().map(|bucket| bucket.subject));
     }
 
     /// Writes pending updates and reads the legacy limiters' usage.
@@ -130,6 +131,7 @@ impl RedisActor {
         }
         let is_new = self.tally.during(self.link.connect()).await?;
         if is_new {
+            self.tally.intake.inline.redis_responded();
             self.tally.mirror.tell_again();
             (self.told.states, self.told.alerts, self.told.batches, self.told.start) = Default::default();
 
@@ -418,6 +420,7 @@ impl RedisActor {
         }
         self.link.failed();
         if !self.link.has_more() {
+            self.tally.intake.inline.redis_failed();
             self.telemetry.redis_available(false);
         }
     }

@@ -4,7 +4,7 @@
 //! them. The keys contain the cluster's ID: a cluster that has lost its data finds none, and restores the last minute.
 
 use redis::{Pipeline, RedisResult, Value};
-use tollgate_limiter::BucketId;
+use tollgate_limiter::{BucketId, Key};
 
 use crate::schema::{KEY_TTL_S, Subject, set_string};
 
@@ -16,6 +16,11 @@ pub(crate) fn start_key(cluster: u128) -> String {
 /// Key of a checkpoint: the time up to which the legacy requests to an endpoint are charged to a bucket.
 pub(crate) fn key(cluster: u128, subject: &Subject, bucket: BucketId) -> String {
     format!("tg:{cluster:x}:charged:{subject}:{}", bucket.limit.0)
+}
+
+/// Key of the record of the legacy requests that are charged to the bucket of an inline limit.
+pub(crate) fn inline_key(cluster: u128, subject: &Subject, bucket: Key) -> String {
+    format!("tg:{cluster:x}:inline:{subject}:{:x}", bucket.bits())
 }
 
 /// Builds the commands that read `keys`.

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tollgate_gateway::{Decided, DecisionObserver};
-use tollgate_node::Clock;
+use tollgate_limiter::Matched;
+use tollgate_node::{Clock, Request};
 use tollgate_telemetry::BatchOutcome;
 
+use crate::inline_buckets::InlineBuckets;
 use crate::schema::{Subject, now_us};
 use crate::tokens::{Changed, Tokens};
 
@@ -62,6 +66,8 @@ impl Counts {
 
 /// A buffer of decisions waiting to be mirrored.
 pub(crate) struct Intake {
+    /// The inline buckets to which legacy requests are charged.
+    pub(crate) inline: InlineBuckets,
     clock: Arc<dyn Clock>,
     waiting: Mutex<Waiting>,
     /// The buckets' remaining units; `None` if they are not mirrored.
@@ -77,7 +83,12 @@ struct Waiting {
 
 impl Intake {
     pub(crate) fn new(clock: Arc<dyn Clock>, counts_tokens: bool) -> Self {
-        Self { clock, waiting: Mutex::default(), tokens: counts_tokens.then(Mutex::default) }
+        Self {
+            inline: InlineBuckets::default(),
+            clock,
+            waiting: Mutex::default(),
+            tokens: counts_tokens.then(Mutex::default),
+        }
     }
 
     /// Drains the remaining-unit counts of the buckets that changed.
@@ -93,6 +104,10 @@ impl Intake {
 }
 
 impl DecisionObserver for Intake {
+    fn follow_inline(&self, request: &Request<'_>, matched: Matched) -> Option<BoxFuture<'static, ()>> {
+        self.inline.follow(Subject::new(request.prefix, request.endpoint), matched, Instant::now())
+    }
+
     fn on(&self, decided: &Decided<'_>) {
         // A read-only check does not count as a request.
         if decided.requests == 0 {

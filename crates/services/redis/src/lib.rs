@@ -1,4 +1,5 @@
-//! Shares counters with legacy Redis rate limiters. Only decisions on `shared_strict` limits wait for Redis.
+//! Shares counters with legacy Redis rate limiters. Only decisions on `shared_strict` limits, and a node's first
+//! decisions on a shared inline limit, wait for Redis.
 //!
 //! A write-behind mirror adds admitted requests to the legacy limiters' sorted sets and counters. The adapter also
 //! reads the requests that those limiters admit. It charges them to the limits that name the endpoint and use one
@@ -15,6 +16,8 @@ mod connection;
 mod history;
 mod hosts;
 mod import;
+mod inline_buckets;
+mod inline_reader;
 mod intake;
 mod link;
 mod mirror;
@@ -34,6 +37,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use redis::{ClientTlsConfig, TlsCertificates};
 use tokio::sync::oneshot;
@@ -45,6 +49,7 @@ use tollgate_telemetry::Telemetry;
 
 use crate::actor::{RedisActor, Told};
 use crate::import::Importer;
+use crate::inline_reader::InlineReader;
 use crate::intake::Intake;
 use crate::link::Link;
 use crate::reader::Reader;
@@ -137,7 +142,8 @@ pub struct RedisAdapter {
     intake: Arc<Intake>,
     strict: Arc<StrictLimits>,
     importer: Arc<Importer>,
-    actor: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
+    /// The background tasks, each with the sender that stops it.
+    tasks: Mutex<Vec<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
 
 impl RedisAdapter {
@@ -161,6 +167,14 @@ impl RedisAdapter {
             skips_charged: false,
         });
         let strict = Arc::new(StrictLimits::new(Arc::clone(&connection), Arc::clone(&clock), node.number()));
+        let inline_reader = InlineReader {
+            node: Arc::clone(&node),
+            clock: Arc::clone(&clock),
+            telemetry: Arc::clone(&telemetry),
+            intake: Arc::clone(&intake),
+            connection: Arc::clone(&connection),
+            started_us: now_us,
+        };
         let actor = RedisActor {
             node,
             clock,
@@ -177,8 +191,12 @@ impl RedisAdapter {
         };
 
         let (stop, stopped) = oneshot::channel();
-        let running = tokio::spawn(actor.run(stopped));
-        Arc::new(Self { intake, strict, importer, actor: Mutex::new(Some((stop, running))) })
+        let (stop_reader, reader_stopped) = oneshot::channel();
+        let tasks = vec![
+            (stop, tokio::spawn(actor.run(stopped))),
+            (stop_reader, tokio::spawn(inline_reader.run(reader_stopped))),
+        ];
+        Arc::new(Self { intake, strict, importer, tasks: Mutex::new(tasks) })
     }
 
     /// Returns the observer that queues decisions for mirroring.
@@ -198,8 +216,11 @@ impl RedisAdapter {
 
     /// Stops the adapter, waiting up to a second to flush the last decisions.
     pub async fn stop(&self) {
-        let Some((stop, running)) = self.actor.lock().take() else { return };
-        stop.send(()).ok();
+        let tasks = std::mem::take(&mut *self.tasks.lock());
+        let running = join_all(tasks.into_iter().map(|(stop, task)| {
+            stop.send(()).ok();
+            task
+        }));
         if timeout(LAST_WRITE, running).await.is_err() {
             tracing::warn!("timed out flushing the last decisions to Redis");
         }

@@ -15,9 +15,9 @@ use crate::shared;
 
 /// Overlap between reads, in microseconds, which catches requests from lagging clocks and slow commands. The longer
 /// overlap applies once a second.
-const READ_AGAIN_US: i64 = 300_000;
-const READ_BACK_US: i64 = 2_000_000;
-const READ_BACK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const READ_AGAIN_US: i64 = 300_000;
+pub(crate) const READ_BACK_US: i64 = 2_000_000;
+pub(crate) const READ_BACK_EVERY: Duration = Duration::from_secs(1);
 
 /// Tolerated clock skew, in microseconds. Requests further in the future are ignored.
 pub(crate) const AHEAD_US: i64 = 2_000_000;

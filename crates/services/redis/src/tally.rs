@@ -49,8 +49,9 @@ impl Tally {
         for decision in decisions {
             self.note_prefix(&decision, now);
             let admitted = decision.counts.total.saturating_sub(decision.counts.blocked);
-            let units =
-                if self.shared.contains(&decision.subject) { decision.units } else { decision.units.min(admitted) };
+            let is_shared =
+                || self.shared.contains(&decision.subject) || self.intake.inline.contains(&decision.subject);
+            let units = if decision.units <= admitted || is_shared() { decision.units } else { admitted };
             self.mirror.evict_if_full(&self.shared);
             self.mirror.count(Decision { units, ..decision });
         }
