@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -15,6 +16,10 @@ FIXTURES = Path(__file__).parents[3] / "tests/fixtures"
 ARCHIVE = "python-sources.tar.xz"
 #: Parameter types, each with a narrower type that it also accepts. `Mapping` is covariant in its values.
 ALSO_ACCEPTS = {"Mapping[str, str | int | bool] | None": "Mapping[str, str] | None"}
+#: The default `algorithm` depends on `burst_limit`, so it is None. Every earlier argument is still accepted.
+CORRECTED = re.compile(
+    r"AggregatorRateLimiter\.__init__: Parameter default|RateLimiter\.__init__\(algorithm: Algorithm\)"
+)
 
 
 def unpack(commit: str, folder: Path) -> Path:
@@ -86,6 +91,7 @@ def test_public_items_are_compatible(tmp_path: Path) -> None:
     for commit in commits:
         (tmp_path / commit).mkdir()
         found = breaks(load(unpack(commit, tmp_path / commit)), load(SOURCES))
+        found = [change for change in found if not CORRECTED.search(change)]
         assert not found, "\n".join([f"incompatible changes since {commit}:", *found])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,7 +11,8 @@ import pytest
 import redis
 from processes import PATIENCE, Node, free_port, redis_server, running, wait_until
 
-from tollgate import AggregatorRateLimiter, BaseRateLimiter, RateLimiter, Unavailable
+from tollgate import AggregatorRateLimiter, BaseRateLimiter, Client, RateLimiter, Unavailable
+from tollgate.testing import Clock
 
 #: As the older system had it.
 CONFIG: dict[str, dict[str, Any]] = {
@@ -78,11 +80,7 @@ def test_no_more_tokens_are_consumed_than_there_are(endpoint: str) -> None:
         second = await limiter.acquire_batch(endpoint, list(range(15)))
         return first + second, (await limiter.get_metrics(endpoint))["remaining"]
 
-    # A token comes back every 3 s, so a slow machine may see one or two more.
-    allowed, remaining = asyncio.run(main())
-    assert allowed[:20] == [*range(15), *range(5)]
-    assert len(allowed) < 30
-    assert remaining < 3
+    assert asyncio.run(main()) == ([*range(15), *range(5)], 0)
 
 
 def test_tokens_are_refilled_at_the_pace_of_the_limit(endpoint: str) -> None:
@@ -129,6 +127,7 @@ def test_requests_beyond_the_queue_are_denied_at_once(endpoint: str) -> None:
     [
         ({"requests_per_minute": 0}, "requests_per_minute: must be a positive integer, not 0"),
         ({"batch_size": 0}, "batch_size: must be a positive integer, not 0"),
+        ({"max_wait": -1}, "max_wait: must be 0 or more seconds, not -1"),
         ({"key_prefix": "a:b"}, "key_prefix: must be 1 to 32 letters"),
         ({"nodes": "nowhere"}, "url: 'nowhere' is not a valid node URL"),
     ],
@@ -184,3 +183,47 @@ def test_older_limiters_see_in_redis_what_was_consumed(mirrored: tuple[Node, str
     wait_until("Redis has the requests", lambda: store.zcard("api:users:requests") == 7)
     wait_until("Redis has the metrics", lambda: store.hget("api:users:metrics", "total_requests") == b"7")
     store.close()
+
+
+@pytest.mark.parametrize("prefix", ["app", "other"])
+def test_the_first_call_counts_legacy_requests(mirrored: tuple[Node, str], prefix: str) -> None:
+    node, url = mirrored
+    with redis.Redis.from_url(url) as store:
+        for name, count in (("full", 10), ("partial", 7)):
+            times = [time.time() - index for index in range(count)]
+            store.zadd(f"{prefix}:{name}:requests", {str(at): at for at in times})
+    limiter = RateLimiter(10, key_prefix=prefix, nodes=node.url, timeout=PATIENCE)
+    assert not asyncio.run(limiter.acquire("full"))
+    assert asyncio.run(limiter.acquire_batch("partial", range(9))) == [0, 1, 2]
+
+
+def test_batches_work_on_a_shared_strict_endpoint(mirrored: tuple[Node, str]) -> None:
+    node, _ = mirrored
+    with Client(node.url, timeout=PATIENCE) as client:
+        client.put_limit(
+            "strict",
+            match={"endpoint": "strict"},
+            algorithm="sliding_window",
+            requests_per_minute=5,
+            shared_strict=True,
+        )
+    limiter = RateLimiter(100, batch_size=2, nodes=node.url, timeout=PATIENCE)
+    assert asyncio.run(limiter.acquire_batch("strict", range(9))) == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("kind", [BaseRateLimiter, RateLimiter, AggregatorRateLimiter])
+@pytest.mark.parametrize(("burst", "refilled"), [(None, 0), (100, 50)])
+def test_only_a_burst_refills_within_the_minute(
+    tollgate_clock: Clock, kind: type[BaseRateLimiter], burst: int | None, refilled: int
+) -> None:
+    limiter = kind(100, burst_limit=burst)
+    assert asyncio.run(limiter.acquire("users", 100))
+    tollgate_clock.advance(30.1)
+    assert asyncio.run(limiter.get_metrics("users"))["remaining"] == refilled
+
+
+def test_the_aggregator_names_its_own_parameter_and_accepts_long_windows(endpoint: str) -> None:
+    with pytest.raises(ValueError, match="rate_limit: must be a positive integer"):
+        AggregatorRateLimiter(rate_limit=0)
+    assert AggregatorRateLimiter(5, algorithm="token_bucket").limit.burst_limit == 5
+    assert asyncio.run(AggregatorRateLimiter(5, window_size=3600, timeout=PATIENCE).acquire(endpoint))

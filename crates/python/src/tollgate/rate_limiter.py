@@ -7,13 +7,16 @@ scope. Limits configured in the cluster also apply.
 from __future__ import annotations
 
 import logging
+import math
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Callable, Optional, TypeVar, Union
 
-from tollgate import calls
+from tollgate._call import MAX_WAIT_MS
+from tollgate._legacy_batch import LegacyBatch
 from tollgate.async_client import AsyncClient
+from tollgate.batching import ItemResult
 from tollgate.errors import Unavailable
 from tollgate.models import AcquireAnswer, AcquireRequest, Algorithm, LimitDocument
 
@@ -26,7 +29,7 @@ Config = Mapping[str, Mapping[str, Any]]
 
 #: Prefixes that the API accepts. The legacy limiters accept only letters and digits.
 KEY_PREFIX = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,31}")
-#: Maximum number of requests per `acquire_many` call.
+#: Maximum number of items per request to a node.
 MAX_REQUESTS = 1000
 
 
@@ -36,6 +39,8 @@ class _Counts:
 
     items: int = 0
     allowed_items: int = 0
+    #: Number of items that full batches would have held.
+    capacity: int = 0
     successful_batches: int = 0
     partial_batches: int = 0
     failed_batches: int = 0
@@ -49,15 +54,16 @@ class _Counts:
         self.degraded += is_degraded
         self.is_degraded = is_degraded
 
-    def note_batch(self, asked: int, allowed: int) -> None:
+    def note_batch(self, asked: int, allowed: int, batch_size: int) -> None:
         """Counts a batch as fully allowed, partly allowed or denied."""
         self.items += asked
+        self.capacity += math.ceil(asked / batch_size) * batch_size
         self.allowed_items += allowed
         self.successful_batches += allowed == asked
         self.partial_batches += 0 < allowed < asked
         self.failed_batches += allowed == 0 < asked
 
-    def metrics(self, batch_size: int) -> dict[str, Any]:
+    def metrics(self) -> dict[str, Any]:
         """Returns the counters under their legacy names."""
         batches = self.successful_batches + self.partial_batches + self.failed_batches
         return {
@@ -67,7 +73,7 @@ class _Counts:
             "partial_batches": self.partial_batches,
             "failed_batches": self.failed_batches,
             "batch_success_rate": self.successful_batches / max(batches, 1),
-            "avg_batch_utilization": self.allowed_items / max(batches * batch_size, 1),
+            "avg_batch_utilization": self.allowed_items / max(self.capacity, 1),
             "fallback_active": self.is_degraded,
             # Legacy name for the number of degraded decisions.
             "redis_failures": self.degraded,
@@ -100,12 +106,12 @@ class BaseRateLimiter:
         """Validates and stores the parameters without connecting.
 
         Args:
-            requests_per_minute: Requests allowed per endpoint per minute.
-            redis_url: Ignored; accepted for compatibility. If Redis is configured in Tollgate, the nodes mirror their
-                counters to it.
+            requests_per_minute: Maximum requests per endpoint in any 60 seconds, unless `burst_limit` is given.
+            redis_url: Ignored; accepted for compatibility. If Redis is configured in Tollgate, the nodes share their
+                counters with the legacy limiters there.
             circuit_breaker_threshold: Number of consecutive calls without a response that opens the circuit breaker.
                 While it is open, the local fallback decides.
-            burst_limit: Maximum burst size. Default: `requests_per_minute`.
+            burst_limit: Selects a token bucket of this size, which refills at `requests_per_minute`.
             circuit_breaker_timeout: Seconds between probe requests while the circuit breaker is open.
             key_prefix: Namespace. Limiters with the same prefix and parameters share their buckets.
             fallback_enabled: True to limit locally while Tollgate is unavailable, False to raise `Unavailable`.
@@ -113,7 +119,7 @@ class BaseRateLimiter:
             nodes: One or more node URLs. Default: TOLLGATE_URL.
         """
         self.requests_per_minute = _positive("requests_per_minute", requests_per_minute)
-        self.burst_limit = _positive("burst_limit", requests_per_minute if burst_limit is None else burst_limit)
+        self._burst_limit = None if burst_limit is None else _positive("burst_limit", burst_limit)
         if not KEY_PREFIX.fullmatch(key_prefix):
             raise ValueError(f"key_prefix: must be 1 to 32 letters, digits, `_` or `-`, not {key_prefix!r}")
         self.redis_url = redis_url
@@ -129,8 +135,19 @@ class BaseRateLimiter:
         self._counts = _Counts()
 
     @property
+    def burst_limit(self) -> int:
+        """Maximum number of requests at one instant. Setting it selects a token bucket."""
+        return self._burst_limit or self.requests_per_minute
+
+    @burst_limit.setter
+    def burst_limit(self, value: int) -> None:
+        self._burst_limit = _positive("burst_limit", value)
+
+    @property
     def limit(self) -> LimitDocument:
         """The limit that is sent with each request."""
+        if self._burst_limit is None:
+            return LimitDocument(algorithm="sliding_window", requests_per_minute=self.requests_per_minute)
         return LimitDocument(requests_per_minute=self.requests_per_minute, burst_limit=self.burst_limit)
 
     @classmethod
@@ -209,19 +226,25 @@ class RateLimiter(BaseRateLimiter):
         key_prefix: str = "app",
         batch_size: int = 10,
         fallback_enabled: bool = True,
+        *,
+        max_wait: float = 10.0,
         **others: Any,
     ) -> None:
         """Validates and stores the parameters without connecting.
 
         Args:
-            requests_per_minute: Requests allowed per endpoint per minute.
+            requests_per_minute: Maximum requests per endpoint in any 60 seconds, unless `burst_limit` is given.
             redis_urls: Ignored, like `redis_url` of `BaseRateLimiter`, which is also accepted.
             key_prefix: Namespace. Limiters with the same prefix and parameters share their buckets.
-            batch_size: Number of items in a full batch. Used only for `avg_batch_utilization`, not to split requests.
+            batch_size: Number of items that `acquire_batch` requests at a time, up to 1,000.
             fallback_enabled: True to limit locally while Tollgate is unavailable.
+            max_wait: Maximum total retry delay of one `acquire_batch` call, in seconds.
             others: Arguments for `BaseRateLimiter`.
         """
         self.batch_size = _positive("batch_size", batch_size)
+        if not max_wait >= 0:
+            raise ValueError(f"max_wait: must be 0 or more seconds, not {max_wait!r}")
+        self.max_wait = max_wait
         self.redis_urls = [redis_urls] if isinstance(redis_urls, str) else list(redis_urls or ())
         others.setdefault("redis_url", next(iter(self.redis_urls), None))
         super().__init__(requests_per_minute, key_prefix=key_prefix, fallback_enabled=fallback_enabled, **others)
@@ -235,34 +258,49 @@ class RateLimiter(BaseRateLimiter):
     async def acquire_batch(self, endpoint: str, items: Sequence[T], max_retries: int = 3) -> list[T]:
         """Returns the allowed items, in order.
 
+        Concurrency permits are released on return. Use `process` to hold them during the work and report its outcomes.
+
         Args:
             endpoint: Endpoint to charge.
             items: Any objects. They are counted, not sent.
-            max_retries: Maximum number of retries while Tollgate is unavailable.
+            max_retries: Maximum number of times to request the denied items again, each after the advised delay. The
+                call returns immediately if that delay exceeds the rest of `max_wait`. It also limits the retries of
+                each request while Tollgate is unavailable.
         """
         if isinstance(items, (str, bytes)) or not isinstance(items, Sequence):
             raise TypeError(f"items: must be a list, not {type(items).__name__}")
-        allowed: list[T] = []
-        for start in range(0, len(items), MAX_REQUESTS):
-            asked = items[start : start + MAX_REQUESTS]
-            granted = await self._grant(endpoint, len(asked), max_retries + 1)
-            allowed += asked[:granted]
-            if granted < len(asked):
-                break
-        self._counts.note_batch(len(items), len(allowed))
-        return allowed
+        if isinstance(max_retries, bool) or not isinstance(max_retries, int) or max_retries < 0:
+            raise ValueError(f"max_retries: must be a non-negative integer, not {max_retries!r}")
 
-    async def _grant(self, endpoint: str, count: int, attempts: int) -> int:
-        """Sends `count` requests and returns how many are allowed."""
         request = AcquireRequest(endpoint, limit=self.limit, prefix=self.key_prefix)
-        call = replace(calls.acquire_many([request] * count), attempts=attempts)
-        results = (await self._client.send(call)).results
-        self._counts.note(is_degraded=bool(results[0].degraded))
-        return sum(map(bool, results))
+        batch = LegacyBatch(
+            self._client,
+            request,
+            min(self.batch_size, MAX_REQUESTS),
+            max_retries,
+            lambda is_degraded: self._counts.note(is_degraded=is_degraded),
+        )
+        granted = await batch.acquire(len(items), self.max_wait)
+        self._counts.note_batch(len(items), granted, self.batch_size)
+        return list(items[:granted])
+
+    async def process(
+        self, endpoint: str, items: Iterable[T], handler: Callable[[list[T]], object], **options: Any
+    ) -> list[ItemResult[T]]:
+        """Runs `handler` on chunks of the items within this limit, and returns a result for each item.
+
+        The node sizes the chunks from their outcomes. `options` are those of `AsyncClient.process`.
+        """
+        limits = [self.limit, *(options.pop("limits", None) or ())]
+        results = await self._client.process(
+            items, handler, endpoint=endpoint, prefix=self.key_prefix, limits=limits, **options
+        )
+        self._counts.note_batch(len(results), sum(map(bool, results)), self.batch_size)
+        return results
 
     async def get_enhanced_metrics(self, endpoint: str) -> dict[str, Any]:
         """Returns the endpoint's metrics and the batch counters since this limiter was created."""
-        return {**await self.get_metrics(endpoint), **self._counts.metrics(self.batch_size)}
+        return {**await self.get_metrics(endpoint), **self._counts.metrics()}
 
 
 class AggregatorRateLimiter(BaseRateLimiter):
@@ -281,26 +319,27 @@ class AggregatorRateLimiter(BaseRateLimiter):
         redis_url: Optional[str] = None,
         max_queue_size: int = 1000,
         *,
-        algorithm: Algorithm = "token_bucket",
+        algorithm: Optional[Algorithm] = None,
         **others: Any,
     ) -> None:
         """Validates and stores the parameters without connecting.
 
         Args:
             rate_limit: Requests allowed per endpoint per window.
-            window_size: Window length in seconds. Also the maximum queueing time.
+            window_size: Window length in seconds. Also the maximum queueing time, up to ten minutes.
             redis_url: Ignored, as in `BaseRateLimiter`.
             max_queue_size: Maximum number of queued requests in this process. Further requests over the limit are
                 denied immediately.
             algorithm: `"sliding_window"` allows at most `rate_limit` requests in any window. A token bucket allows a
-                burst of that size and also refills during the window.
+                burst of that size and also refills during the window. Default: a token bucket if `burst_limit` is
+                given, otherwise a sliding window.
             others: Arguments for `BaseRateLimiter`.
         """
         self.window_size = _positive("window_size", window_size)
         self.max_queue_size = _positive("max_queue_size", max_queue_size)
         self._algorithm = algorithm
         self._waiting = 0
-        super().__init__(rate_limit, redis_url, **others)
+        super().__init__(_positive("rate_limit", rate_limit), redis_url, **others)
 
     @classmethod
     def _arguments(cls, config: Config) -> dict[str, Any]:
@@ -309,17 +348,18 @@ class AggregatorRateLimiter(BaseRateLimiter):
     @property
     def limit(self) -> LimitDocument:
         """The limit that is sent with each request."""
-        burst = self.burst_limit if self._algorithm == "token_bucket" else None
+        algorithm = self._algorithm or ("sliding_window" if self._burst_limit is None else "token_bucket")
+        burst = self.burst_limit if algorithm == "token_bucket" else None
         return LimitDocument(
-            algorithm=self._algorithm, rate=self.requests_per_minute, per=f"{self.window_size}s", burst_limit=burst
+            algorithm=algorithm, rate=self.requests_per_minute, per=f"{self.window_size}s", burst_limit=burst
         )
 
     async def acquire(self, endpoint: str, tokens: int = 1) -> bool:
         """Acquires tokens, queueing if necessary. Returns True if the request is allowed."""
-        may_wait = self._waiting < self.max_queue_size
+        wait_ms = min(self.window_size * 1000, MAX_WAIT_MS) if self._waiting < self.max_queue_size else 0
         self._waiting += 1
         try:
-            return bool(await self._ask(endpoint, tokens, wait_ms=self.window_size * 1000 if may_wait else 0))
+            return bool(await self._ask(endpoint, tokens, wait_ms))
         finally:
             self._waiting -= 1
 

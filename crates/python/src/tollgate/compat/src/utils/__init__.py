@@ -1,1 +1,5 @@
-"""Parent package for legacy import paths."""
+"""Replacement for the legacy `src.utils` package."""
+
+from tollgate.compat.src.utils.rate_limiter import RateLimiter
+
+__all__ = ["RateLimiter"]

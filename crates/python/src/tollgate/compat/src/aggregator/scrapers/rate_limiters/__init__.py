@@ -1,1 +1,5 @@
-"""Parent package for legacy import paths."""
+"""Replacement for the legacy `src.aggregator.scrapers.rate_limiters` package."""
+
+from tollgate.compat.src.aggregator.scrapers.rate_limiters.base_limiter import BaseRateLimiter
+
+__all__ = ["BaseRateLimiter"]

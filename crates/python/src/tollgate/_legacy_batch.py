@@ -1,0 +1,106 @@
+"""Acquires the items of `RateLimiter.acquire_batch`, whose callers neither report outcomes nor release permits."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, field, replace
+from typing import Any, Callable, NamedTuple, Optional
+
+from tollgate import calls
+from tollgate._call import Call
+from tollgate.async_client import AsyncClient
+from tollgate.errors import Refused, TollgateError, Unavailable
+from tollgate.models import AcquireRequest
+
+logger = logging.getLogger("tollgate")
+
+
+class _Grant(NamedTuple):
+    items: int
+    #: None if waiting does not help.
+    retry_after_ms: Optional[int]
+    is_degraded: bool
+
+
+@dataclass
+class LegacyBatch:
+    """The state of one `acquire_batch` call."""
+
+    client: AsyncClient
+    #: The request for one item.
+    request: AcquireRequest
+    #: Maximum number of items per request.
+    size: int
+    max_retries: int
+    #: Called for each response, with whether it was degraded.
+    on_decision: Callable[[bool], None]
+
+    _granted: int = 0
+    _supports_batches: bool = True
+    #: Calls that release permits and breaker probes: at most one per granted item.
+    _releases: list[Call[Any]] = field(default_factory=list)
+
+    async def acquire(self, count: int, max_wait: float) -> int:
+        """Returns how many of `count` items are granted, after at most `max_wait` seconds of retry delays."""
+        try:
+            retry_after_ms = await self._take(count)
+            for _ in range(self.max_retries):
+                if retry_after_ms is None or retry_after_ms / 1000 > max_wait:
+                    break
+                max_wait -= retry_after_ms / 1000
+                await self.client._sleep(retry_after_ms / 1000)
+                retry_after_ms = await self._take(count)
+        except Unavailable:
+            # The granted items are already charged, so the caller must receive them.
+            if not self._granted:
+                raise
+        finally:
+            await self._release()
+        return self._granted
+
+    async def _take(self, count: int) -> Optional[int]:
+        """Requests the remaining items until one is denied. Returns its retry delay in milliseconds, if any."""
+        while self._granted < count:
+            wanted = min(self.size, count - self._granted)
+            grant = await (self._request_batch if self._supports_batches else self._request_each)(wanted)
+            self._granted += grant.items
+            self.on_decision(grant.is_degraded)
+            if grant.items < wanted:
+                return grant.retry_after_ms
+        return None
+
+    async def _request_batch(self, count: int) -> _Grant:
+        item = self.request
+        call = calls.acquire_batch(
+            item.endpoint, count=count, prefix=item.prefix, limits=[item.limit] if item.limit else None
+        )
+        try:
+            answer = await self.client.send(replace(call, attempts=self.max_retries + 1))
+        except Refused as error:
+            # A `shared_strict` limit rejects batches, and a node of version 0.2.0 rejects their inline limits.
+            if "`shared_strict`" not in str(error) and "unknown field `limits`" not in str(error):
+                raise
+            self._supports_batches = False
+            return await self._request_each(count)
+
+        if answer.batch_id is not None:
+            # This report ends the batch, but is evidence for neither the breaker nor the controller.
+            self._releases.append(calls.report(answer.batch_id, 0, 0, throttled=answer.granted, isolating=True))
+        # Only the local fallback advises no concurrency.
+        return _Grant(answer.granted, answer.retry_after_ms, is_degraded=answer.concurrency is None)
+
+    async def _request_each(self, count: int) -> _Grant:
+        call = replace(calls.acquire_many([self.request] * count), attempts=self.max_retries + 1)
+        results = (await self.client.send(call)).results
+        self._releases += [calls.settle(result.reservation, actual=1) for result in results if result.reservation]
+        retry_after_ms = next((result.retry_after_ms for result in results if not result), None)
+        return _Grant(sum(map(bool, results)), retry_after_ms, any(result.degraded for result in results))
+
+    async def _release(self) -> None:
+        for call in self._releases:
+            try:
+                await self.client.send(call)
+            except TollgateError as error:
+                logger.warning("failed to release a batch; its permits will expire: %s", error)
+                if isinstance(error, Unavailable):
+                    return
