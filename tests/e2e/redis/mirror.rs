@@ -70,12 +70,12 @@ async fn redis_shows_breakers_and_alerts() {
     let redis = Redis::start().await;
     let rules = "circuit_breaker: {threshold: 2}\nalerts: {breaches_threshold: 1}\n";
     let node = redis.home(rules).start();
+    let grant = node.post("/v1/acquire_batch", json!({"endpoint": "search", "items": ["a", "b"]})).await;
+    assert_eq!(acquire(&node, "search", 9).await, 3);
     for _ in 0..2 {
-        let grant = node.post("/v1/acquire_batch", json!({"endpoint": "search", "items": ["a"]})).await;
         let report = json!({"batch_id": grant.body["batch_id"], "succeeded": 0, "failed": 1, "latency_ms": 5});
         assert_eq!(node.post("/v1/report", report).await.status, 200);
     }
-    assert_eq!(acquire(&node, "search", 9).await, 3);
 
     let state = async || serde_json::from_str::<Value>(&redis.cli("GET app:search:state")).unwrap_or_default();
     until("the breaker is shown", SOON, async || state().await["circuit_status"] == "open").await;
