@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Callable, NamedTuple, Optional, TypedDict, TypeVar, Union, cast
 
 from tollgate._call import Call, Policy
 from tollgate._failover import ELECTION
 from tollgate._limit_validation import validate_prefix
-from tollgate._web.callbacks import callback, require_blocking, resolved
+from tollgate._web.callbacks import callback, digest, require_blocking, resolved
 from tollgate._web.limit import Cost, Figures, Identify, Limit, limits_of
 from tollgate._web.route import UNMATCHED, Route, custom_route, endpoint_of
-from tollgate._web.table import Table
+from tollgate._web.table import Entry, Table
 from tollgate.async_client import AsyncClient
 from tollgate.client import Client
 
@@ -54,6 +54,8 @@ class Placed(NamedTuple):
     name: str
     #: The route or handler. Empty if all routes share the limit.
     owner: str
+    #: More specific limits. This one applies only if each of them has no caller or only shadow rates.
+    replaced_by: Sequence[Limit] = ()
 
 
 class Gate:
@@ -130,16 +132,33 @@ class Gate:
         """True if the middleware ignores a request. `paths` are its path with and without the application's root."""
         return not self._enabled or any(fnmatchcase(path, pattern) for pattern in self._excluded for path in paths)
 
-    def limits_on(self, route: Route, method: str, *, is_exempt: bool = False, has_own: bool = False) -> list[Placed]:
+    def limits_on(
+        self, route: Route, method: str, *, is_exempt: bool = False, own: Sequence[Limit] = ()
+    ) -> list[Placed]:
         """The middleware's limits for a request. A key that names the route applies even if the route is exempt."""
-        entry = self.table.find(route, method)
-        placed = [] if is_exempt else [self._configured, *self._place(self._application, "application", "")]
-        if entry is None or (entry.is_default and (is_exempt or has_own)):
+        placed: list[Placed] = []
+        specific: list[Limit] = []
+        for entry in self.table.find(route, method):
+            if not (entry.is_default and is_exempt):
+                placed[:0] = self._place(entry, [*specific, *(own if entry.is_default else ())])
+            specific += [
+                each for each in entry.limits if each.has_figures and not each.is_shadow and each.counts(method)
+            ]
+        if is_exempt:
             return placed
-        return placed + self._place(entry.limits, "default" if entry.is_default else "route", entry.owner)
+        shared = [
+            Placed(self, limit, numbered("application", index) + self.suffix, "")
+            for index, limit in enumerate(self._application)
+        ]
+        return [self._configured, *shared, *placed]
 
-    def _place(self, limits: Sequence[Limit], name: str, owner: str) -> list[Placed]:
-        return [Placed(self, limit, numbered(name, index) + self.suffix, owner) for index, limit in enumerate(limits)]
+    def _place(self, entry: Entry, replaced_by: Sequence[Limit]) -> Iterator[Placed]:
+        for index, limit in enumerate(entry.limits):
+            name = numbered("default" if entry.is_default else "route", index)
+            # A shadow is charged together with the limits of a less specific key.
+            if limit.may_be_shadow and entry.key != "*":
+                name += f".{digest(entry.key, 8)}"
+            yield Placed(self, limit, name + self.suffix, entry.owner, replaced_by)
 
     def custom_route(self, endpoint: Callable[[Any], str], request: object) -> Route:
         """Calls the application's `endpoint` function."""

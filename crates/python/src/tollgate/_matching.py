@@ -18,6 +18,8 @@ UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "mo
 INLINE = "request/"
 #: Name prefix of the entry with which a circuit breaker or a penalty denies a request.
 GUARD = "guard/"
+#: Prefix of the units that mark the call of an inner middleware layer.
+LAYER = "layer."
 #: Default of `max_debt`, as a multiple of the capacity.
 MAX_DEBT_BURSTS = 10
 #: Default lifetime of a reservation in seconds.
@@ -40,6 +42,9 @@ def cost_in(request: Request, unit: Optional[str]) -> Optional[int]:
     """Cost of a request in a unit; None if it has no cost in this unit."""
     unit = unit or "requests"
     cost = (request.get("costs") or {}).get(unit, request.get("cost", 1) if unit == "requests" else None)
+    # A cost of 0 requires a free unit, but the outer layer may have taken the last one.
+    if cost == 0 and unit == "requests" and any(each.startswith(LAYER) for each in request.get("costs") or ()):
+        return None
     return None if cost is None else int(cost)
 
 

@@ -215,8 +215,8 @@ def _arrival(request: HttpRequest, target: Target) -> Arrival:
 
 
 def _limits_on(gate: Gate, target: Target, method: str, steps: plan.Plan) -> list[Placed]:
-    has_own = plan.has_own_limit(steps, _gate(), method) if steps else False
-    return gate.limits_on(target.route, method, is_exempt=target.is_exempt(method), has_own=has_own)
+    own = plan.own_limits(steps, _gate(), method) if steps else []
+    return gate.limits_on(target.route, method, is_exempt=target.is_exempt(method), own=own)
 
 
 def _targets() -> list[Target]:

@@ -188,7 +188,7 @@ class RateLimit:
         name, _, view = endpoint.rpartition(".")
         is_static = view == "static" and app.blueprints.get(name, app).has_static_folder
         is_exempt = is_static or plan.is_exempt(app.view_functions.get(endpoint), method)
-        has_own = plan.has_own_limit(steps, gate, method)
+        own = plan.own_limits(steps, gate, method)
 
         inherited: list[Checkpoint] = []
         placed = []
@@ -196,14 +196,14 @@ class RateLimit:
             blueprint = app.blueprints.get(name)
             checkpoints = self._blueprints.get(blueprint, [])
             for checkpoint in checkpoints:
-                if not (is_exempt or has_own or checkpoint in inherited or checkpoint in steps):
+                if not (is_exempt or checkpoint in inherited or checkpoint in steps):
                     unique = numbered("blueprint", len(inherited)) + gate.suffix
-                    placed.append(Placed(gate, checkpoint.limit, unique, endpoint))
+                    placed.append(Placed(gate, checkpoint.limit, unique, endpoint, tuple(own)))
                 inherited.append(checkpoint)
-            has_own |= plan.has_own_limit(checkpoints, gate, method)
+            own += plan.own_limits(checkpoints, gate, method)
             is_exempt |= blueprint in self._exempt_blueprints
             name = name.rpartition(".")[0]
-        return gate.limits_on(route_of(rule), method, is_exempt=is_exempt, has_own=has_own) + placed
+        return gate.limits_on(route_of(rule), method, is_exempt=is_exempt, own=own) + placed
 
     def _require_app(self) -> None:
         if self.enabled and self not in flask.current_app.extensions.get("tollgate", ()):

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple, Optional
 
 from tollgate._limit_index import LimitIndex
-from tollgate._matching import Request, bucket_key, inline_key
+from tollgate._matching import Request, bucket_key, cost_in, inline_key
 from tollgate._memory.buckets import Bucket, Status, bucket_type
 from tollgate._memory.clock import Wait
 from tollgate._memory.queues import Queues
@@ -110,7 +110,8 @@ class Limiter:
         """The limits of a request, in the order of a response. All its costs must be in `costs`."""
         if self._index is None:
             self._index = LimitIndex(rule.document for rule in self.rules.values())
-        configured, costs = (self.rules[name] for name in self._index.matching(request)), request["costs"]
+        configured = (self.rules[name] for name in self._index.matching(request))
+        costs = {unit: cost for unit in request["costs"] if (cost := cost_in(request, unit)) is not None}
         keyed = [(rule, bucket_key(rule.document, request)) for rule in configured]
         keyed += [(rule, inline_key(rule.document, request)) for rule in inline]
         found = [Match(rule.scaled(self.permille), key, costs[rule.unit]) for rule, key in keyed if rule.unit in costs]

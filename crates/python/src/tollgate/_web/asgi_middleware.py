@@ -9,7 +9,7 @@ from tollgate._web.asgi_errors import handler_of, send_error
 from tollgate._web.asgi_observer import checking_startup, observe, observe_starlette
 from tollgate._web.callbacks import digest
 from tollgate._web.passage import PASSAGE, Arrival, Passage
-from tollgate._web.plan import has_own_limit
+from tollgate._web.plan import own_limits
 from tollgate._web.responses import is_asgi_preflight
 from tollgate._web.route import UNMATCHED
 from tollgate._web.starlette_routes import (
@@ -109,8 +109,8 @@ class GateMiddleware:
         inner, plan = self._inner + target.layers, target.plan(method)
         is_skipped |= is_preflight and (has_class(inner, "CORSMiddleware") or not _serves_options(target))
         route = gate.custom_route(self._endpoint, scope) if self._endpoint and not is_skipped else target.route()
-        is_exempt, has_own = target.is_exempt(method), has_own_limit(plan, gate, method)
-        limits = [] if is_skipped else gate.limits_on(route, method, is_exempt=is_exempt, has_own=has_own)
+        is_exempt, own = target.is_exempt(method), own_limits(plan, gate, method)
+        limits = [] if is_skipped else gate.limits_on(route, method, is_exempt=is_exempt, own=own)
 
         arrival = Arrival(
             self._request_of(scope), route, method, plan, lambda error: bool(handler_of(app, error)), is_preflight
@@ -134,8 +134,8 @@ def middleware_limits(app: Any) -> Callable[[Target, str], list[Placed]]:
 
     def limits_on(target: Target, method: str) -> list[Placed]:
         route, plan = target.route(), target.plan(method)
-        gates = [(each._gate, has_own_limit(plan, each._gate, method)) for each in found]
-        return [placed for gate, has_own in gates for placed in gate.limits_on(route, method, has_own=has_own)]
+        gates = [(each._gate, own_limits(plan, each._gate, method)) for each in found]
+        return [placed for gate, own in gates for placed in gate.limits_on(route, method, own=own)]
 
     return limits_on
 

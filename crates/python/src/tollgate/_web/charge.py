@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -11,9 +12,9 @@ from tollgate import calls
 from tollgate._acquire import call_with_body
 from tollgate._call import Call
 from tollgate._gate import POLICIES, Placed
-from tollgate._matching import INLINE, identity, label_value
+from tollgate._matching import INLINE, LAYER, identity, label_value
 from tollgate._web.callbacks import Callback, valid_value
-from tollgate._web.limit import MAX_RATES, Rate
+from tollgate._web.limit import MAX_RATES, OWN_UNIT, Rate
 from tollgate._web.route import METHODS
 from tollgate.models import AcquireAnswer, LimitDocument, ResetAnswer
 
@@ -68,6 +69,8 @@ class Charge:
         self._costs: dict[str, int] = {}
         self._cost = next((each.cost for each in reversed(leading) if not each.rates and each.cost is not None), 1)
         self._labels = _merged_labels(leading)
+        #: Everything that the decision of the configured limits depends on. None if the call omits them.
+        self.configured: object = (self.endpoint, dict(self._labels), self._cost, self.is_shadow, self.gate.fallback)
 
         for claim in claims:
             cost = self._cost if claim.cost is None else claim.cost
@@ -96,16 +99,39 @@ class Charge:
         capacity = document.burst_limit or document.rate or document.requests_per_minute or 0
         self.is_too_costly |= 0 < capacity < cost and not document.shadow
 
+    def includes(self, part: Charge) -> bool:
+        """True if an earlier part of this charge is still valid, although later limits may change labels and costs."""
+        if part.configured:
+            return part.configured == self.configured
+        # Configured limits can also count a unit that the application names.
+        is_independent = all(unit.startswith(OWN_UNIT) for unit in part._costs)
+        documents = [each for each in self.documents if each.unit in part._costs]
+        return is_independent and documents == part.documents and part._costs.items() <= self._costs.items()
+
+    def remainder(self, held: Sequence[Charge], *, is_split: bool) -> list[Charge]:
+        """The calls for the limits that are not held. `is_split` separates inline from configured limits."""
+        if not held and not is_split:
+            return [self]
+        units = set(self._costs).difference(*(part._costs for part in held))
+        is_due = not any(part.configured for part in held)
+        parts = [(units, False), (set(), is_due)] if is_split else [(units, is_due)]
+        return [self._part(own, has_configured=configured) for own, configured in parts if own or configured]
+
+    def _part(self, units: set[str], *, has_configured: bool) -> Charge:
+        part = copy.copy(self)
+        part.documents = [each for each in self.documents if each.unit in units]
+        part.conditions = {unit: each for unit, each in self.conditions.items() if unit in units}
+        part._costs = {unit: each for unit, each in self._costs.items() if unit in units}
+        if not has_configured:
+            part.configured, part._cost = None, 0
+        return part
+
     def acquire(self, *, is_refundable: bool) -> Call[AcquireAnswer]:
         """The call that charges all limits or none."""
-        body = self._body(self._cost, self._costs)
+        body = self._body(self._cost, self._costs if self.configured else {**self._costs, f"{LAYER}inline": 1})
         if is_refundable or self.conditions:
             return replace(calls.reserve(**body), fallback=self.gate.fallback)
         return call_with_body(body, self.gate.fallback)
-
-    def peek(self) -> Call[AcquireAnswer]:
-        """The call that checks the limits without charging them."""
-        return call_with_body(self._body(0, dict.fromkeys(self._costs, 0)), self.gate.fallback)
 
     def reset(self) -> Call[ResetAnswer]:
         """The call that refills the buckets."""

@@ -16,6 +16,8 @@ from tollgate.models import LimitDocument
 
 #: Maximum number of inline limits in a call.
 MAX_RATES = 16
+#: Prefix of the unit of a limit that counts requests.
+OWN_UNIT = "cost."
 
 #: One or more rates, or a function that takes the request and returns them.
 Rates = Union[_rates.Figures, Callable[..., Any]]
@@ -97,6 +99,8 @@ class Limit:
         self._methods = None if methods is None else _valid_methods(methods)
         self._provider = callback("figures", figures) if callable(figures) else None
         self._documents = [] if figures is None or callable(figures) else self._parse(figures)
+        self.is_shadow = bool(self._documents) and all(document.shadow for document in self._documents)
+        self.may_be_shadow = self.is_shadow or callable(figures)
         # One entry for each position that the limit has on a route.
         self._rates: dict[tuple[str, bool], list[Rate]] = {}
 
@@ -146,8 +150,8 @@ class Limit:
     def _named(self, documents: Sequence[LimitDocument], name: str, *, is_shadow: bool) -> list[Rate]:
         if self.scope is not None:
             name = f"shared.{self.scope if re.fullmatch(r'[A-Za-z0-9_-]{1,40}', self.scope) else digest(self.scope)}"
-        # A call has one cost and one refund per unit. Routes that share a scope may differ in both.
-        unit = f"cost.{name}" if self._cost is not None or self.deduct_when or self.scope else None
+        # A call has one cost and one refund per unit. Its own unit lets a limit be charged apart from the others.
+        unit = f"{OWN_UNIT}{name}"
 
         rates: list[Rate] = []
         for document in documents:

@@ -1,4 +1,4 @@
-"""The passage of one request through its limits: collect them, decide once, and settle when the response ends."""
+"""The passage of one request through its limits: collect them, charge each once, and settle when the response ends."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from tollgate import calls
 from tollgate._call import Call
 from tollgate._gate import Gate, Placed, numbered
 from tollgate._local_response import undecided
-from tollgate._matching import INLINE
 from tollgate._memory.registry import registry
 from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
 from tollgate._web.charge import Charge, Claim, charges_of
+from tollgate._web.limit import Limit
 from tollgate._web.outcomes import outcomes
 from tollgate._web.plan import Checkpoint, Plan
 from tollgate._web.renewals import renewals
@@ -54,12 +54,18 @@ class Passage:
         #: Headers to add to the response.
         self.headers: dict[str, str] = {}
         self.pending: list[Claim] = []
-        self.charged: list[Charge] = []
+        self.charged: dict[Charge, AcquireAnswer] = {}
         self.reservations: list[_Reservation] = []
         #: None until the application responds or raises.
         self.has_failed: Optional[bool] = None
-        self._answers: list[AcquireAnswer] = []
-        self._reached: set[Checkpoint] = set()
+        #: The claims and calls that a denial by a later limit refunds.
+        self._held_claims: list[Claim] = []
+        self._held: list[Charge] = []
+        #: Limits that apply only if all their replacements lapse.
+        self._replaced: list[tuple[Arrival, Placed]] = []
+        #: Limits that have no caller or only shadow rates for this request.
+        self._lapsed: set[Limit] = set()
+        self._reached: dict[Checkpoint, Placed] = {}
         self._unplanned: list[str] = []
         self._unreported: dict[object, Charge] = {}
 
@@ -74,6 +80,9 @@ class Passage:
         callers: dict[int, Optional[dict[str, str]]] = {}
         for placed in limits:
             gate, limit = placed.gate, placed.limit
+            if not self._lapsed.issuperset(placed.replaced_by):
+                self._replaced.append((arrival, placed))
+                continue
             if (
                 not gate.enabled
                 or not limit.counts(arrival.method)
@@ -86,10 +95,23 @@ class Passage:
             identify = limit.identify or gate.identify
             if id(identify) not in callers:
                 callers[id(identify)] = await self._identify(arrival, gate, identify)
-            if (labels := callers[id(identify)]) is not None:
-                rates = await limit.rates(request, placed.name, is_shadow=gate.is_shadow)
-                method = route.effective_method(arrival.method)
-                self.pending.append(Claim(placed, route.endpoint, method, labels, rates, await limit.cost(request)))
+            if (labels := callers[id(identify)]) is None:
+                self._lapsed.add(limit)
+                continue
+            rates = await limit.rates(request, placed.name, is_shadow=gate.is_shadow)
+            if rates and not gate.is_shadow and all(rate.document.shadow for rate in rates):
+                self._lapsed.add(limit)
+            method = route.effective_method(arrival.method)
+            self.pending.append(Claim(placed, route.endpoint, method, labels, rates, await limit.cost(request)))
+        await self._reinstate()
+
+    async def _reinstate(self) -> None:
+        """Collects the next limit whose replacements have lapsed."""
+        for index, (arrival, placed) in enumerate(self._replaced):
+            if self._lapsed.issuperset(placed.replaced_by):
+                del self._replaced[index]
+                await self.collect(arrival, [placed])
+                return
 
     async def _identify(self, arrival: Arrival, gate: Gate, identify: Callback) -> Optional[dict[str, str]]:
         try:
@@ -112,10 +134,15 @@ class Passage:
     async def reach(self, arrival: Arrival, checkpoint: Checkpoint, place: Callable[[], Placed], site: object) -> None:
         """Passes a decorator or dependency. `site` is the decorated function."""
         if checkpoint in self._reached:
+            # One decorator can wrap several layers of a view. A dependency repeats only if the application asks.
+            if not checkpoint.is_decorator:
+                await self.decide()
+                await self.collect(arrival, [self._reached[checkpoint]])
+                await self.decide()
             return
-        self._reached.add(checkpoint)
         if checkpoint in arrival.plan:
-            await self.collect(arrival, [place()])
+            self._reached[checkpoint] = place()
+            await self.collect(arrival, [self._reached[checkpoint]])
             await self._proceed(arrival.plan, arrival.plan.index(checkpoint) + 1)
             return
 
@@ -123,44 +150,55 @@ class Passage:
         name = f"limit-{digest(getattr(site, '__qualname__', '') + checkpoint.limit.fingerprint(), 8)}"
         unique = numbered(name, self._unplanned.count(name))
         self._unplanned.append(name)
-        await self.collect(arrival, [Placed(checkpoint.gate(), checkpoint.limit, unique, arrival.route.identity)])
+        self._reached[checkpoint] = Placed(checkpoint.gate(), checkpoint.limit, unique, arrival.route.identity)
+        await self.collect(arrival, [self._reached[checkpoint]])
         await self.decide()
 
     async def _proceed(self, plan: Plan, position: int) -> None:
         if all(step is None or step in self._reached for step in plan):
             await self.decide()
         elif position == len(plan) or plan[position] is None:
-            await self._peek()
+            await self.decide(is_final=False)
 
-    async def _peek(self) -> None:
-        """Keeps a caller that has exhausted an outer limit from running the code before the next limit."""
-        for charge in charges_of(self.pending):
-            if charge.documents and not charge.is_shadow:
-                answer = await self._send(charge, charge.peek())
-                # A configured limit may be keyed by a label that only a later limit supplies.
-                if any(each.name.startswith(INLINE) and not each.allowed and not each.shadow for each in answer.limits):
-                    self._deny(denial_of(answer, _now(), charge.error_message(answer)))
-
-    async def decide(self) -> None:
-        """Charges the pending limits, or none of them."""
+    async def decide(self, *, is_final: bool = True) -> None:
+        """Charges the pending limits, or none of them. Unless `is_final`, a denial by a later limit refunds them."""
         claims, self.pending = self.pending, []
-        charges, earlier = charges_of(claims), len(self.reservations)
-        try:
-            for charge in charges:
-                await self._charge(charge, is_refundable=charge is not charges[-1])
-        except Denial:
-            for reservation in self.reservations[earlier:]:
-                reservation.actuals.update(dict.fromkeys(reservation.actuals, 0))
-            raise
+        self._held_claims += claims
+        parts: list[Charge] = []
+        for charge in charges_of(self._held_claims) if claims else ():
+            parts += charge.remainder(await self._revise(charge), is_split=not is_final)
+        for part in parts:
+            await self._charge(part, is_refundable=not is_final or part is not parts[-1])
+            self._held.append(part)
+        if is_final:
+            self._held_claims, self._held = [], []
+
+    async def _revise(self, charge: Charge) -> list[Charge]:
+        """Returns the held parts of a charge that are still valid, and refunds the others."""
+        held = [part for part in self._held if part.gate.destination == charge.gate.destination]
+        for part in held:
+            if not charge.includes(part):
+                self._held.remove(part)
+                del self.charged[part]
+                for reservation in self._cancel([part]):
+                    await _settle(reservation)
+                    self.reservations.remove(reservation)
+        return [part for part in held if part in self._held]
+
+    def _cancel(self, charges: Sequence[Charge]) -> list[_Reservation]:
+        """Sets the usage of charges to zero, and returns their reservations."""
+        found = [reservation for reservation in self.reservations if reservation.charge in charges]
+        for reservation in found:
+            reservation.actuals.update(dict.fromkeys(reservation.actuals, 0))
+        return found
 
     async def _charge(self, charge: Charge, *, is_refundable: bool) -> None:
         answer = await self._send(charge, charge.acquire(is_refundable=is_refundable))
         if not answer and not charge.is_shadow:
             self._deny(denial_of(answer, _now(), charge.error_message(answer)))
 
-        self.charged.append(charge)
-        self._answers.append(answer)
-        self.headers = headers_of(self._answers, _now())
+        self.charged[charge] = answer
+        self.headers = headers_of(list(self.charged.values()), _now())
         if answer.reservation:
             actuals = charge.usage()
             self.reservations.append(_Reservation(charge, answer.reservation, actuals))
@@ -184,6 +222,8 @@ class Passage:
             return undecided(is_allowed=False)
 
     def _deny(self, denial: Denial) -> NoReturn:
+        self._cancel(self._held)
+        self._held_claims, self._held = [], []
         self.headers, self.pending, self._unreported = dict(denial.headers), [], {}
         raise denial
 
@@ -208,12 +248,17 @@ class Passage:
                 outcomes.add(charge.gate, charge.endpoint, has_failed=self.has_failed)
 
         reservations, self.reservations = self.reservations, []
-        for charge, token, actuals in reservations:
-            renewals.remove(charge.gate.client, token)
-            try:
-                await charge.gate.send(calls.settle(token, actuals=actuals))
-            except TollgateError as error:
-                charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
+        for reservation in reservations:
+            await _settle(reservation)
+
+
+async def _settle(reservation: _Reservation) -> None:
+    charge, token, actuals = reservation
+    renewals.remove(charge.gate.client, token)
+    try:
+        await charge.gate.send(calls.settle(token, actuals=actuals or {"requests": 0}))
+    except TollgateError as error:
+        charge.gate.log_once("failed to settle a request, so its permits are held until they expire", error)
 
 
 def _now() -> float:

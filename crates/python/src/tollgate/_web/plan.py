@@ -38,7 +38,7 @@ class Checkpoint:
             self.is_decorator and limit.has_figures if limit.override_defaults is None else limit.override_defaults
         )
         is_entitled = gate is defaults or (gate.enabled and not gate.is_shadow and not gate.is_installed)
-        return is_wanted and is_entitled and limit.counts(method)
+        return is_wanted and is_entitled and not limit.is_shadow and limit.counts(method)
 
     def placed(self, among: Sequence[Checkpoint], owner: str) -> Placed:
         """Names the limit by its position among the limits of a handler."""
@@ -49,9 +49,9 @@ class Checkpoint:
 Plan = Sequence[Optional[Checkpoint]]
 
 
-def has_own_limit(plan: Plan, defaults: Gate, method: str) -> bool:
-    """True if a limit of the plan replaces the default limits."""
-    return any(step.overrides(defaults, method) for step in plan if step)
+def own_limits(plan: Plan, defaults: Gate, method: str) -> list[Limit]:
+    """The limits of a plan that replace the default limits."""
+    return [step.limit for step in plan if step and step.overrides(defaults, method)]
 
 
 def require_function(handler: object) -> None:
@@ -64,8 +64,11 @@ def mark(wrapper: Callable[..., Any], handler: F, checkpoint: Checkpoint) -> F:
     """Makes `wrapper` look like `handler`, and records its limit."""
     functools.update_wrapper(wrapper, handler)
     vars(wrapper).update({f"_tollgate_{id(checkpoint)}": checkpoint, _OWN: (wrapper, checkpoint)})
-    if inspect.isfunction(handler):
-        vars(handler)[_WRAPPED_BY] = handler, wrapper
+    layer: object = handler
+    while layer is not None:
+        if inspect.isfunction(layer):
+            vars(layer)[_WRAPPED_BY] = layer, wrapper
+        layer = getattr(layer, "__wrapped__", None)
     return cast(F, wrapper)
 
 
@@ -104,16 +107,20 @@ def checkpoints_of(handler: object) -> list[Checkpoint]:
 
 def require_decorator_order(handlers: Iterable[Any]) -> None:
     """Rejects a limit above the route's decorator, where no request reaches it."""
-    handlers = list(handlers)
-    for layer in handlers:
-        # A function may be routed both with and without a limit.
-        while (layer := getattr(layer, "__wrapped__", None)) is not None:
-            if inspect.isfunction(layer):
-                vars(layer).pop(_WRAPPED_BY, None)
-
     for handler in filter(inspect.isfunction, handlers):
-        if _original(handler, _WRAPPED_BY) and handler.__globals__.get(handler.__name__) is not handler:
-            raise ValueError(f"the limit on {handler.__qualname__} has no effect: put it below the route's decorator")
+        if _original(handler, _WRAPPED_BY) and not _keeps_its_name(handler):
+            raise ValueError(
+                f"a route of {handler.__qualname__} bypasses its limit: put it below the route's decorator"
+            )
+
+
+def _keeps_its_name(function: Any) -> bool:
+    """True if no decorator replaced a function in its module, so that routing it without a limit is deliberate."""
+    first, *rest = function.__qualname__.split(".")
+    found = getattr(inspect.unwrap(function), "__globals__", {}).get(first)
+    for name in rest:
+        found = getattr(found, name, None)
+    return found is function
 
 
 def _marks(function: object) -> dict[str, Any]:

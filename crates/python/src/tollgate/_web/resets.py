@@ -29,7 +29,8 @@ async def reset_route(
     for route, target in routes:
         for method in (key.methods or route.methods or METHODS) if key.matches(route) else ():
             for placed in limits_on(target, method):
-                if placed.owner and placed.gate.enabled and placed.limit.counts(method):
+                may_apply = all(limit.identify for limit in placed.replaced_by)
+                if may_apply and placed.owner and placed.gate.enabled and placed.limit.counts(method):
                     rates = await placed.limit.rates(_NoRequest(), placed.name, is_shadow=placed.gate.is_shadow)
                     claims.append(Claim(placed, route.endpoint, route.effective_method(method), labels, rates))
     return await _reset(claims)

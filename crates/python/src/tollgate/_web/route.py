@@ -27,6 +27,8 @@ class Route(NamedTuple):
     methods: Optional[frozenset[str]] = None
     name: Optional[str] = None
     host: str = ""
+    #: The mounts that contain the route, outermost first.
+    mounts: tuple[Route, ...] = ()
 
     def effective_method(self, method: str) -> str:
         """Returns GET for a HEAD request that the GET handler serves."""

@@ -46,6 +46,7 @@ class Target(NamedTuple):
     layers: tuple[type, ...] = ()
     #: True if the router responds itself, with a redirect or a frontend file.
     is_built_in: bool = False
+    mounts: tuple[Route, ...] = ()
 
     @property
     def handler(self) -> Any:
@@ -67,7 +68,7 @@ class Target(NamedTuple):
             methods = frozenset(method for method in METHODS if hasattr(self.handler, method.lower()))
         identity = f"{','.join(sorted(methods))} {self.host}{self.template}"
         name = getattr(self.source, "name", None)
-        return Route(self.template, endpoint_of(self.template), identity, methods or None, name, self.host)
+        return Route(self.template, endpoint_of(self.template), identity, methods or None, name, self.host, self.mounts)
 
     def is_exempt(self, method: str) -> bool:
         """True if default limits do not apply."""
@@ -191,7 +192,8 @@ def _descend(parent: Target, source: Any) -> tuple[Target, Any]:
     router = app.router if hasattr(app, "user_middleware") else parent.router
     template = parent.template + (getattr(source, "path", None) or "")
     host = getattr(source, "host", parent.host)
-    return Target(router, source, template, host, parent.layers + classes_of(layers)), app
+    mounts = () if parent.source is None else (*parent.mounts, parent.route())
+    return Target(router, source, template, host, parent.layers + classes_of(layers), mounts=mounts), app
 
 
 def _is_built_in(router: Any, scope: Mapping[str, Any]) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import functools
+import itertools
 import re
 from collections.abc import Mapping, Sequence
 from typing import Callable, NamedTuple, Optional
@@ -41,6 +42,7 @@ class Key(NamedTuple):
     #: None for all routes.
     path: Optional[str]
     spelling: Spelling = _is_similar_endpoint
+    covers_mounts: bool = False
 
     @classmethod
     def parse(cls, text: object) -> Key:
@@ -66,8 +68,9 @@ class Key(NamedTuple):
         if self.path is None or (routes is None and "*" not in self.path):
             return self
 
-        for spelling in SPELLINGS:
-            key = self._replace(spelling=spelling)
+        # With a trailing slash, a key names the index route of a mount if there is one.
+        for covers_mounts, spelling in itertools.product((not self.path.endswith("/"), True), SPELLINGS):
+            key = self._replace(spelling=spelling, covers_mounts=covers_mounts)
             if any(key.matches(route) for route in (*(routes or ()), UNMATCHED)):
                 return key
         if not self.methods and self.path.upper() in known:
@@ -80,13 +83,20 @@ class Key(NamedTuple):
     def matches(self, route: Route) -> bool:
         """True if the key applies to some requests of a route."""
         is_served = not self.methods or route.methods is None or not route.methods.isdisjoint(self.methods)
-        return is_served and (self.path is None or self.spelling(self.path, route))
+        return is_served and (self.path is None or self.spelling(self.path, self.subject(route)))
 
-    def specificity(self, route: Route, method: str) -> tuple[bool, ...]:
+    def subject(self, route: Route) -> Route:
+        """The mount of a route that the key names, or else the route."""
+        mounts = route.mounts if self.covers_mounts else ()
+        return next((mount for mount in mounts if self.spelling(self.path or "", mount)), route)
+
+    def specificity(self, route: Route, method: str) -> tuple[int, ...]:
         """Orders the keys that match a request."""
+        route = self.subject(route)
         is_exact = self.path is not None and self.path.endswith("/") == route.template.endswith("/")
         return (
             self.path is not None,
+            len(route.mounts),
             method in self.methods,
             bool(self.methods),
             self.spelling is not _is_name,
@@ -102,10 +112,11 @@ class Entry(NamedTuple):
     owner: str
     #: True if the key names no route.
     is_default: bool
+    key: str
 
 
 class Table:
-    """Finds the most specific key for a request."""
+    """Finds the keys that match a request, most specific first."""
 
     def __init__(self, limits: Mapping[str, Figures]) -> None:
         self._written = [(Key.parse(key), limits_of(figures)) for key, figures in limits.items()]
@@ -121,6 +132,13 @@ class Table:
             ValueError: A key matches no route, or another key hides it.
         """
         bound = [(key.bound(routes), limits) for key, limits in self._written]
+        # Without routes, a key such as "post" can be an endpoint or a method, so it limits both.
+        for key, limits in self._written if routes is None else ():
+            upper = Key.parse(key.text.upper())
+            is_taken = any(other.path is None and set(other.methods) & set(upper.methods) for other, _ in bound)
+            if key.path is not None and upper.path is None and not is_taken:
+                bound.append((upper, limits))
+
         seen: dict[object, str] = {}
         for key, _ in bound:
             for route in filter(key.matches, (*(routes or ()), UNMATCHED)):
@@ -131,21 +149,22 @@ class Table:
         self._bound = bound
         self.find.cache_clear()
 
-    def _find(self, route: Route, method: str) -> Optional[Entry]:
+    def _find(self, route: Route, method: str) -> Sequence[Entry]:
         methods = {method, route.effective_method(method)}
         found = [
             (key, limits)
             for key, limits in self._bound
             if key.matches(route) and (not key.methods or methods.intersection(key.methods))
         ]
-        if not found:
-            return None
+        found.sort(key=lambda each: each[0].specificity(route, method), reverse=True)
+        return [Entry(limits, _owner(key, key.subject(route)), key.path is None, key.text) for key, limits in found]
 
-        key, limits = max(found, key=lambda each: each[0].specificity(route, method))
-        if key.path is None:
-            owner = route.identity
-        elif key.spelling in (_is_name, _is_similar_endpoint):
-            owner = key.path
-        else:
-            owner = f"{route.host}/{route.template.strip('/')}{'/' if key.path.endswith('/') else ''}"
-        return Entry(limits, f"{','.join(key.methods)} {owner}".strip(), key.path is None)
+
+def _owner(key: Key, route: Route) -> str:
+    if key.path is None:
+        owner = route.identity
+    elif key.spelling in (_is_name, _is_similar_endpoint):
+        owner = key.path
+    else:
+        owner = f"{route.host}/{route.template.strip('/')}{'/' if key.path.endswith('/') else ''}"
+    return f"{','.join(key.methods)} {owner}".strip()
