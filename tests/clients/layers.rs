@@ -85,7 +85,8 @@ async fn each_declared_limit_has_its_own_bucket_however_it_is_requested() {
             ("/stacked", hourly(4)),
         ];
         let own = |rate| layer(url, &[("*", hourly(rate))]);
-        let (outer, paths) = (layer(url, &limits), ["/any", "/items/{id}", "/login", "/all/a", "/all/b"]);
+        let (outer, paths) =
+            (layer(url, &limits).exempt_preflights(), ["/any", "/items/{id}", "/login", "/all/a", "/all/b"]);
         let routes = paths.into_iter().fold(Router::new(), |routes, path| routes.route(path, any(ok)));
         let routes = routes
             .route_layer(outer.clone())
@@ -97,6 +98,7 @@ async fn each_declared_limit_has_its_own_bucket_however_it_is_requested() {
         service.check(&[("HEAD /items/1", 3), ("GET /items/2", 0), ("POST /items/2", 5)]).await;
         service.check(&[("POST /login", 3), ("GET /all/a", 2), ("GET /all/b", 0)]).await;
         service.check(&[("GET /stacked", 4), ("GET /siblings", 3), ("POST /siblings", 2)]).await;
+        Service::serve(Router::new().route("/all", any(ok)).layer(own(2))).await.check(&[("OPTIONS /all", 2)]).await;
         let with_content = service.request("OPTIONS /any").body("content").send().await.expect("a response");
         assert_eq!(with_content.status(), 429);
     }
@@ -144,4 +146,13 @@ async fn reported_errors_open_the_breaker_of_their_endpoint() {
     service.await_status("GET /failing", 503).await;
     assert_eq!(service.status("GET /unreported").await, 502);
     service.check(&[("GET /ok", 5)]).await;
+}
+
+#[tokio::test]
+async fn a_failing_identify_does_not_lift_declared_limits() {
+    let node = Node::start();
+    let identify = |_: &_| Err::<Option<[(&str, &str); 0]>, _>("no session store");
+    let layer = RateLimitLayer::new(Client::new(&node.url).expect("an address"), identify).deadline(DEADLINE);
+    let layer = layer.limit("*", document(&hourly(2))).expect("a valid limit");
+    Service::serve(Router::new().route("/", get(ok)).layer(layer)).await.check(&[("GET /", 2)]).await;
 }

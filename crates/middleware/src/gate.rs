@@ -42,7 +42,7 @@ pub(crate) struct Gate {
     pub(crate) inline_limits: InlineLimits,
     pub(crate) prefix: String,
     pub(crate) is_shadow: bool,
-    pub(crate) counts_preflights: bool,
+    pub(crate) exempts_preflights: bool,
     pub(crate) reports_errors: bool,
     pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) fallback: Fallback,
@@ -81,7 +81,7 @@ impl Gate {
             inline_limits: InlineLimits::default(),
             prefix: DEFAULT_PREFIX.to_owned(),
             is_shadow: false,
-            counts_preflights: false,
+            exempts_preflights: false,
             reports_errors: false,
             outcomes: Arc::new(Outcomes::new(nodes)),
             fallback: Fallback::default(),
@@ -104,16 +104,24 @@ impl Gate {
         let (method, endpoint) = (request.method.as_str().to_ascii_uppercase(), (self.endpoint)(request));
         let destination = Destination { method: &method, endpoint: &endpoint, path };
         let group = self.inline_limits.get(destination);
-        if is_preflight(request) && !self.counts_preflights && group.is_none_or(|group| group.selector.method.is_none())
+        if is_preflight(request) && self.exempts_preflights && group.is_none_or(|group| group.selector.method.is_none())
         {
             return Ok(Admission::default());
         }
 
-        let until = Instant::now() + self.deadline;
+        let mut until = Instant::now() + self.deadline;
         let identity = timeout_at(until, (self.identify)(request)).await;
         let labels = match identity.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(Some(labels)) => labels,
             Ok(None) => return Ok(Admission::default()),
+            // A caller who can make `identify` fail must not escape the declared limits.
+            Err(error) if group.is_some() && self.fallback != Fallback::Deny => {
+                if !self.logged.identify.swap(true, Ordering::Relaxed) {
+                    tracing::error!(%error, "`identify` failed; such requests share a bucket and are not logged again");
+                }
+                until = Instant::now() + self.deadline;
+                Labels::new()
+            }
             Err(error) => {
                 let is_denied = self.fallback == Fallback::Deny;
                 let verdict = undecided(&self.logged.identify, is_denied, format_args!("`identify` failed: {error}"));

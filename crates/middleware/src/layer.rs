@@ -109,10 +109,10 @@ impl RateLimitLayer {
         Ok(self)
     }
 
-    /// Counts CORS preflights, which are exempt by default. Use this if a handler treats `OPTIONS` like other methods.
+    /// Exempts CORS preflights. Any client can send one, so use this only if no handler serves `OPTIONS`.
     #[must_use]
-    pub fn count_preflights(self) -> Self {
-        self.with(|gate| gate.counts_preflights = true)
+    pub fn exempt_preflights(self) -> Self {
+        self.with(|gate| gate.exempts_preflights = true)
     }
 
     /// Reports the outcome of each admitted request to its endpoint's circuit breaker. A 5xx response or an error of
@@ -140,7 +140,8 @@ impl RateLimitLayer {
 
     /// Sets the policy for when the cluster is unavailable. Default: [`Fallback::Local`].
     ///
-    /// If `identify` fails, the request is allowed unless this is [`Fallback::Deny`]. If a node rejects the call, for
+    /// If `identify` fails, [`Fallback::Deny`] denies the request. Otherwise, such requests share a bucket of each
+    /// declared limit, and are allowed if none applies. If a node rejects the call, for
     /// example because the token has expired, [`Fallback::Local`] applies the known limits. Without known limits, the
     /// request gets a 503.
     #[must_use]
