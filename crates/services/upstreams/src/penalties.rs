@@ -4,6 +4,7 @@
 //! penalty in its own memory. Counts are not persisted, and a lost message only delays a penalty.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -47,6 +48,8 @@ pub(crate) type Denials = BTreeMap<LaneUser, u32>;
 pub(crate) struct Penalties {
     table: Arc<LaneTable>,
     state: Mutex<State>,
+    /// Lets requests skip the lock while no user has a penalty. Written under that lock.
+    blocks_any: AtomicBool,
 }
 
 struct State {
@@ -62,14 +65,14 @@ impl Penalties {
     /// Starts the penalty box, if the node has one.
     pub(crate) fn start(table: &Arc<LaneTable>) -> Option<Arc<Self>> {
         let state = Mutex::new(State::new(table.options.penalty?));
-        let penalties = Arc::new(Self { table: Arc::clone(table), state });
+        let penalties = Arc::new(Self { table: Arc::clone(table), state, blocks_any: AtomicBool::new(false) });
         tokio::spawn(share_periodically(Arc::downgrade(&penalties)));
         Some(penalties)
     }
 
-    /// Returns whether any user has a penalty.
+    /// Returns false if no user has a penalty.
     pub(crate) fn blocks_any(&self) -> bool {
-        self.table.now() < self.state.lock().blocks_until
+        self.blocks_any.load(Ordering::Relaxed)
     }
 
     /// Returns the remaining time of a user's penalty, if any.
@@ -79,17 +82,23 @@ impl Penalties {
 
     /// Records a denial that this node returned.
     pub(crate) fn denied(&self, user: LaneUser) {
-        let mut state = self.state.lock();
-        state.count(&user, 1, self.table.now());
-        if state.unshared.len() < MAX_UNSHARED || state.unshared.contains_key(&user) {
-            *state.unshared.entry(user).or_default() += 1;
-        }
+        self.update(|state, now| {
+            state.count(&user, 1, now);
+            if state.unshared.len() < MAX_UNSHARED || state.unshared.contains_key(&user) {
+                *state.unshared.entry(user).or_default() += 1;
+            }
+        });
     }
 
     /// Records the denials that a peer returned.
     pub(crate) fn merge(&self, denials: &Denials) {
-        let now = self.table.now();
-        denials.iter().for_each(|(user, count)| self.state.lock().count(user, *count, now));
+        denials.iter().for_each(|(user, count)| self.update(|state, now| state.count(user, *count, now)));
+    }
+
+    fn update(&self, update: impl FnOnce(&mut State, Duration)) {
+        let (now, mut state) = (self.table.now(), self.state.lock());
+        update(&mut state, now);
+        self.blocks_any.store(now < state.blocks_until, Ordering::Relaxed);
     }
 
     fn share(&self) {
@@ -105,7 +114,7 @@ impl Penalties {
 
     /// Drops expired records.
     pub(crate) fn sweep(&self) {
-        self.state.lock().sweep(self.table.now());
+        self.update(State::sweep);
     }
 }
 
