@@ -119,11 +119,12 @@ impl InlineBuckets {
     /// Removes idle buckets.
     pub(crate) fn sweep(&self, now: Instant) {
         let mut table = self.table.lock();
-        let Table { entries, prefixes, .. } = &mut *table;
+        let Table { entries, prefixes, has_warned, .. } = &mut *table;
         for ((subject, _), _) in entries.extract_if(.., |_, entry| entry.expires <= now) {
             *prefixes.get_mut(subject.parts().0).expect("every entry is counted") -= 1;
         }
         prefixes.retain(|_, count| *count > 0);
+        *has_warned &= entries.len() >= MAX_BUCKETS / 4;
     }
 }
 
