@@ -1,0 +1,4 @@
+//! Tests the controllers through their public interface.
+
+mod controllers;
+mod item_failures;
