@@ -59,6 +59,20 @@ mod tests {
 
     use super::*;
 
+    /// The first format of the file, which every release must read.
+    const FORMAT_1: &str = r#"{"day":"2026-12-28","closed":null,
+        "open":{"observed_ms":10000,"allowed":7,"denied":2,"failed":1,"keys":[],"denied_keys":[]},
+        "keys":{"keys":[[{"prefix":"app","limit":"pro","key":"user=42"},[9,0]]],"floor":0},
+        "denied_keys":{"keys":[],"floor":0}}"#;
+
+    #[test]
+    fn the_first_format_loads_completely() {
+        let data = tempfile::tempdir().expect("a directory");
+        let file = TrafficFile::new(data.path());
+        fs::write(&file.path, FORMAT_1).expect("the directory is writable");
+        assert_eq!(serde_json::json!(file.load()), FORMAT_1.parse::<serde_json::Value>().expect("valid JSON"));
+    }
+
     #[test]
     fn totals_are_restored_unless_the_file_is_damaged() {
         let data = tempfile::tempdir().expect("a directory");
