@@ -7,11 +7,13 @@ import functools
 import io
 import itertools
 import os
+import sys
 import threading
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from os import getenv
 from pathlib import Path
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any, Callable
 from unittest.mock import Mock
 
@@ -221,3 +223,97 @@ def test_a_lambda_that_returns_a_coroutine_is_retried_with_its_own_prompt(
     assert asyncio.run(main()) == ["a", "a", "b"]
     stats = system.get_comprehensive_stats()["api_tracking"]["stats_15min"]
     assert (stats["total_calls"], stats["successful_retries"]) == (3, 1)
+
+
+def program(body: str) -> Any:
+    """Returns an object whose method `run` has the given body."""
+    source = f"""
+import threading, time
+n, d, state, slots, log, pages, lock = 0, dict(), dict(calls=0, doc=1), [0], [], "abcdef", threading.Lock()
+def page_of(reader): return pages[reader.i]
+class Reader:
+    i = 0
+    def advance(self):
+        self.i += 1
+        return self.i
+    def run(self, p):
+        global n
+        {body}
+"""
+    scope: dict[str, Any] = {"__name__": __name__}
+    exec(source, scope)
+    return scope["Reader"]()
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "self.i += 1; return pages[self.i - 1]",
+        "self.i += 1; return page_of(self)",
+        "self.i += 1; return pages[vars(self)['i']]",
+        "self.i = pages.index(page_of(self)) + 1; return page_of(self)",
+        "return pages[self.advance()]",
+        "at = n; n = n + 1; return pages[at:]",
+        "n += 1; return ascii(f'page {n}')",
+        "n += 1; return 'a' if n == 1 else 'b'",
+        "state['calls'] += 1; return pages[state['calls']]",
+        "state['calls'] += 1; return ascii(state)",
+        "d[p] = d.get(p, 0) + 1; return pages[d[p]]",
+        "log.append(p); return pages[len(log)]",
+    ],
+)
+def test_a_cursor_is_an_input(ask: Ask, body: str) -> None:
+    cached, plain = program(body), program(body)
+    assert [ask(cached.run, "x") for _ in range(3)] == [plain.run("x") for _ in range(3)]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "n += 1; return f'answer {n} {p.upper()}'",
+        "n = n + 1; answer = {'n': n, 'text': p + str(n)}; return answer",
+        "with lock: self.i += 1; return self.i",
+        "self.last = time.time(); return self.advance()",
+        "state['calls'] += 1; return state['calls'], pages[state['doc']]",
+        "slots[0] += 1; return slots[0]",
+        "d[p] = d.get(p, 0) + 1; return d[p]",
+        "log.append(p); return len(log)",
+    ],
+)
+def test_a_function_that_only_records_its_calls_is_cached(ask: Ask, body: str) -> None:
+    reader = program(body)
+    assert ask(reader.run, "x") == ask(reader.run, "x")
+
+
+def test_indirect_inputs_are_part_of_the_key(ask: Ask, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    path, config, state = tmp_path / "prompt", ModuleType("prompts"), {"calls": 0, "doc": 0}
+    errors: list[Exception] = []
+    monkeypatch.setitem(sys.modules, "prompts", config)
+
+    def counted(_: str) -> str:
+        state["calls"] += 1
+        return str(state["doc"])
+
+    functions: list[Ask] = [
+        counted,
+        lambda _: path.read_text(),
+        lambda _: client.headers["user"],
+        lambda _: str(errors[-1]),
+        lambda _: getenv("PROMPT"),
+        program("from prompts import P; return P").run,
+        program("import prompts; return prompts.P").run,
+        program("from os import getenv; return getenv('PROMPT')").run,
+    ]
+    with httpx.Client() as client:
+        for prompt in "121":
+            state["doc"] = int(prompt)
+            path.write_text(prompt)
+            client.headers["user"] = vars(config)["P"] = prompt
+            errors.append(ValueError(prompt))
+            monkeypatch.setenv("PROMPT", prompt)
+            assert [ask(func, "x") for func in functions] == [prompt] * len(functions)
+
+
+def test_an_invalidation_in_memory_is_silent(system: AdvancedRateLimitSystem, caplog: pytest.LogCaptureFixture) -> None:
+    system.invalidate_cache()
+    assert not caplog.records

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import hashlib
+import importlib.util
 import inspect
 import itertools
 import logging
@@ -12,21 +13,24 @@ import os
 import pickle
 import sys
 import sysconfig
+from collections import deque
 from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
-from types import BuiltinMethodType, FunctionType, MethodType, ModuleType, SimpleNamespace
+from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Callable, Optional
 
-from tollgate.llm._usage import Usage, usage_of
+from tollgate.llm._usage import Usage, inputs_of, result_of, usage_of
 from tollgate.llm._values import ATOMS, COLLECTIONS, attributes, is_consumable
 
 #: Maximum number of values in a key. A call that reaches more has no key.
 MAX_VALUES = 20_000
 #: Maximum temperature of a cacheable call. Above it, callers expect a different response each time.
 MAX_TEMPERATURE = 0.3
+#: Attributes of a library's client, public or private, that determine whom it calls and as which user.
+CLIENT_SETTINGS = ("auth", "base_url", "client", "cookies", "custom_headers", "headers", "params")
 
 
 @dataclass(frozen=True)
@@ -56,9 +60,15 @@ def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str,
             # The prompt comes from somewhere else, possibly a file or a database.
             return None
 
-        walk = _Walk(getattr(func, "__module__", None) if inspect.isroutine(func) else None)
-        walk.add(func, Usage())
-        walk.add((args, dict(sorted(kwargs.items()))), None)
+        inputs: set[str] = set()
+        while True:
+            walk = _Walk(getattr(func, "__module__", None) if inspect.isroutine(func) else None, inputs)
+            walk.add(func, Usage())
+            walk.add((args, dict(sorted(kwargs.items()))), None)
+            # What looks like bookkeeping may be an input of any function that the walk has found.
+            if not (missed := walk.skipped and walk.skipped & inputs_of(walk.flows)):
+                break
+            inputs |= missed
         given = _temperature(func, args, kwargs)
         is_cacheable = all(float(each) <= MAX_TEMPERATURE for each in (walk.temperatures if given is None else [given]))
         return Key(walk.hash.digest(), is_cacheable, walk.pinned)
@@ -97,10 +107,14 @@ class _Walk:
     `usage` describes the code through which a value was reached. It is None for an argument, which has no bookkeeping.
     """
 
-    def __init__(self, home: Optional[str]) -> None:
+    def __init__(self, home: Optional[str], inputs: set[str]) -> None:
         self.hash = hashlib.blake2b(digest_size=32)
         self.pinned: list[object] = []
         self.temperatures: list[float] = []
+        self.flows: set[tuple[str, str]] = set()
+        #: Names left out as bookkeeping. Those in `inputs` never are.
+        self.skipped: set[str] = set()
+        self._inputs = inputs
         #: Module of the called function, which is application code wherever it is installed.
         self._home = home
         #: Each visited value's number, and the value, so that its ID is not reused.
@@ -134,7 +148,7 @@ class _Walk:
         return module is None or module == self._home or not _is_library(module)
 
     def _content(self, value: Any, usage: Optional[Usage]) -> None:
-        if hasattr(type(value), "_get_current_object"):
+        if _is_proxy(value):
             # A proxy such as `flask.request` stands for another object in each request.
             raise UnidentifiableError
         if isinstance(value, FunctionType):
@@ -145,7 +159,7 @@ class _Walk:
             self.add(parts, usage and usage | _usage_by(value))
         elif isinstance(value, (Enum, logging.Logger)) or (usage and isinstance(value, itertools.count)):
             self._pin(value)
-        elif is_consumable(value) or (usage is None and isinstance(value, os.PathLike)):
+        elif is_consumable(value) or isinstance(value, os.PathLike):
             raise UnidentifiableError
         elif isinstance(value, (Mapping, *COLLECTIONS)):
             self._collection(value, usage)
@@ -158,41 +172,72 @@ class _Walk:
                 self._entry(name, item, usage)
         else:
             for item in value:
-                # A list of errors is bookkeeping.
-                if not (usage and isinstance(item, BaseException)):
-                    self.add(item, usage)
+                self.add(item, usage)
         if self._is_own(type(value).__module__):
             self._variables(attributes(value).items(), usage)
 
     def _entry(self, name: object, value: object, usage: Optional[Usage]) -> None:
         if isinstance(name, str) and name.lower() == "temperature" and isinstance(value, (int, float)):
             self.temperatures.append(value)
+        if isinstance(name, str) and (code := _code_of(value)):
+            self.flows.add((result_of(code), name))
         self.add(name, usage)
         self.add(value, usage)
 
     def _variables(self, variables: Iterable[tuple[str, Any]], usage: Optional[Usage]) -> None:
         self._write(("variables",))
         for name, value in variables:
-            if not (usage and usage.is_bookkeeping(name, value)):
-                self._entry(name, value, usage)
+            self._variable(name, value, usage)
+
+    def _variable(self, name: str, value: Any, usage: Optional[Usage]) -> bool:
+        """Adds a variable without its bookkeeping. Returns False if nothing is left of it."""
+        if usage and self._skips(name, value, usage):
+            return False
+        is_table = isinstance(value, (dict, list)) and not self._is_own(type(value).__module__)
+        if usage and is_table and any(each.partition("[")[0] == name for each in usage.incremented):
+            self._pin(value)
+            items, value = value.items() if isinstance(value, dict) else enumerate(value), {}
+            for key, item in items:
+                label = f"{name}[{key!r}]"
+                if not self._skips(
+                    label if label in usage.read | usage.assigned | usage.incremented else name, item, usage
+                ):
+                    value[key] = item
+        self._entry(name, value, usage)
+        return True
+
+    def _skips(self, name: str, value: object, usage: Usage) -> bool:
+        """True for a counter, a log, a write-only value or a list of errors to raise, which feed no response."""
+        is_counter = name in usage.incremented and type(value) in (int, float)
+        is_log = name in usage.appended and isinstance(value, (list, set, deque))
+        is_record = is_log or (name in usage.assigned and type(value) in ATOMS)
+        is_raised = name in usage.raised and type(value) is list and all(isinstance(e, BaseException) for e in value)
+        if name in self._inputs or not (is_counter or is_raised or (is_record and name not in usage.read)):
+            return False
+        self.skipped.add(name)
+        return True
 
     def _function(self, func: FunctionType) -> None:
         if not self._is_own(func.__globals__.get("__name__")):
             self._pin(func)
-            self.add(getattr(func, "__wrapped__", None), Usage())
+            self.add(os.environ if func is os.getenv else getattr(func, "__wrapped__", None), Usage())
             return
 
         usage, scope = usage_of(func.__code__), func.__globals__
         self._pin(func.__code__)
         self._pin(scope)
+        self.flows |= usage.flows
+        for imported in sorted(usage.imports):
+            module = importlib.util.resolve_name(imported, scope.get("__package__"))
+            for name in (module, module.partition(".")[0]):
+                if name in sys.modules and (name == "os" or self._is_own(name)):
+                    self.add(sys.modules[name], usage)
         self.add((func.__defaults__, func.__kwdefaults__), usage)
         self._variables(vars(func).items(), usage)
         self._variables(((name, scope[name]) for name in sorted(usage.global_names) if name in scope), usage)
         for name, cell in zip(func.__code__.co_freevars, func.__closure__ or ()):
-            if usage.is_bookkeeping(name, cell.cell_contents):
+            if not self._variable(name, cell.cell_contents, usage):
                 self._pin(cell)
-            else:
-                self._entry(name, cell.cell_contents, usage)
 
     def _namespace(self, value: Any, usage: Usage) -> None:
         """Adds a module or class, with the members that the code names."""
@@ -202,8 +247,12 @@ class _Walk:
             members = self._members(value)
         elif value is os:
             members = {"environ": os.environ, "getenv": os.environ}
+        elif self._is_own(value.__name__):
+            members = vars(value)
         else:
-            members = vars(value) if self._is_own(value.__name__) else {}
+            # A library's members are constant, except those such as `flask.request` that vary with the context.
+            named_members = {name: vars(value)[name] for name in usage.read & vars(value).keys()}
+            members = {name: member for name, member in named_members.items() if _may_vary(member)}
         named = usage.read | {"__call__", "__init__"}
         self._variables(((name, members[name]) for name in sorted(named & members.keys())), usage)
 
@@ -219,7 +268,8 @@ class _Walk:
         while reached := (usage.read | {"__call__"}) & left.keys():
             for name in reached:
                 usage |= left.pop(name)
-        return replace(functools.reduce(Usage.__or__, left.values(), usage), incremented=usage.incremented)
+        read = usage.read.union(*(each.read for each in left.values()))
+        return replace(usage, read=read, appended=usage.appended.union(*(each.appended for each in left.values())))
 
     def _object(self, value: object, usage: Optional[Usage]) -> None:
         kind: Any = type(value)
@@ -238,6 +288,8 @@ class _Walk:
     def _library_object(self, value: object, usage: Optional[Usage], *, has_identity: bool) -> None:
         """Adds data by its pickled content, and a client or lock by its identity and public settings."""
         found = attributes(value)
+        if isinstance(value, BaseException):
+            found["args"] = value.args
         if usage is None or not has_identity:
             try:
                 self._write(value)
@@ -247,8 +299,21 @@ class _Walk:
                 self._pin(value)
         for name, item in found.items():
             is_setting = type(item) in (*ATOMS, *COLLECTIONS, dict) or self._is_own(type(item).__module__)
-            if name == "__wrapped__" or (is_setting and not name.startswith("_")):
+            if (
+                name == "__wrapped__"
+                or name.lstrip("_") in CLIENT_SETTINGS
+                or (is_setting and not name.startswith("_"))
+            ):
                 self._entry(name, item, usage)
+
+
+def _is_proxy(value: object) -> bool:
+    return hasattr(type(value), "_get_current_object")
+
+
+def _may_vary(member: object) -> bool:
+    """True for a context-local value, or a submodule that may hold one."""
+    return _is_proxy(member) or type(member) in (ContextVar, ModuleType)
 
 
 def _is_native(kind: type) -> bool:
@@ -273,6 +338,11 @@ def _wrapped(value: object) -> Optional[list[object]]:
 
 def _usage_by(member: object) -> Usage:
     """Returns the usage of the function behind a method or property. It is empty for any other value."""
+    code = _code_of(member)
+    return usage_of(code) if code else Usage()
+
+
+def _code_of(member: object) -> Optional[CodeType]:
     func = (_wrapped(member) or [member])[0]
     inner = inspect.unwrap(func) if isinstance(func, FunctionType) else None
-    return usage_of(inner.__code__) if isinstance(inner, FunctionType) else Usage()
+    return inner.__code__ if isinstance(inner, FunctionType) else None

@@ -98,6 +98,8 @@ class Reporter:
             if not self._stopped.wait(interval):
                 self._changed.wait(HEARTBEAT)
         self.send()
+        # At exit, the client's finalizers may have run before this report opened a connection.
+        self._client.close()
         self._at_exit.cancel()
 
     def _sweep(self, version: int) -> None:

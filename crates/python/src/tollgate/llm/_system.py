@@ -202,6 +202,8 @@ class AdvancedRateLimitSystem:
             TollgateError: `strict` is set and the cluster did not confirm. Without `strict`, this logs a warning.
         """
         self._own_optimiser().invalidate(context, tag)
+        if self._client._is_in_memory() and not strict:
+            return
         try:
             self._invalidate_in_cluster(context, tag)
         except TollgateError as error:
