@@ -77,7 +77,7 @@ def key_of(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str,
 
 
 def _temperature(func: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
-    """Returns the `temperature` argument or its default. None if there is neither, or only an SDK's placeholder."""
+    """Returns the `temperature` argument or its default. None if there is neither, or only an SDK's sentinel."""
     value = kwargs.get("temperature")
     with contextlib.suppress(TypeError, ValueError):
         bound = inspect.signature(func).bind(*args, **kwargs)
