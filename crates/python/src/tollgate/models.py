@@ -572,11 +572,11 @@ class BatchRequest:
 class BatchStats:
     """Batch counts by outcome."""
 
-    #: Number of batches in which no item was granted.
+    #: Number of batches in which no item succeeded.
     failed: int
-    #: Number of batches in which only some items were granted.
+    #: Number of batches in which only some items succeeded.
     partial: int
-    #: Number of batches in which all items were granted.
+    #: Number of batches in which all items succeeded.
     successful: int
 
 
@@ -836,7 +836,7 @@ class LaneStats:
 
     #: Recommended number of items per upstream call.
     batch_size: int
-    #: Numbers of batches that were granted fully, partly or not at all.
+    #: Numbers of batches that succeeded fully, partly or not at all.
     batches: BatchStats
     #: Number of reported upstream calls.
     calls: int
