@@ -25,7 +25,7 @@ def test_the_node_counts_batches_but_no_outcome(client: Client, endpoint: str, b
 
 @pytest.mark.parametrize(
     ("burst", "max_retries", "max_wait", "granted"),
-    [(5, 0, 10, 5), (5, 3, 10, 8), (5, 9, 2.5, 7), (None, 3, 10, 60), (None, 1, 90, 100)],
+    [(5, 0, 10, 5), (5, 3, 10, 15), (5, 9, 2.5, 7), (None, 3, 10, 60), (None, 1, 90, 100)],
 )
 def test_retries_request_the_rest_within_max_wait(
     tollgate_clock: Clock, burst: int | None, max_retries: int, max_wait: float, granted: int
@@ -33,6 +33,16 @@ def test_retries_request_the_rest_within_max_wait(
     limiter = RateLimiter(60, burst_limit=burst, max_wait=max_wait)
     assert asyncio.run(limiter.acquire_batch("users", range(100), max_retries)) == list(range(granted))
     assert tollgate_clock.elapsed <= max_wait
+
+
+@pytest.mark.parametrize("batch_size", [1, 5, 15])
+@pytest.mark.parametrize(("count", "max_wait", "waited"), [(15, 1, 1), (7, float("inf"), 0.2)])
+def test_a_retry_waits_for_the_rest_or_a_full_bucket(
+    tollgate_clock: Clock, batch_size: int, count: int, max_wait: float, waited: float
+) -> None:
+    limiter = RateLimiter(600, burst_limit=5, batch_size=batch_size, max_wait=max_wait)
+    assert len(asyncio.run(limiter.acquire_batch("users", range(count), max_retries=3))) == count
+    assert tollgate_clock.elapsed == pytest.approx(waited)
 
 
 def test_permits_are_released(client: Client, endpoint: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from dataclasses import dataclass, field, replace
 from typing import Any, Callable, NamedTuple, Optional
 
@@ -42,13 +43,15 @@ class LegacyBatch:
 
     async def acquire(self, count: int, max_wait: float) -> int:
         """Returns how many of `count` items are granted, after at most `max_wait` seconds of retry delays."""
+        budget_ms = max_wait * 1000
         try:
             retry_after_ms = await self._take(count)
             for _ in range(self.max_retries):
-                if retry_after_ms is None or retry_after_ms / 1000 > max_wait:
+                if retry_after_ms is None or retry_after_ms > budget_ms:
                     break
-                max_wait -= retry_after_ms / 1000
-                await self.client._sleep(retry_after_ms / 1000)
+                delay_ms = self._delay_ms(count - self._granted, retry_after_ms, budget_ms)
+                budget_ms -= delay_ms
+                await self.client._sleep(delay_ms / 1000)
                 retry_after_ms = await self._take(count)
         except Unavailable:
             # The granted items are already charged, so the caller must receive them.
@@ -57,6 +60,19 @@ class LegacyBatch:
         finally:
             await self._release()
         return self._granted
+
+    def _delay_ms(self, rest: int, retry_after_ms: int, budget_ms: float) -> float:
+        """Extends the advised delay, which is for one item, until a token bucket holds `rest` items or is full."""
+        limit = self.request.limit
+        if limit is None or not limit.burst_limit or not limit.requests_per_minute:
+            return retry_after_ms
+        interval_ms = 60_000 / limit.requests_per_minute
+        # A longer delay comes from another limit or from the breaker.
+        if retry_after_ms > math.ceil(interval_ms):
+            return retry_after_ms
+
+        further_items = int(min(rest - 1, limit.burst_limit - 1, (budget_ms - retry_after_ms) / interval_ms))
+        return min(retry_after_ms + math.ceil(further_items * interval_ms), budget_ms)
 
     async def _take(self, count: int) -> Optional[int]:
         """Requests the remaining items until one is denied. Returns its retry delay in milliseconds, if any."""

@@ -265,7 +265,8 @@ class RateLimiter(BaseRateLimiter):
             items: Any objects. They are counted, not sent.
             max_retries: Maximum number of times to request the denied items again, each after the advised delay. The
                 call returns immediately if that delay exceeds the rest of `max_wait`. It also limits the retries of
-                each request while Tollgate is unavailable.
+                each request while Tollgate is unavailable. With `burst_limit`, a retry waits until the bucket holds
+                the remaining items or is full, as far as `max_wait` allows.
         """
         if isinstance(items, (str, bytes)) or not isinstance(items, Sequence):
             raise TypeError(f"items: must be a list, not {type(items).__name__}")
