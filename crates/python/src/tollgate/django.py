@@ -30,13 +30,14 @@ from tollgate._gate import Gate, Placed
 from tollgate._web import plan
 from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.callbacks import Labels, require_blocking, run_blocking
-from tollgate._web.django_responses import denied, finish, respond, status_of
+from tollgate._web.django_responses import denied, finish, rejected, respond, status_of
 from tollgate._web.django_routes import Target, target_of, targets
 from tollgate._web.limit import Limit, LimitOptions, Rates
 from tollgate._web.passage import PASSAGE, Arrival, Passage
 from tollgate._web.plan import Checkpoint, F
 from tollgate._web.resets import reset_passage, reset_route
 from tollgate._web.responses import Denial, is_preflight
+from tollgate._web.rest_framework import is_api_exception
 from tollgate.client import Client
 
 if TYPE_CHECKING:
@@ -82,6 +83,10 @@ class RateLimitMiddleware:
             run_blocking(passage.enter(arrival, _limits_on(self._gate, target, arrival.method, arrival.plan)))
         except Denial as denial:
             return denied(request, denial)
+        except Exception as error:
+            if not is_api_exception(error):
+                raise
+            return rejected(error)
         request.tollgate_headers = passage.headers
         return None
 
@@ -190,6 +195,11 @@ class _ViewCall:
             run_blocking(self._passage.reach(arrival, checkpoint, lambda: target.placed(checkpoint), self._view))
         except Denial as denial:
             return denied(self._request, denial)
+        except Exception as error:
+            # Once Django REST framework has wrapped the request, its exception handler applies.
+            if not is_api_exception(error) or hasattr(self._request, "_request"):
+                raise
+            return rejected(error)
         return None
 
     def _complete(self, response: Any) -> Any:

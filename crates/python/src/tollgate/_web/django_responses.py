@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Optional
+from typing import Any, Optional
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.exceptions import PermissionDenied
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, JsonResponse
 from django.urls import get_callable, get_resolver
 
 from tollgate._web.body import Body
@@ -26,6 +26,16 @@ def denied(request: HttpRequest, denial: Denial) -> HttpResponse:
     if response is None:
         return HttpResponse(denial.body, status=denial.status, headers=PROBLEM)
     return response.render() if hasattr(response, "render") else response
+
+
+def rejected(error: Any) -> HttpResponse:
+    """The response to an `APIException` that is raised where Django REST framework cannot handle it."""
+    body = error.detail if isinstance(error.detail, (list, dict)) else {"detail": error.detail}
+    response = JsonResponse(body, status=error.status_code, safe=False)
+    for header, attribute in (("WWW-Authenticate", "auth_header"), ("Retry-After", "wait")):
+        if value := getattr(error, attribute, None):
+            response[header] = value
+    return response
 
 
 def respond(passage: Passage, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:

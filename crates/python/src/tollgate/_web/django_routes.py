@@ -15,6 +15,7 @@ from django.views import View
 
 from tollgate._gate import Placed
 from tollgate._web.plan import Checkpoint, checkpoints_of, is_exempt
+from tollgate._web.rest_framework import without_format_suffix
 from tollgate._web.route import MAX_CACHED, UNMATCHED, Route, endpoint_of
 
 STATIC_VIEWS = ("django.views.static", "django.contrib.staticfiles.views")
@@ -67,6 +68,7 @@ def targets(resolver: Any, parents: tuple[Any, ...] = ()) -> Iterator[Target]:
 @functools.lru_cache(MAX_CACHED)
 def _target(resolver: Any, chain: tuple[Any, ...]) -> Target:
     with translation.override(None):
+        chain = (*chain[:-1], without_format_suffix(chain[-1], (resolver, *chain)[-2].url_patterns))
         parts = [str(each.pattern) for each in chain if not isinstance(each.pattern, LocalePrefixPattern)]
     template = "".join(part.removeprefix("^") for part in parts)
     with translation.override(_default_language()):

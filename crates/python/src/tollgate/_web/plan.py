@@ -9,6 +9,7 @@ from typing import Any, Callable, Optional, TypeVar, cast
 
 from tollgate._gate import Gate, Placed, numbered
 from tollgate._web.limit import Limit
+from tollgate._web.rest_framework import function_behind, is_api_view
 from tollgate._web.route import METHODS
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -90,6 +91,9 @@ def plan_of(handler: object, method: str) -> list[Optional[Checkpoint]]:
     plan: list[Optional[Checkpoint]] = []
     for function in _functions(handler, method):
         marked = [each for each in _marks(function).values() if isinstance(each, Checkpoint)]
+        # Django REST framework authenticates between a view and its methods.
+        if marked and not plan and function is not handler and is_api_view(_view_class(handler)):
+            plan.append(None)
         layer = function if marked else None
         while layer is not None:
             plan.append(_original(layer, _OWN))
@@ -146,4 +150,6 @@ def _functions(handler: Any, method: str) -> Iterator[Any]:
         if method in METHODS:
             name = "get" if method == "HEAD" and not hasattr(view, "head") else method.lower()
             # The view sets of Django REST framework map methods to actions.
-            yield getattr(view, (_marks(handler).get("actions") or {}).get(name, name), None)
+            action = getattr(view, (_marks(handler).get("actions") or {}).get(name, name), None)
+            yield action
+            yield function_behind(action)
