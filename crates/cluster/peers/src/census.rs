@@ -28,7 +28,8 @@ use crate::environment::{Clock, Environment};
 use crate::groups::MetaGroup;
 use crate::peers::client::{PeerError, Peers};
 use crate::peers::wire::{
-    ALLOWANCES_REVISION, CheckIn, Fill, Generation, LANE_EXTENSIONS_REVISION, LASTING_HOLDS_REVISION, REVISION, Request,
+    ALLOWANCES_REVISION, CheckIn, Fill, Generation, LANE_EXTENSIONS_REVISION, LASTING_HOLDS_REVISION,
+    LLM_EXTENSIONS_REVISION, REVISION, Request,
 };
 use generations::Generations;
 use wall_clocks::WallClocks;
@@ -173,6 +174,11 @@ impl Census {
     /// Returns whether a peer is known to lack the lane messages of revision 4.
     pub fn has_older_lanes(&self, peer: NodeId) -> bool {
         self.known.lock().revisions.get(&peer).is_some_and(|revision| *revision < LANE_EXTENSIONS_REVISION)
+    }
+
+    /// Returns whether a member is known to lack the spend ledger.
+    pub fn has_peer_without_ledger(&self) -> bool {
+        self.known.lock().revisions.values().any(|revision| *revision < LLM_EXTENSIONS_REVISION)
     }
 
     /// The peers that this node has checked in with.
@@ -341,10 +347,11 @@ impl Census {
             nodes.contains(&self.me) && nodes.iter().all(|node| *node == self.me || known.has_revision(*node, revision))
         };
         let has_allowances = all_have(ALLOWANCES_REVISION);
+        let has_llm_extensions = all_have(LLM_EXTENSIONS_REVISION);
         self.has_lasting_holds.store(all_have(LASTING_HOLDS_REVISION), Ordering::Relaxed);
         self.has_older_peer.store(known.has_older_peer(), Ordering::Relaxed);
         let wall_lead_ns = known.wall_clocks.agree(leads_ns, nodes.len(), self.clock.mono_ns());
-        self.agreement.store(Arc::new(Agreement { has_extensions, has_allowances, wall_lead_ns }));
+        self.agreement.store(Arc::new(Agreement { has_extensions, has_allowances, has_llm_extensions, wall_lead_ns }));
     }
 
     async fn save(&self) -> Result<(), StorageError> {

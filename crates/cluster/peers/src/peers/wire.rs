@@ -13,7 +13,7 @@ use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since version 0.2.0.
-pub const REVISION: u32 = LANE_EXTENSIONS_REVISION;
+pub const REVISION: u32 = LLM_EXTENSIONS_REVISION;
 
 /// The first revision that supports allowances and `max_loss`.
 pub(crate) const ALLOWANCES_REVISION: u32 = 2;
@@ -23,6 +23,9 @@ pub(crate) const LASTING_HOLDS_REVISION: u32 = 3;
 
 /// The revision whose lanes accept inline limits, isolating reports, request outcomes and denial counts.
 pub(crate) const LANE_EXTENSIONS_REVISION: u32 = 4;
+
+/// The first revision that reads encoding extension 3, which includes the spend ledger.
+pub(crate) const LLM_EXTENSIONS_REVISION: u32 = 5;
 
 /// A request between nodes. Each variant documents its response type.
 #[derive(Debug, Deserialize, Serialize)]
@@ -60,6 +63,9 @@ pub enum Request {
     /// Returns `Vec<ShardId>`: the shards to which the receiver has yet to charge its local fallback usage. Version
     /// 0.2.0 responds with `()`.
     OwedShards,
+    /// From the metadata leader. Returns `Vec<(Labels, u64)>`: the budget buckets that the receiver's calls have used
+    /// lately, each with the most units reserved since the last request. Requires revision 5.
+    BudgetHolds,
 }
 
 /// A node's periodic report to one peer: see [`crate::census`].
