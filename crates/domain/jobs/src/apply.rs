@@ -56,6 +56,7 @@ pub fn apply(store: &mut dyn Store, index: u64, command: &Command) -> Result<App
         Change::AppendFile { file, part, bytes, is_last } => files::append(transaction, file, *part, bytes, *is_last),
         Change::DeleteFile(file) => files::delete(transaction, *file),
         Change::Tick => done(timers::tick(transaction)),
+        Change::Ledger(batch) => done(tollgate_ledger::apply(transaction.store, batch)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tollgate_ledger::LedgerBatch;
 
 use crate::files::NewFile;
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
@@ -147,6 +148,8 @@ pub enum Change {
     DeleteFile(FileId),
     /// Fires the timers that are due.
     Tick,
+    /// Adds entries to the spend ledger. Requires encoding extension 3.
+    Ledger(LedgerBatch),
 }
 
 /// A worker's request for messages.

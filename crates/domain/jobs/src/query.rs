@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Read, StoreError};
+use tollgate_ledger::{LedgerFound, LedgerQuery};
 
 use crate::batch::{Batch, NewBatch, Progress};
 use crate::command::DeadPlace;
@@ -72,6 +73,8 @@ pub enum Query {
         /// Receiver URLs and origins to exclude.
         without: BTreeSet<String>,
     },
+    /// A read of the spend ledger. Requires peer revision 5.
+    Ledger(LedgerQuery),
 }
 
 /// The result of a [`Query`].
@@ -101,6 +104,8 @@ pub enum Found {
     Delivery(Option<Delivery>),
     /// Webhook deliveries that are due.
     Due(Vec<DueDelivery>),
+    /// The result of a ledger read.
+    Ledger(LedgerFound),
 }
 
 /// A message with its contents.
@@ -169,6 +174,7 @@ pub fn answer(store: &dyn Read, query: &Query, now_ms: i64) -> Result<Found, Sto
         Query::FilePart(id, part) => Found::FilePart(files::part(store, *id, *part)?),
         Query::Delivery(batch, ending) => Found::Delivery(views::delivery(store, *batch, *ending)?),
         Query::DueDeliveries { most, without } => Found::Due(due_deliveries(store, now_ms, *most, without)?),
+        Query::Ledger(query) => Found::Ledger(tollgate_ledger::answer(store, query)?),
     })
 }
 

@@ -119,6 +119,10 @@ impl JobLeader {
 
     /// Runs a query. The result reflects every change acknowledged before the call.
     async fn query(&self, query: &Query) -> Result<Found, JobFailure> {
+        if matches!(query, Query::Ledger(query) if query.needs_quorum()) {
+            // A deposed leader cannot commit. Every release reads a tick, so a report does not prevent a rollback.
+            self.propose(Change::Tick).await?;
+        }
         self.group.caught_up(self.leadership).await;
         let now_ms = self.time().await?.now_ms;
         query::answer(&*self.view()?, query, now_ms).map_err(unreadable)

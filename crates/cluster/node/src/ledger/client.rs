@@ -1,0 +1,130 @@
+//! Sends ledger requests to the leader, provided that all nodes can decode them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tollgate_jobs::Change;
+use tollgate_jobs::query::{Found, Query};
+use tollgate_ledger::{LedgerBatch, LedgerFound, LedgerQuery, PinId, ResponsePin, SpendAmount, SpendQuery, SpendRow};
+
+use crate::{JobError, Node};
+
+const GROUP: u8 = 0;
+
+/// Bounds the memory of a report.
+const MAX_REPORT_ROWS: usize = 100_000;
+
+/// A new cluster needs two census rounds to learn the revisions of its nodes.
+const CENSUS_WAIT: Duration = Duration::from_secs(2);
+const CENSUS_POLL: Duration = Duration::from_millis(50);
+
+/// An error from reading the ledger.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum LedgerError {
+    /// No leader confirmed the request in time.
+    #[error("the spend ledger is unavailable; check that a majority of nodes is running and has free disk space")]
+    Unavailable,
+    /// A node is not known to support the ledger.
+    #[error("the spend ledger starts when every node runs this release; upgrade, start or remove the remaining nodes")]
+    Upgrading,
+    /// The report has too many groups.
+    #[error("the report exceeds {MAX_REPORT_ROWS} rows; select fewer days or dimensions, or add a filter")]
+    TooManyRows,
+    /// The cluster has no job groups.
+    #[error("the spend ledger needs a job group, but this cluster was created with jobs.groups set to 0")]
+    Disabled,
+}
+
+impl From<JobError> for LedgerError {
+    fn from(error: JobError) -> Self {
+        match error {
+            JobError::Off => Self::Disabled,
+            JobError::Unavailable(_) => Self::Unavailable,
+        }
+    }
+}
+
+pub(super) struct LedgerClient {
+    node: Arc<Node>,
+    /// Once the log has a batch, every member needs extension 3, so a node that is down does not block further ones.
+    is_in_use: AtomicBool,
+}
+
+impl LedgerClient {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        Self { node, is_in_use: AtomicBool::new(false) }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.node.job_groups() > 0
+    }
+
+    /// Must succeed before any other request.
+    pub(super) async fn check_support(&self) -> Result<(), LedgerError> {
+        if !self.is_enabled() {
+            return Err(LedgerError::Disabled);
+        }
+
+        let (census, deadline) = (self.node.census(), Instant::now() + CENSUS_WAIT);
+        while !self.is_in_use.load(Ordering::Relaxed) && !census.agreement().has_llm_extensions {
+            if census.has_peer_without_ledger() || Instant::now() >= deadline {
+                return Err(LedgerError::Upgrading);
+            }
+            if self.query(LedgerQuery::IsInUse).await? == LedgerFound::IsInUse(true) {
+                self.is_in_use.store(true, Ordering::Relaxed);
+            } else {
+                sleep(CENSUS_POLL).await;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn commit(&self, batch: LedgerBatch) -> Result<(), LedgerError> {
+        self.node.change_jobs(GROUP, Change::Ledger(batch)).await?;
+        self.is_in_use.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) async fn report(&self, query: &SpendQuery) -> Result<Vec<SpendRow>, LedgerError> {
+        let (mut groups, mut after, mut version) = (BTreeMap::<_, SpendAmount>::new(), None, 0);
+        loop {
+            let page = match self.query(LedgerQuery::Spend(query.clone(), after)).await? {
+                LedgerFound::Spend(page) if page.version >= version => page,
+                _ => return Err(LedgerError::Unavailable),
+            };
+            for (group, amount) in page.groups {
+                *groups.entry(group).or_default() += amount;
+            }
+            if groups.len() > MAX_REPORT_ROWS {
+                return Err(LedgerError::TooManyRows);
+            }
+            if page.next.is_none() {
+                return Ok(groups
+                    .into_iter()
+                    .map(|((day, labels), amount)| SpendRow { day, labels, amount })
+                    .collect());
+            }
+
+            // A local leader responds without suspending the task.
+            (after, version) = (page.next, page.version);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    pub(super) async fn pinned(&self, id: PinId) -> Result<Option<ResponsePin>, LedgerError> {
+        match self.query(LedgerQuery::Pin(id)).await? {
+            LedgerFound::Pin(pin) => Ok(pin),
+            _ => Err(LedgerError::Unavailable),
+        }
+    }
+
+    async fn query(&self, query: LedgerQuery) -> Result<LedgerFound, LedgerError> {
+        match self.node.query_jobs(GROUP, Query::Ledger(query)).await? {
+            Found::Ledger(found) => Ok(found),
+            _ => Err(LedgerError::Unavailable),
+        }
+    }
+}

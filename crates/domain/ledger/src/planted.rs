@@ -1,0 +1,8 @@
+//! Bugs that simulations plant in the ledger to verify that their checks detect them.
+
+tollgate_planted_bugs::planted! {
+    /// A retried batch is applied again.
+    SpendCountedTwice = "spend-counted-twice",
+    /// A leader serves reads without confirming its leadership.
+    StaleSpendReport = "stale-spend-report",
+}
