@@ -1,0 +1,196 @@
+//! Builds an OpenAI request from an Anthropic request.
+
+use super::Result;
+use super::reader::{Field, Object};
+use super::tool_call::{ToolCall, portable_id};
+use super::writer::{Json, non_empty, object};
+use crate::ProviderKind;
+
+/// Values that mean the same as omitting the field.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("output_config", "{}"),
+    ("service_tier", r#""auto""#),
+    ("speed", r#""standard""#),
+    ("thinking", r#"{"type":"disabled"}"#),
+];
+
+/// The number of stop sequences that OpenAI accepts.
+const MAX_STOP_SEQUENCES: usize = 4;
+
+pub(super) fn translate(mut request: Object<'_>, to: ProviderKind) -> Result<Json> {
+    request.skip_defaults(DEFAULTS);
+    request.skip(&["cache_control"]);
+    let is_openai = matches!(to, ProviderKind::OpenAi | ProviderKind::AzureOpenAi);
+    let stop = request.list("stop_sequences")?;
+    if is_openai && stop.len() > MAX_STOP_SEQUENCES {
+        let problem = format!("must have at most {MAX_STOP_SEQUENCES} entries for OpenAI");
+        return Err(request.error("stop_sequences", &problem));
+    }
+
+    let tools = request.list("tools")?.iter().map(tool).collect::<Result<Vec<_>>>()?;
+    let choice = request.take("tool_choice").map(|choice| tool_choice(&choice, !tools.is_empty())).transpose()?;
+    let (choice, is_parallel) = choice.filter(|_| !tools.is_empty()).unzip();
+    let max_tokens = request.integer("max_tokens")?;
+    let mut metadata = request.object("metadata")?;
+    let translated = object! {
+        "model": request.take("model"),
+        // OpenAI's reasoning models reject the older name, and many other servers ignore the newer one.
+        "max_completion_tokens": max_tokens.filter(|_| is_openai),
+        "max_tokens": max_tokens.filter(|_| !is_openai),
+        "messages": messages(&mut request)?,
+        "tools": non_empty(tools),
+        "tool_choice": choice,
+        "parallel_tool_calls": is_parallel.filter(|is_parallel| !is_parallel),
+        "stop": non_empty(stop),
+        "temperature": request.take("temperature"),
+        "top_p": request.take("top_p"),
+        "stream": request.boolean("stream")?,
+        "user": metadata.take("user_id"),
+    };
+    metadata.finish()?;
+    request.finish().map(|()| translated)
+}
+
+fn messages(request: &mut Object<'_>) -> Result<Vec<Json>> {
+    let mut messages = Vec::new();
+    let system = Content::read(request.take("system"), "system")?.text();
+    messages.extend((!system.is_empty()).then(|| object! {"role": "system", "content": system}));
+
+    let mut role = String::new();
+    for message in request.require("messages")?.list()? {
+        let mut message = message.object()?;
+        role = message.string("role")?;
+        if !matches!(role.as_str(), "user" | "assistant" | "system") {
+            return Err(message.unsupported("role", &role));
+        }
+        messages.extend(Content::read(Some(message.require("content")?), &role)?.into_messages(&role));
+        message.finish()?;
+    }
+    if role == "assistant" {
+        return Err(request.error("messages", "ends with an assistant message, which OpenAI cannot continue"));
+    }
+    Ok(messages)
+}
+
+/// The content blocks of a message, sorted by where OpenAI expects them.
+#[derive(Default)]
+struct Content {
+    parts: Vec<Part>,
+    calls: Vec<Json>,
+    results: Vec<Json>,
+}
+
+enum Part {
+    Text(String),
+    ImageUrl(String),
+}
+
+impl Content {
+    fn read(field: Option<Field<'_>>, role: &str) -> Result<Self> {
+        let mut content = Self::default();
+        match field {
+            Some(text) if text.is_string() => content.parts.push(Part::Text(text.string()?)),
+            Some(blocks) => blocks.list()?.iter().try_for_each(|block| content.add(block.object()?, role))?,
+            None => {}
+        }
+        Ok(content)
+    }
+
+    fn add(&mut self, mut block: Object<'_>, role: &str) -> Result<()> {
+        match (block.string("type")?.as_str(), role) {
+            ("text", _) => self.parts.push(Part::Text(block.require("text")?.string()?)),
+            ("image", "user") => self.parts.push(Part::ImageUrl(image_url(block.object("source")?)?)),
+            ("tool_use", "assistant") => self.calls.push(ToolCall::from_block(&mut block)?.into_chat(None)),
+            ("tool_result", "user") => self.results.push(tool_message(&mut block)?),
+            (other, _) => return Err(block.unsupported("type", other)),
+        }
+        // The SDK's `parsed_output` repeats the text.
+        block.skip(&["cache_control", "parsed_output"]);
+        block.skip_defaults(&[("citations", "[]"), ("caller", r#"{"type":"direct"}"#), ("status", r#""completed""#)]);
+        block.finish()
+    }
+
+    /// Joins the text blocks, because not every compatible server accepts a list of parts.
+    fn text(&self) -> String {
+        let texts = self.parts.iter().filter_map(|part| match part {
+            Part::Text(text) => Some(text.as_str()),
+            Part::ImageUrl(_) => None,
+        });
+        texts.collect::<Vec<_>>().join("\n\n")
+    }
+
+    /// Returns the tool results first, because they must directly follow their calls.
+    fn into_messages(mut self, role: &str) -> Vec<Json> {
+        if self.parts.is_empty() && !self.results.is_empty() {
+            return self.results;
+        }
+        let content = if self.parts.iter().any(|part| matches!(part, Part::ImageUrl(_))) {
+            self.parts.into()
+        } else if self.calls.is_empty() {
+            self.text().into()
+        } else {
+            Json::or_null(&self.text())
+        };
+        self.results.push(object! {"role": role, "content": content, "tool_calls": non_empty(self.calls)});
+        self.results
+    }
+}
+
+impl From<Part> for Json {
+    fn from(part: Part) -> Self {
+        match part {
+            Part::Text(text) => object! {"type": "text", "text": text},
+            Part::ImageUrl(url) => object! {"type": "image_url", "image_url": object! {"url": url}},
+        }
+    }
+}
+
+fn tool_message(result: &mut Object<'_>) -> Result<Json> {
+    let id = portable_id(&result.require("tool_use_id")?.string()?);
+    let text = Content::read(result.take("content"), "tool")?.text();
+    // OpenAI has no flag for a failed call, so the text must say it.
+    let text = if result.boolean("is_error")? == Some(true) { format!("Error: {text}") } else { text };
+    Ok(object! {"role": "tool", "tool_call_id": id, "content": text})
+}
+
+fn image_url(mut source: Object<'_>) -> Result<String> {
+    let url = match source.string("type")?.as_str() {
+        "base64" => {
+            format!("data:{};base64,{}", source.require("media_type")?.string()?, source.require("data")?.string()?)
+        }
+        "url" => source.require("url")?.string()?,
+        other => return Err(source.unsupported("type", other)),
+    };
+    source.finish().map(|()| url)
+}
+
+fn tool(tool: &Field<'_>) -> Result<Json> {
+    let mut tool = tool.object()?;
+    let kind = tool.string("type")?;
+    if !matches!(kind.as_str(), "" | "custom") {
+        return Err(tool.unsupported("type", &kind));
+    }
+    tool.skip(&["cache_control", "eager_input_streaming"]);
+    tool.skip_defaults(&[("allowed_callers", r#"["direct"]"#), ("defer_loading", "false"), ("input_examples", "[]")]);
+    let function = object! {
+        "name": tool.require("name")?,
+        "description": tool.take("description"),
+        "parameters": tool.require("input_schema")?,
+        "strict": tool.boolean("strict")?,
+    };
+    tool.finish().map(|()| object! {"type": "function", "function": function})
+}
+
+/// Returns the choice, and whether it allows parallel calls.
+fn tool_choice(field: &Field<'_>, has_tools: bool) -> Result<(Json, bool)> {
+    let mut choice = field.object()?;
+    let translated = match choice.string("type")?.as_str() {
+        kind @ ("auto" | "none") => kind.into(),
+        "any" | "tool" if !has_tools => return Err(field.error("requires `tools`")),
+        "any" => "required".into(),
+        "tool" => object! {"type": "function", "function": object! {"name": choice.require("name")?}},
+        other => return Err(choice.unsupported("type", other)),
+    };
+    let is_parallel = choice.boolean("disable_parallel_tool_use")? != Some(true);
+    choice.finish().map(|()| (translated, is_parallel))
+}

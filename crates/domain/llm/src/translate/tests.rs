@@ -1,0 +1,228 @@
+use serde_json::{Value, json};
+
+use super::*;
+use WireForm::{Anthropic, OpenAi};
+
+/// Translates a minimal request with additional fields.
+fn request(from: WireForm, fields: &Value) -> Result<Value> {
+    let mut body = json!({"messages": [{"role": "user", "content": "Hi"}]});
+    body.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
+    let translated = translate_request(from, body.to_string().as_bytes(), ProviderKind::OpenAi)?;
+    Ok(serde_json::from_slice(&translated).expect("JSON"))
+}
+
+fn response(to: WireForm, body: &Value) -> Result<Value> {
+    Ok(serde_json::from_slice(&translate_response(to, body.to_string().as_bytes(), 7)?).expect("JSON"))
+}
+
+/// Translates a stream without `[DONE]`, and returns the data of each event.
+fn stream(to: WireForm, events: &[Value]) -> Result<Vec<Value>> {
+    let (mut translator, mut out) = (StreamTranslator::new(to, true, 7), Vec::new());
+    events.iter().try_for_each(|event| translator.event(format!("data: {event}\n\n").as_bytes(), &mut out))?;
+    translator.finish(&mut out);
+    let lines = str::from_utf8(&out).expect("text").lines().filter_map(|line| line.strip_prefix("data: "));
+    Ok(lines.map(|data| data.parse().unwrap_or_else(|_| json!(data))).collect())
+}
+
+fn call(id: &str, arguments: &str) -> Value {
+    json!({"id": id, "type": "function", "function": {"name": "f", "arguments": arguments}})
+}
+
+fn text(text: &str) -> Value {
+    json!({"type": "text", "text": text})
+}
+
+#[test]
+fn a_conversation_translates_in_both_directions() {
+    let chat = json!({
+        "model": "m", "max_completion_tokens": 9, "stop": ["END"], "temperature": 0.5, "stream": true, "user": "ann",
+        "tools": [{"type": "function", "function": {"name": "f", "parameters": {"type": "object"}, "strict": true}}],
+        "tool_choice": {"type": "function", "function": {"name": "f"}}, "parallel_tool_calls": false,
+        "messages": [
+            {"role": "system", "content": "Be brief"},
+            {"role": "user", "content": [text("\"é\"\n"),
+                {"type": "image_url", "image_url": {"url": "data:image/png;base64,AA=="}}]},
+            {"role": "assistant", "content": null, "tool_calls": [call("a", r#"{"x":1}"#), call("b", "{}")]},
+            {"role": "tool", "tool_call_id": "a", "content": "one"},
+            {"role": "tool", "tool_call_id": "b", "content": ""},
+            {"role": "user", "content": "Next"},
+        ],
+    });
+    let messages = json!({
+        "model": "m", "max_tokens": 9, "stop_sequences": ["END"], "temperature": 0.5, "stream": true,
+        "metadata": {"user_id": "ann"}, "system": [text("Be brief")],
+        "tools": [{"name": "f", "input_schema": {"type": "object"}, "strict": true}],
+        "tool_choice": {"type": "tool", "name": "f", "disable_parallel_tool_use": true},
+        "messages": [
+            {"role": "user", "content": [text("\"é\"\n"),
+                {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "AA=="}}]},
+            {"role": "assistant", "content": [{"type": "tool_use", "id": "a", "name": "f", "input": {"x": 1}},
+                {"type": "tool_use", "id": "b", "name": "f", "input": {}}]},
+            {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "a", "content": [text("one")]},
+                {"type": "tool_result", "tool_use_id": "b"}, text("Next")]},
+        ],
+    });
+    assert_eq!(request(OpenAi, &chat).as_ref(), Ok(&messages));
+    assert_eq!(request(Anthropic, &messages), Ok(chat));
+}
+
+#[test]
+fn nulls_defaults_and_hints_change_nothing() {
+    for (from, fields) in [
+        (OpenAi, json!({"n": 1, "seed": null, "presence_penalty": 0.0, "top_p": 1.0, "logprobs": false, "stop": []})),
+        (OpenAi, json!({"tools": [], "tool_choice": "auto", "stream_options": {"include_usage": true}})),
+        (Anthropic, json!({"thinking": {"type": "disabled"}, "top_k": null, "system": "", "metadata": {}})),
+        (Anthropic, json!({"cache_control": {"type": "ephemeral"}, "tool_choice": {"type": "auto"}})),
+    ] {
+        assert_eq!(request(from, &fields).expect("translatable"), request(from, &json!({})).expect("translatable"));
+    }
+}
+
+#[test]
+fn other_fields_are_rejected_by_path() {
+    let part = |part: Value| json!({"messages": [{"role": "user", "content": [part]}]});
+    let prefill = json!({"messages": [{"role": "assistant", "content": "{"}]});
+    let malformed = json!({"messages": [{"role": "assistant", "tool_calls": [call("a", r#"{},"x":{}"#)]}]});
+    let image_result = json!({"type": "tool_result", "tool_use_id": "a", "content": [{"type": "image"}]});
+    for (from, fields, path) in [
+        (OpenAi, json!({"n": 2}), "n"),
+        (OpenAi, json!({"seed": 0}), "seed"),
+        (OpenAi, json!({"web_search_options": {}}), "web_search_options"),
+        (OpenAi, json!({"temperature": 1.2}), "temperature"),
+        (OpenAi, json!({"stop": ["a", "\n"]}), "stop[1]"),
+        (OpenAi, json!({"tool_choice": "required"}), "tool_choice"),
+        (OpenAi, json!({"tools": [{"type": "custom"}]}), "tools[0].type"),
+        (OpenAi, json!({"messages": [{"role": "user", "content": "a", "name": "b"}]}), "messages[0].name"),
+        (OpenAi, part(json!({"type": "input_audio"})), "messages[0].content[0].type"),
+        (OpenAi, malformed, "messages[0].tool_calls[0].function.arguments"),
+        (OpenAi, prefill.clone(), "messages"),
+        (Anthropic, prefill, "messages"),
+        (Anthropic, json!({"thinking": {"type": "adaptive"}}), "thinking"),
+        (Anthropic, json!({"metadata": {"a": 1}}), "metadata.a"),
+        (Anthropic, json!({"stop_sequences": ["a", "b", "c", "d", "e"]}), "stop_sequences"),
+        (Anthropic, json!({"tools": [{"type": "web_search_20250305"}]}), "tools[0].type"),
+        (Anthropic, part(image_result), "messages[0].content[0].content[0].type"),
+    ] {
+        assert_eq!(request(from, &fields).expect_err(path).field, path);
+    }
+}
+
+#[test]
+fn schemas_keep_their_key_order_and_numbers() {
+    let schema = r#""properties":{"z":{"maximum":123456789012345678901234567890},"a":{"default":1.10}}}"#;
+    let start = r#"{"messages":[{"role":"user","content":"a"}],"tools":[{"type":"function","function":{"name":"f","#;
+    let mut body = [start, r#""parameters":{"#, schema, "}}]}"].concat().into_bytes();
+    for from in [OpenAi, Anthropic] {
+        body = translate_request(from, &body, ProviderKind::OpenAiCompatible).expect("translatable");
+        assert!(String::from_utf8_lossy(&body).contains(&format!(r#"{{"type":"object",{schema}"#)));
+    }
+}
+
+#[test]
+fn echoed_calls_get_valid_unique_ids_that_match_their_results() {
+    let echo = json!({"role": "assistant", "content": "", "refusal": null, "annotations": [],
+                      "tool_calls": [call("functions.f:0", "")]});
+    let result = json!({"role": "tool", "tool_call_id": "functions.f:0", "name": "f", "content": "a"});
+    let translated = request(OpenAi, &json!({"messages": [echo, result, echo, result]})).expect("translatable");
+    let id = |turn: usize, name: &str| translated["messages"][turn]["content"][0][name].as_str().expect("an ID");
+    assert_eq!([id(0, "id"), id(2, "id")], [id(1, "tool_use_id"), id(3, "tool_use_id")]);
+    assert!(id(0, "id") != id(2, "id") && !id(0, "id").contains(':'));
+}
+
+#[test]
+fn a_response_survives_a_round_trip() {
+    let tool_use = json!({"type": "tool_use", "id": "a", "name": "f", "input": {"x": 1}});
+    for (content, stop_reason, finish_reason) in [
+        (json!([text("a")]), "end_turn", "stop"),
+        (json!([text("a")]), "max_tokens", "length"),
+        (json!([]), "refusal", "content_filter"),
+        (json!([text("a"), tool_use]), "tool_use", "tool_calls"),
+    ] {
+        let message = json!({
+            "id": "1", "type": "message", "role": "assistant", "model": "m", "content": content,
+            "stop_reason": stop_reason, "stop_sequence": null, "usage": {"input_tokens": 1, "output_tokens": 2,
+                "cache_read_input_tokens": 10, "cache_creation_input_tokens": 100},
+        });
+        let chat = response(OpenAi, &message).expect("translatable");
+        assert_eq!(chat["choices"][0]["finish_reason"], finish_reason);
+        assert_eq!(chat["usage"]["prompt_tokens"], 111);
+        assert_eq!(response(Anthropic, &chat), Ok(message));
+    }
+}
+
+#[test]
+fn the_stop_reason_depends_on_the_content() {
+    for (message, reason, expected) in [
+        (json!({"refusal": "No"}), "stop", Some("refusal")),
+        (json!({"tool_calls": [call("", "")]}), "stop", Some("tool_use")),
+        (json!({"tool_calls": [call("a", "{")]}), "length", Some("max_tokens")),
+        (json!({"tool_calls": [call("a", "{")]}), "tool_calls", None),
+        (json!({"content": "a"}), "insufficient_system_resource", None),
+        (json!({"audio": {}}), "stop", None),
+    ] {
+        let body = json!({"choices": [{"message": message, "delta": message, "finish_reason": reason}]});
+        let whole = response(Anthropic, &body).unwrap_or_default();
+        let events = stream(Anthropic, &[body]).unwrap_or_default();
+        let streamed = events.iter().find_map(|event| event["delta"]["stop_reason"].as_str());
+        assert_eq!([whole["stop_reason"].as_str(), streamed], [expected; 2], "{message}");
+    }
+}
+
+#[test]
+fn parallel_calls_become_consecutive_blocks() {
+    let delta = |index: Option<u64>, id: &str, name: &str, arguments: &str| {
+        let call = json!({"index": index, "id": id, "function": {"name": name, "arguments": arguments}});
+        json!({"choices": [{"delta": {"tool_calls": [call]}}]})
+    };
+    let (first, second) = (Some(0), Some(1));
+    let interleaved = vec![
+        delta(first, "a", "f", " "),
+        delta(second, "b", "g", "{"),
+        delta(first, "", "", r#"{"x":{}"#),
+        delta(second, "b", "g", "}"),
+        delta(first, "", "", "}"),
+    ];
+    let one_index = vec![delta(first, "a", "f", r#"{"x":{}}"#), delta(first, "b", "g", "{}")];
+    let anonymous = vec![delta(None, "", "f", r#"{"x":{}}"#), delta(None, "", "g", "{}")];
+    for mut chunks in [interleaved, one_index, anonymous] {
+        chunks.insert(0, json!({"choices": [{"delta": {"content": "Hi"}}]}));
+        let interrupted = stream(Anthropic, &chunks).expect("translatable");
+        assert_eq!(interrupted.last().expect("events")["delta"]["partial_json"], "{}");
+
+        chunks.push(json!({"choices": [{"finish_reason": "tool_calls"}]}));
+        chunks.push(json!({"choices": [], "usage": {"prompt_tokens": 3, "completion_tokens": 4}}));
+        let events = stream(Anthropic, &chunks).expect("translatable");
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let outline = events.iter().map(|event| match string(&event["type"]).as_str() {
+            "content_block_start" => format!("<{} {}", event["index"], string(&event["content_block"]["name"])),
+            "content_block_delta" => string(&event["delta"]["text"]) + &string(&event["delta"]["partial_json"]),
+            "content_block_stop" => ">".to_owned(),
+            "message_delta" => format!("{}+{}", event["usage"]["input_tokens"], event["usage"]["output_tokens"]),
+            _ => "|".to_owned(),
+        });
+        assert_eq!(outline.collect::<String>(), r#"|<0 Hi><1 f{"x":{}}><2 g{}>3+4|"#);
+    }
+}
+
+#[test]
+fn streamed_calls_are_numbered_from_zero_and_always_have_arguments() {
+    let mut events = vec![json!({"type": "message_start", "message": {"id": "1", "usage": {"input_tokens": 3}}})];
+    for (index, json) in [(1, ""), (2, r#"{"x":1}"#)] {
+        let block = json!({"type": "tool_use", "id": "a", "name": "f", "input": {}});
+        let delta = json!({"type": "input_json_delta", "partial_json": json});
+        events.push(json!({"type": "content_block_start", "index": index, "content_block": block}));
+        events.push(json!({"type": "content_block_delta", "index": index, "delta": delta}));
+        events.push(json!({"type": "content_block_stop", "index": index}));
+    }
+    assert!(!stream(OpenAi, &events).expect("translatable").contains(&json!("[DONE]")));
+
+    events.push(json!({"type": "message_delta", "delta": {"stop_reason": "tool_use"}, "usage": {"output_tokens": 4}}));
+    events.push(json!({"type": "message_stop"}));
+    let chunks = stream(OpenAi, &events).expect("translatable");
+    let call = |at: usize| &chunks[at]["choices"][0]["delta"]["tool_calls"][0];
+    assert_eq!(*call(2), json!({"index": 0, "function": {"arguments": "{}"}}));
+    assert_eq!(*call(4), json!({"index": 1, "function": {"arguments": r#"{"x":1}"#}}));
+    assert_eq!(chunks[5]["choices"][0]["finish_reason"], "tool_calls");
+    assert_eq!(chunks[6]["usage"]["total_tokens"], 7);
+    assert_eq!(chunks[7..], ["[DONE]"]);
+}
