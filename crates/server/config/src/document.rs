@@ -14,7 +14,7 @@ use super::checks::in_range;
 use super::tier::Tier;
 use super::{
     Address, AddressRange, Alerts, Audit, Auth, CircuitBreaker, Cluster, Connections, HttpTls, Jobs, Llm, Load, Log,
-    Metrics, Modes, Penalty, Queue, Redis, Secrets, Webhooks,
+    Metrics, Modes, Penalty, Queue, Redis, Secrets, Tracing, Webhooks,
 };
 use crate::providers::{ConfiguredCatalog, read_catalog};
 
@@ -98,6 +98,8 @@ pub(super) struct Document {
     pub(super) alerts: Alerts,
     /// Prometheus metrics and usage history.
     pub(super) metrics: Metrics,
+    /// Export of OpenTelemetry spans for LLM calls. If omitted, the node records no spans.
+    pub(super) tracing: Option<Tracing>,
     /// Log level, format and destination. A string, as in `log: debug`, is shorthand for `log.filter`.
     pub(super) log: Log,
 }
@@ -134,6 +136,7 @@ impl Default for Document {
             penalty: None,
             alerts: Alerts::default(),
             metrics: Metrics::default(),
+            tracing: None,
             log: Log::default(),
         }
     }
@@ -189,6 +192,7 @@ impl Document {
         self.load.as_ref().map_or(Ok(()), Load::check).map_err(|error| error.within("load"))?;
         self.penalty.as_ref().map_or(Ok(()), Penalty::check).map_err(|error| error.within("penalty"))?;
         self.metrics.check().map_err(|error| error.within("metrics"))?;
+        self.tracing.as_ref().map_or(Ok(()), Tracing::check).map_err(|error| error.within("tracing"))?;
         self.alerts.check().map_err(|error| error.within("alerts"))?;
         self.log.check().map_err(|error| error.within("log"))
     }

@@ -147,6 +147,7 @@ impl Sources {
             penalty: document.penalty,
             alerts: document.alerts,
             metrics: document.metrics,
+            tracing: document.tracing,
             log: document.log,
             warnings,
             sources: self,

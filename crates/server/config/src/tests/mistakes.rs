@@ -6,7 +6,7 @@ use super::{Files, flags, load_variables, load_yaml, variables};
 use crate::{Config, Flags};
 
 const KEYS: &str = "http, hosts, cors, trusted_proxies, connections, audit, auth, tls, data, cluster, max_buckets, max_memory, inline_limits, rate_limits, limits, providers, routes, secrets, llm, redis, circuit_breaker, modes, jobs, webhooks, \
-                    queue, load, penalty, alerts, metrics, log";
+                    queue, load, penalty, alerts, metrics, tracing, log";
 
 fn check(yaml: &str, expected: &str) {
     let error = load_yaml(yaml).err();
@@ -170,6 +170,17 @@ fn values_out_of_range_are_told_with_the_range() {
 }
 
 #[test]
+fn invalid_tracing_settings_are_rejected() {
+    for (yaml, expected) in [
+        ("tracing: {endpoint: 'http://a', sample_ratio: 10}", "tracing.sample_ratio: must be from 0 to 1"),
+        ("tracing: {endpoint: 'a:4317'}", "tracing.endpoint: must be a URL that begins with one of http://, https://"),
+        ("tracing: {endpoint: 'http://a', headers: {a: é}}", "tracing.headers.a: must be printable ASCII"),
+    ] {
+        check_key(yaml, expected);
+    }
+}
+
+#[test]
 fn a_redis_that_cannot_be_is_told_by_key() {
     for (yaml, expected) in [
         (
@@ -201,7 +212,7 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
     };
     let names = "error_rate, queue_full, circuit_trips, response_time, batch_failures, redis_latency, redis_unavailable, \
                  breaches, key_denials, usage_spike, degraded, leaderless, disk_failed, disk_full, node_down, mode, \
-                 provider_slow, queue_stuck, dead_letters, workers_away, no_room";
+                 provider_slow, queue_stuck, dead_letters, workers_away, no_room, budget_used";
     for (rule, expected) in [
         ("r: {fire: 1}", format!("r.metric: {NO_RULE}")),
         ("r: {metric: mode}", format!("r.fire: {NO_RULE}")),
