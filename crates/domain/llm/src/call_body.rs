@@ -7,6 +7,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
+use crate::cost_fields::{CAPS, Fields, normalize, raw};
+use crate::form_data::FormData;
 
 /// Base64 runs of at least this length count as images or files, not text.
 const MIN_ATTACHMENT_BYTES: usize = 1_024;
@@ -17,16 +19,16 @@ const BYTES_FOR_ATTACHMENT: usize = 3_200;
 /// Maximum length of a model name, which must fit in labels and call records.
 const MAX_MODEL_BYTES: usize = 256;
 
-/// The fields that cap output tokens, in order of precedence.
-const MAX_OUTPUT: [&str; 3] = ["max_completion_tokens", "max_output_tokens", "max_tokens"];
-
 /// The fields that make up the model's input.
-const INPUT: [&str; 7] = ["functions", "input", "instructions", "messages", "prompt", "system", "tools"];
+const INPUT: [&str; 10] =
+    ["documents", "functions", "input", "instructions", "messages", "prompt", "query", "suffix", "system", "tools"];
 
 /// A request body that preserves the raw JSON of each field.
 #[derive(Clone, Debug)]
 pub struct CallBody {
-    fields: BTreeMap<String, Box<RawValue>>,
+    fields: Fields,
+    /// The files, if the body is a multipart form.
+    form: Option<FormData>,
     text_bytes: usize,
 }
 
@@ -39,16 +41,79 @@ pub enum CallBodyError {
     /// The `model` field is missing or invalid.
     #[error("`model` is missing or is not a string of 1 to 256 bytes; specify a model or route")]
     NoModel,
+    /// The body is not the multipart form that its media type announces.
+    #[error("the body is not a valid multipart form: {0}")]
+    NotAForm(String),
+    /// A field is invalid, or servers would disagree on its value.
+    #[error("`{field}` {problem}")]
+    Invalid {
+        /// The field's name.
+        field: String,
+        /// The rule that the field breaks.
+        problem: String,
+    },
+}
+
+impl CallBodyError {
+    pub(crate) fn invalid(field: &str, problem: impl Into<String>) -> Self {
+        Self::Invalid { field: field.to_owned(), problem: problem.into() }
+    }
+
+    /// The name of the invalid field, if the error concerns one.
+    pub fn field(&self) -> Option<&str> {
+        match self {
+            Self::NotAnObject(_) | Self::NotAForm(_) => None,
+            Self::NoModel => Some("model"),
+            Self::Invalid { field, .. } => Some(field),
+        }
+    }
 }
 
 impl CallBody {
-    /// Parses a request body.
+    /// Parses a JSON request body.
     ///
     /// # Errors
-    /// Fails if the body is not a JSON object.
+    /// Fails if the body is not a JSON object, or a field that determines its cost is invalid.
     pub fn parse(body: &[u8]) -> Result<Self, CallBodyError> {
-        let fields = serde_json::from_slice(body).map_err(|error| CallBodyError::NotAnObject(error.to_string()))?;
-        Ok(Self { fields, text_bytes: texts(body).map(text_bytes).sum() })
+        let mut fields = serde_json::from_slice(body).map_err(|error| CallBodyError::NotAnObject(error.to_string()))?;
+        normalize(&mut fields)?;
+        Ok(Self { fields, form: None, text_bytes: texts(body).map(text_bytes).sum() })
+    }
+
+    /// Parses a multipart form if `content_type` announces one, and JSON otherwise.
+    ///
+    /// # Errors
+    /// Fails if the body is malformed, or a field that determines its cost is invalid.
+    pub fn parse_as(content_type: &str, body: &[u8]) -> Result<Self, CallBodyError> {
+        if !content_type.split_once('/').is_some_and(|(kind, _)| kind.eq_ignore_ascii_case("multipart")) {
+            return Self::parse(body);
+        }
+        let (form, mut fields) = FormData::parse(content_type, body)?;
+        normalize(&mut fields)?;
+        let text: usize = fields.values().map(|value| value.get().len()).sum();
+        let files: usize = form.files().map(|file| file.len().min(BYTES_FOR_ATTACHMENT)).sum();
+        Ok(Self { fields, form: Some(form), text_bytes: text + files })
+    }
+
+    /// The media type of the result of [`for_provider`](Self::for_provider).
+    pub fn content_type(&self) -> &str {
+        self.form.as_ref().map_or("application/json", FormData::content_type)
+    }
+
+    /// Iterates over the contents of the uploaded files.
+    pub fn files(&self) -> impl Iterator<Item = &[u8]> {
+        self.form.iter().flat_map(FormData::files)
+    }
+
+    /// Returns the requested model or route, or the operation's default if the request has none.
+    ///
+    /// # Errors
+    /// Fails if `model` is invalid, or is missing and has no default.
+    pub fn model_for(&self, operation: Operation) -> Result<String, CallBodyError> {
+        match operation.default_model() {
+            Some(model) if !self.has_field("model") => Ok(model.to_owned()),
+            _ => self.model(),
+        }
     }
 
     /// Returns the requested model or route.
@@ -76,15 +141,90 @@ impl CallBody {
         self.field("stream_options").is_some_and(|options: Options| options.include_usage)
     }
 
-    /// Maximum output tokens across all choices, if the client set a bound.
-    pub fn max_output(&self) -> Option<u64> {
-        let bound = MAX_OUTPUT.iter().find_map(|name| self.field::<u64>(name))?;
-        Some(bound.saturating_mul(self.choices()))
+    /// Returns whether the client requested a background response.
+    pub fn is_background(&self) -> bool {
+        self.field("background").unwrap_or(false)
     }
 
-    /// Number of choices requested (`n`).
+    /// Returns whether the provider keeps the result of a Responses request for later requests.
+    pub fn is_stored(&self) -> bool {
+        self.field("store").unwrap_or(true) || self.is_background()
+    }
+
+    /// Maximum output tokens across all samples, or `None` if the request does not bound them.
+    ///
+    /// Only a field of the operation's API establishes a bound. Any other cap can raise it, because servers disagree
+    /// on which one takes precedence.
+    pub fn max_output(&self, operation: Operation) -> Option<u64> {
+        operation.cap_fields().iter().find(|name| self.has_field(name))?;
+
+        // Some OpenAI-compatible servers read 0 and negative caps as unlimited.
+        let cap = |name| self.field::<u64>(name).filter(|cap| *cap > 0 || operation == Operation::Messages);
+        let mut present = CAPS.into_iter().filter(|name| self.has_field(name));
+        let largest = present.try_fold(0, |largest, name| Some(cap(name)?.max(largest)))?;
+        Some(largest.saturating_mul(self.samples()))
+    }
+
+    /// Number of choices in the response: `n` for each prompt.
     pub fn choices(&self) -> u64 {
-        self.field::<u64>("n").unwrap_or(1).max(1)
+        self.for_each_prompt(&["n", "n_cmpl"])
+    }
+
+    /// Number of billed generations, including those that `best_of` discards.
+    pub fn samples(&self) -> u64 {
+        self.for_each_prompt(&["best_of", "n", "n_cmpl"])
+    }
+
+    /// Multiplies the largest of these counts by the number of prompts. A list of token IDs is one prompt.
+    fn for_each_prompt(&self, counts: &[&str]) -> u64 {
+        let items = self.fields.get("prompt").map(|prompt| items(prompt)).unwrap_or_default();
+        let prompts = if items.iter().all(|item| is_number(item)) { 1 } else { items.len() as u64 };
+        counts.iter().filter_map(|name| self.field(name)).fold(1, u64::max).saturating_mul(prompts)
+    }
+
+    /// Number of input tokens that the request gives as token IDs instead of text.
+    pub fn token_ids(&self) -> u64 {
+        let ids = |item| usize::from(is_number(item)) + items(item).into_iter().filter(|id| is_number(id)).count();
+        let lists = ["input", "prompt"].into_iter().filter_map(|name| self.fields.get(name));
+        lists.flat_map(|list| items(list)).map(ids).sum::<usize>() as u64
+    }
+
+    /// Returns the end user's ID, from `user`, `safety_identifier` or `metadata.user_id`.
+    pub fn user(&self) -> Option<String> {
+        let of_metadata = self.field::<Value>("metadata").and_then(|metadata| metadata.get("user_id").cloned());
+        [self.field("user"), self.field("safety_identifier"), of_metadata].into_iter().find_map(|user| match user? {
+            Value::String(user) if !user.is_empty() => Some(user),
+            Value::Number(user) => Some(user.to_string()),
+            _ => None,
+        })
+    }
+
+    /// Returns the ID of the response that this request continues.
+    pub fn previous_response(&self) -> Option<String> {
+        self.field("previous_response_id")
+    }
+
+    /// Returns the ID of the conversation that this request belongs to.
+    pub fn conversation(&self) -> Option<String> {
+        let conversation: Value = self.field("conversation")?;
+        conversation.get("id").unwrap_or(&conversation).as_str().map(str::to_owned)
+    }
+
+    /// Returns whether a field is present and not null.
+    pub fn has_field(&self, name: &str) -> bool {
+        self.fields.get(name).is_some_and(|value| value.get() != "null")
+    }
+
+    /// Sets a field. Setting an output cap also lowers the request's other caps, so that none can override it.
+    pub fn set(&mut self, name: &str, value: &Value) {
+        if let Some(cap) = value.as_u64().filter(|_| CAPS.contains(&name)) {
+            for other in CAPS {
+                if self.has_field(other) && !self.field(other).is_some_and(|own: u64| (1..=cap).contains(&own)) {
+                    self.fields.insert(other.to_owned(), raw(value));
+                }
+            }
+        }
+        self.fields.insert(name.to_owned(), raw(value));
     }
 
     /// Returns the requested sampling temperature.
@@ -120,8 +260,8 @@ impl CallBody {
         (beginning, all_bytes)
     }
 
-    /// Serializes the body for a provider, with the provider's model name and usage reporting enabled.
-    pub fn for_provider(&self, operation: Operation, model: &str) -> Vec<u8> {
+    /// Serializes the body for a provider, with the provider's model name. `asks_usage` makes a stream report usage.
+    pub fn for_provider(&self, operation: Operation, model: &str, asks_usage: bool) -> Vec<u8> {
         let model = to_raw_value(model).expect("a string serializes to JSON");
         let mut fields: BTreeMap<&str, &RawValue> =
             self.fields.iter().map(|(name, value)| (name.as_str(), &**value)).collect();
@@ -130,18 +270,31 @@ impl CallBody {
         // OpenAI's completions and chat completions streams report usage only on request.
         let is_silent = matches!(operation, Operation::ChatCompletions | Operation::Completions);
         let options;
-        if is_silent && self.is_streamed() {
+        if asks_usage && is_silent && self.is_streamed() {
             let mut wanted = self.field::<Map<String, Value>>("stream_options").unwrap_or_default();
             wanted.insert("include_usage".to_owned(), json!(true));
             options = to_raw_value(&wanted).expect("a map serializes to JSON");
             fields.insert("stream_options", &options);
         }
-        serde_json::to_vec(&fields).expect("raw JSON fields serialize")
+        match &self.form {
+            Some(form) => form.encode(&fields),
+            None => serde_json::to_vec(&fields).expect("raw JSON fields serialize"),
+        }
     }
 
-    fn field<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Option<T> {
+    /// Parses a field. Returns `None` if it is absent or has another type.
+    pub(crate) fn field<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Option<T> {
         serde_json::from_str(self.fields.get(name)?.get()).ok()
     }
+}
+
+/// Returns the items of an array, and none for any other value.
+fn items(value: &RawValue) -> Vec<&RawValue> {
+    if value.get().starts_with('[') { serde_json::from_str(value.get()).unwrap_or_default() } else { Vec::new() }
+}
+
+fn is_number(value: &RawValue) -> bool {
+    value.get().starts_with(|first: char| first == '-' || first.is_ascii_digit())
 }
 
 fn each_text(value: &Value, act: &mut impl FnMut(&str)) {
@@ -205,7 +358,7 @@ mod tests {
     #[test]
     fn a_call_is_passed_on_as_it_is_but_for_its_model() {
         let call = body(r#"{"temperature":0.10,"model":"chat","seed":123456789012345678901234567890,"x":[ 1 ]}"#);
-        let sent = call.for_provider(Operation::ChatCompletions, "gpt-4o");
+        let sent = call.for_provider(Operation::ChatCompletions, "gpt-4o", true);
         let expected = r#"{"model":"gpt-4o","seed":123456789012345678901234567890,"temperature":0.10,"x":[ 1 ]}"#;
         assert_eq!(String::from_utf8(sent).expect("it is text"), expected);
     }
@@ -219,24 +372,69 @@ mod tests {
         ] {
             let call = body(&format!(r#"{{"model":"m","stream":true{options}}}"#));
             assert_eq!(call.wants_usage(), wants_usage, "{options}");
-            let sent = String::from_utf8(call.for_provider(Operation::ChatCompletions, "m")).expect("it is text");
+            let sent = String::from_utf8(call.for_provider(Operation::ChatCompletions, "m", true)).expect("it is text");
             assert!(sent.contains(&format!(r#""stream_options":{expected}"#)), "{sent}");
-            let responses = String::from_utf8(call.for_provider(Operation::Responses, "m")).expect("it is text");
+            let responses = String::from_utf8(call.for_provider(Operation::Responses, "m", true)).expect("it is text");
             assert_eq!(responses.contains("include_usage"), !options.is_empty(), "{responses}");
         }
     }
 
     #[test]
-    fn the_output_is_bounded_by_any_of_the_fields_for_that() {
-        for (fields, expected) in [
-            ("", None),
-            (r#","max_tokens":10"#, Some(10)),
-            (r#","max_tokens":10,"max_completion_tokens":7,"n":3"#, Some(21)),
-            (r#","max_output_tokens":5"#, Some(5)),
-            (r#","max_tokens":-1"#, None),
-            (r#","max_tokens":"many""#, None),
+    fn the_output_bound_holds_however_a_server_reads_the_request() {
+        use Operation::{ChatCompletions as Chat, Completions, Embeddings, Messages, Responses};
+        for (operation, fields, expected) in [
+            (Chat, "", None),
+            (Chat, r#""max_tokens":10,"max_completion_tokens":7,"n":3"#, Some(30)),
+            (Chat, r#""max_tokens":1e3,"n":"2""#, Some(2_000)),
+            (Chat, r#""max_tokens":5,"max_completion_tokens":null,"n":0"#, Some(5)),
+            (Chat, r#""max_tokens":1,"n_predict":50,"n_cmpl":2"#, Some(100)),
+            (Chat, r#""max_tokens":1,"n_predict":-1"#, None),
+            (Chat, r#""max_tokens":0"#, None),
+            (Chat, r#""max_tokens":1e30,"n":9"#, Some(u64::MAX)),
+            (Chat, r#""max_output_tokens":5,"n_predict":5"#, None),
+            (Responses, r#""max_tokens":5"#, None),
+            (Responses, r#""max_output_tokens":5,"prompt":{"id":"p"}"#, Some(5)),
+            (Completions, r#""max_tokens":5,"n":2,"best_of":3,"prompt":["a",[1]]"#, Some(30)),
+            (Completions, r#""max_tokens":5,"prompt":[1, 2, 3]"#, Some(5)),
+            (Messages, r#""max_tokens":0"#, Some(0)),
+            (Embeddings, r#""max_tokens":5"#, None),
         ] {
-            assert_eq!(body(&format!(r#"{{"model":"m"{fields}}}"#)).max_output(), expected, "{fields}");
+            assert_eq!(body(&format!("{{{fields}}}")).max_output(operation), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn the_provider_receives_the_values_that_were_read() {
+        let mut call = body(r#"{"n":9,"n":2.0,"stream":"true","n_predict":"-1","background":"opaque"}"#);
+        call.set("max_tokens", &json!(7));
+        assert_eq!(
+            String::from_utf8_lossy(&call.for_provider(Operation::ChatCompletions, "m", false)),
+            r#"{"background":"opaque","max_tokens":7,"model":"m","n":2,"n_predict":7,"stream":true}"#
+        );
+    }
+
+    #[test]
+    fn ambiguous_cost_fields_are_rejected_by_name() {
+        for (name, value) in [
+            ("max_tokens", r#""inf""#),
+            ("max_tokens", "0.5"),
+            ("best_of", "[9]"),
+            ("n", "-1"),
+            ("background", r#""yes""#),
+            ("N", "9"),
+            ("max_token\u{17f}", "9"),
+        ] {
+            let error = CallBody::parse(format!(r#"{{"{name}":{value}}}"#).as_bytes()).expect_err(name);
+            assert_eq!(error.field(), Some(name));
+        }
+    }
+
+    #[test]
+    fn token_ids_are_counted_in_flat_and_nested_lists() {
+        for (text, expected) in
+            [(r#"{"input":[[1, 2], [3]]}"#, 3), (r#"{"prompt": [1,"a",2]}"#, 2), (r#"{"input":[{"a":1},"1"]}"#, 0)]
+        {
+            assert_eq!(body(text).token_ids(), expected, "{text}");
         }
     }
 

@@ -67,26 +67,60 @@ pub enum Operation {
     Messages,
     /// Anthropic's `messages/count_tokens`, which generates no output.
     CountTokens,
+    /// OpenAI's `moderations`.
+    Moderations,
+    /// OpenAI's `images/generations`.
+    ImageGenerations,
+    /// OpenAI's `images/edits`.
+    ImageEdits,
+    /// OpenAI's `images/variations`.
+    ImageVariations,
+    /// OpenAI's `audio/speech`.
+    Speech,
+    /// OpenAI's `audio/transcriptions`.
+    Transcriptions,
+    /// OpenAI's `audio/translations`.
+    Translations,
+    /// `rerank`, as OpenAI-compatible servers such as vLLM and llama.cpp serve it.
+    Rerank,
+    /// OpenAI's `responses/compact`.
+    ResponsesCompact,
+    /// OpenAI's `responses/input_tokens`.
+    ResponsesInputTokens,
 }
 
 impl Operation {
+    /// All operations.
+    pub const ALL: [Self; 16] = [
+        Self::ChatCompletions,
+        Self::Completions,
+        Self::Responses,
+        Self::Embeddings,
+        Self::Messages,
+        Self::CountTokens,
+        Self::Moderations,
+        Self::ImageGenerations,
+        Self::ImageEdits,
+        Self::ImageVariations,
+        Self::Speech,
+        Self::Transcriptions,
+        Self::Translations,
+        Self::Rerank,
+        Self::ResponsesCompact,
+        Self::ResponsesInputTokens,
+    ];
+
     /// Returns the API format of the operation's requests and responses.
     pub fn form(self) -> WireForm {
-        match self {
-            Self::ChatCompletions | Self::Completions | Self::Responses | Self::Embeddings => WireForm::OpenAi,
-            Self::Messages | Self::CountTokens => WireForm::Anthropic,
-        }
+        if matches!(self, Self::Messages | Self::CountTokens) { WireForm::Anthropic } else { WireForm::OpenAi }
     }
 
     /// The path relative to the provider's base URL.
     pub fn path(self) -> &'static str {
         match self {
-            Self::ChatCompletions => "chat/completions",
-            Self::Completions => "completions",
-            Self::Responses => "responses",
-            Self::Embeddings => "embeddings",
             Self::Messages => "v1/messages",
             Self::CountTokens => "v1/messages/count_tokens",
+            _ => &self.endpoint()["llm/".len()..],
         }
     }
 
@@ -99,12 +133,62 @@ impl Operation {
             Self::Embeddings => "llm/embeddings",
             Self::Messages => "llm/messages",
             Self::CountTokens => "llm/messages/count_tokens",
+            Self::Moderations => "llm/moderations",
+            Self::ImageGenerations => "llm/images/generations",
+            Self::ImageEdits => "llm/images/edits",
+            Self::ImageVariations => "llm/images/variations",
+            Self::Speech => "llm/audio/speech",
+            Self::Transcriptions => "llm/audio/transcriptions",
+            Self::Translations => "llm/audio/translations",
+            Self::Rerank => "llm/rerank",
+            Self::ResponsesCompact => "llm/responses/compact",
+            Self::ResponsesInputTokens => "llm/responses/input_tokens",
         }
     }
 
-    /// Returns whether the operation generates output tokens.
+    /// Returns whether the operation generates text whose length the request can cap.
     pub fn produces_text(self) -> bool {
-        !matches!(self, Self::Embeddings | Self::CountTokens)
+        !self.cap_fields().is_empty()
+    }
+
+    /// The request fields that the operation's API defines to cap output tokens.
+    pub(crate) fn cap_fields(self) -> &'static [&'static str] {
+        match self {
+            Self::ChatCompletions => &["max_completion_tokens", "max_tokens"],
+            Self::Completions | Self::Messages => &["max_tokens"],
+            Self::Responses => &["max_output_tokens"],
+            _ => &[],
+        }
+    }
+
+    /// Returns whether providers serve the operation without charge.
+    pub fn is_free(self) -> bool {
+        matches!(self, Self::CountTokens | Self::ResponsesInputTokens | Self::Moderations)
+    }
+
+    /// Returns whether a successful response must be JSON or an event stream, as opposed to audio or plain text.
+    pub fn returns_json(self) -> bool {
+        !matches!(self, Self::Speech | Self::Transcriptions | Self::Translations)
+    }
+
+    /// Returns whether the request may refer to a stored response or conversation.
+    pub fn uses_responses(self) -> bool {
+        matches!(self, Self::Responses | Self::ResponsesCompact | Self::ResponsesInputTokens)
+    }
+
+    /// Returns whether the request may be a multipart form.
+    pub fn takes_files(self) -> bool {
+        matches!(self, Self::ImageEdits | Self::ImageVariations | Self::Transcriptions | Self::Translations)
+    }
+
+    /// The model of a request that omits `model`. It is sent explicitly, so that the priced model is the billed one.
+    pub fn default_model(self) -> Option<&'static str> {
+        match self {
+            Self::Moderations => Some("omni-moderation-latest"),
+            Self::ImageGenerations | Self::ImageEdits => Some("gpt-image-2.6-flare"),
+            Self::ImageVariations => Some("dall-e-2"),
+            _ => None,
+        }
     }
 }
 
