@@ -1,0 +1,110 @@
+//! Finds the provider that stores a response or conversation, and checks that the caller owns it.
+
+use std::collections::BTreeMap;
+
+use tollgate_gateway::TOKEN_LABEL;
+use tollgate_llm::{ALLOWED_MODELS_LABEL, CallBody, ResponsePin};
+
+use crate::caller::Caller;
+use crate::{Call, CallError, LedgerError};
+
+/// Maximum length of an ID. Some gateways encode their routing state in it.
+const MAX_ID_BYTES: usize = 1_024;
+
+/// Identifies the owner of stored responses from a token's prefix and [labels](tollgate_gateway::Grant::labels).
+///
+/// Tokens with the same bound labels, such as the keys of one team, are one owner. Other tokens are identified by
+/// name. In both cases a rotated key keeps its responses.
+pub fn response_owner(prefix: &str, labels: &BTreeMap<String, String>) -> String {
+    let is_shared = |name: &str| name != TOKEN_LABEL && name != ALLOWED_MODELS_LABEL;
+    let mut owning: Vec<_> = labels.iter().filter(|(name, _)| is_shared(name)).collect();
+    if owning.is_empty() {
+        owning.extend(labels.get_key_value(TOKEN_LABEL));
+    }
+    let text = serde_json::to_vec(&(prefix, owning)).expect("strings serialize to JSON");
+    blake3::hash(&text).to_hex()[..32].to_owned()
+}
+
+/// Returns whether an ID is safe to use as one segment of a provider's URL.
+pub(crate) fn is_path_segment(id: &str) -> bool {
+    id.len() <= MAX_ID_BYTES
+        && id.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:=+".contains(&byte))
+}
+
+/// The error for an ID that does not exist or has another owner.
+pub(crate) fn not_found(id: &str) -> CallError {
+    CallError::Rejected { status: 404, field: None, message: format!("no response or conversation has the ID {id:?}") }
+}
+
+impl Caller {
+    /// Returns the pin of the response or conversation that a call continues.
+    pub(crate) async fn pinned(&self, call: &Call<'_>, body: &CallBody) -> Result<Option<ResponsePin>, CallError> {
+        if !call.operation.uses_responses() {
+            return Ok(None);
+        }
+        let has_choice = || {
+            let wanted = call.model.map_or_else(|| body.model().unwrap_or_default(), str::to_owned);
+            !self.gateway.node().catalog().resolve(&wanted).is_ok_and(|found| found.candidates.len() == 1)
+        };
+        let mut found = None;
+        for id in [body.previous_response(), body.conversation()].into_iter().flatten() {
+            found = Box::pin(self.own_pin(call, &id, has_choice())).await?.or(found);
+        }
+
+        // A conversation can grow without a response, so its size is unknown.
+        Ok(found.map(|pin| ResponsePin { tokens: pin.tokens.filter(|_| !body.has_field("conversation")), ..pin }))
+    }
+
+    /// Looks up the pin of an ID. `has_choice` is whether the request could go to more than one provider.
+    ///
+    /// # Errors
+    /// Fails if the ID has another owner, or if the choice of provider depends on a ledger that is unavailable.
+    pub(crate) async fn own_pin(
+        &self,
+        call: &Call<'_>,
+        id: &str,
+        has_choice: bool,
+    ) -> Result<Option<ResponsePin>, CallError> {
+        if id.len() > MAX_ID_BYTES {
+            return Ok(None);
+        }
+        match self.ledger.pinned(id).await {
+            Ok(Some(pin)) if pin.owner != call.response_owner => Err(not_found(id)),
+            // A conversation, which has no model, does not expire at its provider. Each use renews its pin.
+            Ok(Some(pin)) if pin.model.is_empty() => {
+                self.ledger.pin(id, pin.clone()).await;
+                Ok(Some(pin))
+            }
+            Ok(pin) => Ok(pin),
+            Err(LedgerError::Unavailable) if has_choice => {
+                let message = format!("cannot look up the provider of {id:?}: the cluster is unavailable");
+                Err(CallError::Rejected { status: 503, field: None, message })
+            }
+            Err(_) => Ok(None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_owner_is_the_team_or_else_the_token_name() {
+        let owner = |prefix, token: &str, (name, value): (&str, &str)| {
+            response_owner(prefix, &[(TOKEN_LABEL.into(), token.into()), (name.into(), value.into())].into())
+        };
+        let (team, models) = (("team", "a"), (ALLOWED_MODELS_LABEL, "*"));
+        assert_eq!(owner("p", "old", team), owner("p", "new", team));
+        assert_ne!(owner("p", "old", team), owner("q", "old", team));
+        assert_ne!(owner("p", "old", team), owner("p", "old", ("team", "b")));
+        assert_ne!(owner("p", "old", models), owner("p", "new", models));
+    }
+
+    #[test]
+    fn an_id_cannot_leave_its_path_segment() {
+        assert!(is_path_segment("resp_YQ=="));
+        assert_eq!(["", "..", "a/b", "a\\b", "a?b", "a#b", "a%2f", "a;b"].map(is_path_segment), [false; 8]);
+    }
+}
