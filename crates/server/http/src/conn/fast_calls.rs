@@ -61,11 +61,10 @@ impl FastCall<'_> {
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         httparse::Request::new(&mut headers).parse(self.received).expect("the head was parsed before");
         let header = |name: &str| Some(headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?.value);
-        let answer = match calls::call(self.llm, self.grant, operation, &header, body).await {
+        let answer = match calls::call(self.llm, self.grant, operation, None, &header, body).await {
             Ok(answer) => answer,
             Err(rejection) => {
                 *response = rejection;
-                calls::translate_error(operation.form(), response);
                 return None;
             }
         };

@@ -11,7 +11,7 @@ use crate::access::credential_among;
 use crate::body::MAX_BYTES;
 use crate::conn::checked_heads::has_bare_line_feed;
 use crate::limits::deciding::Format;
-use crate::llm::calls::OPERATIONS;
+use crate::llm::call_paths::{deployment_of, operation_of};
 use crate::pages::Pages;
 use crate::proxies::FORWARDED_FOR;
 
@@ -40,7 +40,7 @@ impl Call {
             "/v1/report" => Self::Report,
             "/v1/reserve" => Self::Reserve,
             "/v1/settle" => Self::Settle,
-            _ => Self::Llm(OPERATIONS.iter().find(|(known, _)| *known == path)?.1),
+            _ => Self::Llm(operation_of(path)?),
         })
     }
 
@@ -113,7 +113,7 @@ impl Received {
 pub(super) fn may_wait(head: &[u8]) -> bool {
     let path = head.strip_prefix(b"POST ").and_then(|rest| rest.split(|byte| matches!(byte, b' ' | b'?')).next());
     path.and_then(|path| str::from_utf8(path).ok())
-        .is_some_and(|path| path == "/v1/llm/call" || Call::of(path).is_some())
+        .is_some_and(|path| path == "/v1/llm/call" || Call::of(path).is_some() || deployment_of(path).is_some())
 }
 
 /// Caches a connection's last parsed head. Most clients send identical heads.

@@ -24,7 +24,7 @@ use crate::conn::fast_head::{Call, Head, HeadCache, Received, Rules};
 use crate::conn::interrupt::unless;
 use crate::conn::output::{OtherBody, Output, Wire};
 use crate::conn::shared_stream::SharedStream;
-use crate::llm::calls::translate_error;
+use crate::llm::call_errors::translate_error;
 use crate::pages::Pages;
 use crate::proxies::TrustedProxies;
 use crate::render::Renderer;

@@ -1,0 +1,147 @@
+//! Renders errors in the API format of the caller.
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::Request;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use serde::Deserialize;
+use tollgate_api::headers::retry_after;
+use tollgate_api::{Problem, QuotaExceeded};
+use tollgate_gateway::NotDecided;
+use tollgate_llm::{COST_UNIT, WireForm};
+use tollgate_llm_proxy::{CallError, dollars};
+use tollgate_node::{AcquireError, Verdict};
+
+use crate::llm::call_paths::split;
+use crate::render::Renderer;
+use crate::respond::{FullResponse, JSON, RETRY_AFTER, acquire_problem, problem};
+
+/// Maximum size of an error body to translate.
+const MAX_PROBLEM_BYTES: usize = 1 << 20;
+
+/// `Retry-After` of a 503 whose recovery time is unknown.
+const UNAVAILABLE_WAIT_MS: u64 = 1_000;
+
+/// The format of a route's error bodies.
+#[derive(Clone, Copy)]
+pub(crate) enum ErrorFormat {
+    /// A problem document.
+    Problem,
+    /// A provider's error object.
+    Provider(WireForm),
+}
+
+impl ErrorFormat {
+    /// Builds the response for a failed call, with the headers that steer the retries of an SDK.
+    pub(crate) fn render(self, error: CallError) -> FullResponse {
+        let should_retry = error.should_retry();
+        let mut response = match error.verdict() {
+            Some(verdict) => self.denial(verdict, error.advice()),
+            None => self.failure(error),
+        };
+        if !should_retry {
+            response.header("x-should-retry").push_str("false");
+        }
+        response
+    }
+
+    /// Keeps the status and headers of a denied acquire, and explains money limits in dollars.
+    fn denial(self, verdict: &Verdict, advice: Option<&str>) -> FullResponse {
+        let mut renderer = Renderer::default();
+        renderer.describe_reserved(verdict, None);
+        verdict.view(|verdict| renderer.respond(verdict));
+        let (mut response, mut denial) = (renderer.response, QuotaExceeded::from(renderer.document));
+
+        let denying = denial.answer.limits.iter().filter(|limit| !limit.allowed && !limit.shadow && !limit.undecided);
+        denial.detail.extend(denying.filter(|limit| limit.unit.as_deref() == Some(COST_UNIT)).map(|limit| {
+            format!(" The budget {} has ${} of ${} left.", limit.name, dollars(limit.remaining), dollars(limit.limit))
+        }));
+        denial.detail.extend(advice.map(|advice| format!(" Note: {advice}.")));
+
+        response.body.clear();
+        match self {
+            Self::Problem => denial.write_json(&mut response.body),
+            Self::Provider(form) => {
+                (response.media_type, response.body) = (JSON, form.error(429, &denial.detail, None))
+            }
+        }
+        response
+    }
+
+    fn failure(self, error: CallError) -> FullResponse {
+        let wait_ms = error.retry_after().map(|wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
+        let problem = problem_of(error);
+        let wait_ms = wait_ms.or((problem.status == 503).then_some(UNAVAILABLE_WAIT_MS));
+        let response = match self {
+            Self::Problem => problem.into(),
+            Self::Provider(form) => FullResponse {
+                status: status_code(problem.status),
+                ..FullResponse::json(form.error(problem.status, &problem.detail, problem.field.as_deref()))
+            },
+        };
+        match wait_ms {
+            Some(wait_ms) => response.with_header(RETRY_AFTER, &retry_after(wait_ms)),
+            None => response,
+        }
+    }
+}
+
+fn problem_of(error: CallError) -> Problem {
+    match error {
+        CallError::NotDecided(NotDecided::Refused(AcquireError::NeverFits { limit, capacity, unit }))
+            if unit.as_str() == COST_UNIT =>
+        {
+            let detail = format!("limit {limit}: the cost exceeds the capacity of ${}", dollars(capacity));
+            problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field(format!("costs.{unit}"))
+        }
+        CallError::NotDecided(error) => acquire_problem(error),
+        _ => Problem {
+            field: error.field().map(str::to_owned),
+            ..problem(status_code(error.status()), error.to_string())
+        },
+    }
+}
+
+fn status_code(status: u16) -> StatusCode {
+    StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY)
+}
+
+/// Adds middleware that rewrites the problems of shared layers, such as authentication, in the provider's format.
+pub(crate) fn with_errors_of_providers(router: Router) -> Router {
+    router.layer(from_fn(translate_errors))
+}
+
+async fn translate_errors(request: Request, next: Next) -> Response {
+    let Some((form, _)) = split(request.uri().path()) else { return next.run(request).await };
+    let (mut head, body) = next.run(request).await.into_parts();
+    if head.headers.get(CONTENT_TYPE).is_none_or(|media_type| media_type != Problem::MEDIA_TYPE) {
+        return Response::from_parts(head, body);
+    }
+
+    let body = to_bytes(body, MAX_PROBLEM_BYTES).await.unwrap_or_default();
+
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    head.headers.remove(CONTENT_LENGTH);
+    let error = error_in_form(form, head.status, &body);
+    Response::from_parts(head, error.into())
+}
+
+/// Rewrites a problem response in a provider's error format.
+pub(crate) fn translate_error(form: WireForm, problem: &mut FullResponse) {
+    (problem.media_type, problem.body) = (JSON, error_in_form(form, problem.status, &problem.body));
+}
+
+fn error_in_form(form: WireForm, status: StatusCode, problem: &[u8]) -> Vec<u8> {
+    /// The fields that problem and denial responses share.
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Fields {
+        detail: String,
+        field: Option<String>,
+    }
+    let Fields { detail, field } = serde_json::from_slice(problem).unwrap_or_default();
+    form.error(status.as_u16(), &detail, field.as_deref())
+}
