@@ -1,21 +1,50 @@
-//! Parses the token usage or the error in a provider's response.
+//! Finds the usage or the error in a provider's response.
 
+mod counts;
+
+use memchr::memmem;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-/// Maximum plausible token count. Larger reported values are ignored.
-const MAX_TOKENS: u64 = 100_000_000;
+use self::counts::Counts;
 
-/// The token usage of a call.
+/// The billable usage of a call.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Usage {
-    /// Input tokens, including cached ones.
+    /// Input tokens, including cache reads and writes.
     pub input: u64,
     /// Input tokens read from the provider's cache.
     pub cached_input: u64,
-    /// Output tokens.
+    /// Output tokens, including reasoning.
     pub output: u64,
+    /// Input tokens written to the provider's cache.
+    pub cache_write: u32,
+    /// The part of `cache_write` that is cached for an hour or longer.
+    pub long_cache_write: u32,
+    /// The part of `input` that is audio.
+    pub audio_input: u32,
+    /// The part of `output` that is audio.
+    pub audio_output: u32,
+    /// The part of `input` that is images.
+    pub image_input: u32,
+    /// The part of `output` that is images.
+    pub image_output: u32,
+    /// The part of `input` outside the largest iteration, which does not count towards long-context prices.
+    pub other_iterations_input: u32,
+    /// Seconds of transcribed audio, or 0 if unreported.
+    pub audio_seconds: u32,
+    /// Web searches, or the search units of a rerank call.
+    pub searches: u32,
+    /// The part that other models served.
+    pub delegated: DelegatedUsage,
+    /// The tier that served the call, if reported.
+    pub tier: Option<ServiceTier>,
+    /// Whether inference was restricted to the US.
+    pub is_us_only: bool,
+    /// Whether the provider reported only a total, which `input` holds.
+    pub is_total_only: bool,
 }
 
 impl Usage {
@@ -25,73 +54,133 @@ impl Usage {
     }
 }
 
-/// Usage with optional fields, because a stream reports them in separate events.
+/// The usage of Anthropic's advisor and fallback models within a call.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct PartialUsage {
-    input: Option<u64>,
-    cached_input: u64,
-    output: Option<u64>,
+pub struct DelegatedUsage {
+    /// Input tokens, without cache reads and writes.
+    pub input: u32,
+    /// Output tokens.
+    pub output: u32,
+    /// The cost of these tokens at those models' list prices.
+    pub cost_micros: u32,
 }
 
-impl PartialUsage {
-    fn read(usage: &Value) -> Self {
-        let figure = |name: &str| usage.get(name).and_then(Value::as_u64).filter(|tokens| *tokens <= MAX_TOKENS);
-        let detail = |names: [&str; 2]| {
-            let details = names.iter().find_map(|name| usage.get(name));
-            details.and_then(|details| details.get("cached_tokens")?.as_u64()).filter(|tokens| *tokens <= MAX_TOKENS)
-        };
+/// A processing tier, from cheap to expensive.
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
+pub enum ServiceTier {
+    /// Batch or flex processing.
+    Batch,
+    /// Standard processing.
+    #[default]
+    Standard,
+    /// Priority processing or fast mode.
+    Fast,
+    /// OpenAI's ultrafast mode.
+    Ultrafast,
+}
 
-        // Anthropic reports cache reads and writes separately from input tokens.
-        let [read, written] = ["cache_read_input_tokens", "cache_creation_input_tokens"].map(figure);
-        let apart = read.unwrap_or(0) + written.unwrap_or(0);
-        let cached = read.or_else(|| detail(["prompt_tokens_details", "input_tokens_details"]));
-        Self {
-            input: figure("prompt_tokens").or_else(|| figure("input_tokens")).map(|input| input + apart),
-            cached_input: cached.unwrap_or(0),
-            output: figure("completion_tokens").or_else(|| figure("output_tokens")),
+impl ServiceTier {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        match name {
+            "batch" | "flex" => Some(Self::Batch),
+            "default" | "standard" => Some(Self::Standard),
+            "fast" | "priority" => Some(Self::Fast),
+            "ultrafast" => Some(Self::Ultrafast),
+            _ => None,
         }
     }
+}
 
-    /// Merges the usage from a later event.
+/// The usage reported so far. A stream spreads it over several events.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct PartialUsage(Counts);
+
+impl PartialUsage {
+    /// Merges the usage from a later event or a response body, even one that reports an error.
     pub(crate) fn update(&mut self, event: &[u8]) {
-        let Some(usage) = serde_json::from_slice(event).ok().and_then(usage_in) else { return };
-        let later = Self::read(&usage);
-        if later.input.is_some() {
-            (self.input, self.cached_input) = (later.input, later.cached_input);
+        if let Ok(envelope) = serde_json::from_slice(event) {
+            self.read(&envelope);
         }
-        self.output = later.output.or(self.output);
     }
 
     /// The usage, if it is known.
     pub(crate) fn complete(self) -> Option<Usage> {
-        let cached_input = self.cached_input.min(self.input?);
-        Some(Usage { input: self.input?, cached_input, output: self.output.unwrap_or(0) })
+        self.0.usage()
+    }
+
+    fn read(&mut self, outer: &Envelope<'_>) {
+        let nested = [outer.message, outer.response, outer.x_groq].into_iter().flatten();
+        for envelope in nested.filter_map(|json| serde_json::from_str::<Envelope<'_>>(json.get()).ok()) {
+            self.0.merge(envelope.counts());
+        }
+        self.0.merge(outer.counts());
     }
 }
 
-/// Where usage can appear: at the top level, in Anthropic's first event, or in the last event of OpenAI's `responses`.
-#[derive(Deserialize)]
-struct WithUsage {
+/// The fields of a response or event that can hold usage.
+#[derive(Default, Deserialize)]
+#[serde(default, bound(deserialize = "'de: 'a"))]
+struct Envelope<'a> {
     error: Option<IgnoredAny>,
-    usage: Option<Value>,
-    message: Option<Nested>,
-    response: Option<Nested>,
+    usage: Value,
+    service_tier: Option<&'a RawValue>,
+    /// Anthropic's first event.
+    message: Option<&'a RawValue>,
+    /// The events of the Responses API.
+    response: Option<&'a RawValue>,
+    /// Groq's last event.
+    x_groq: Option<&'a RawValue>,
+    /// Moonshot reports usage inside a choice.
+    choices: Option<&'a RawValue>,
+    /// The Responses API lists web searches only as output items.
+    output: Option<&'a RawValue>,
+    /// llama.cpp's counters.
+    timings: Option<&'a RawValue>,
+    /// Cohere's rerank format.
+    meta: Value,
+    /// A verbose transcription's seconds.
+    duration: Value,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Nested {
-    WithUsage { usage: Option<Value> },
-    Other(IgnoredAny),
+impl Envelope<'_> {
+    fn counts(&self) -> Counts {
+        let mut counts = match &self.usage {
+            Value::Object(_) => Counts::read(&self.usage),
+            _ => self.substitute().map(|usage| Counts::read(&usage)).unwrap_or_default(),
+        };
+        let details = &mut counts.details;
+        details.tier = details.tier.or_else(|| ServiceTier::parse(self.service_tier?.get().trim_matches('"')));
+
+        // Opening a page and searching within it are free.
+        let output = self.output.filter(|_| self.usage.is_object());
+        if let Some(Value::Array(items)) = parse_if_it_has(output, "\"web_search_call\"") {
+            let is_free = |item: &Value| item["action"]["type"].as_str().is_some_and(|action| action != "search");
+            let searches = items.iter().filter(|item| item["type"] == "web_search_call" && !is_free(item));
+            details.searches = details.searches.max(searches.count() as u32);
+        }
+        counts
+    }
+
+    /// Builds a `usage` object for a response that has none.
+    fn substitute(&self) -> Option<Value> {
+        if let Some(timings) = parse_if_it_has(self.timings, "\"prompt_n\"") {
+            let [input, cached, output] = ["prompt_n", "cache_n", "predicted_n"].map(|name| &timings[name]);
+            return Some(json!({"input_tokens": input, "cache_read_input_tokens": cached, "output_tokens": output}));
+        }
+        if let Some(choices) = parse_if_it_has(self.choices, "\"usage\"") {
+            return choices[0].get("usage").cloned();
+        }
+        if self.duration.is_number() && self.choices.is_none() {
+            return Some(json!({"seconds": self.duration}));
+        }
+        self.meta.get("billed_units").or(self.meta.get("tokens")).cloned()
+    }
 }
 
-fn usage_in(WithUsage { usage, message, response, .. }: WithUsage) -> Option<Value> {
-    let nested = |nested: Option<Nested>| match nested {
-        Some(Nested::WithUsage { usage }) => usage,
-        Some(Nested::Other(_)) | None => None,
-    };
-    let found = usage.or_else(|| nested(message)).or_else(|| nested(response));
-    found.filter(Value::is_object)
+/// Parses a large field only in the rare case that it matters.
+fn parse_if_it_has(json: Option<&RawValue>, marker: &str) -> Option<Value> {
+    let json = json?.get();
+    memmem::find(json.as_bytes(), marker.as_bytes()).and_then(|_| serde_json::from_str(json).ok())
 }
 
 /// A defect in the body of a 2xx response.
@@ -99,7 +188,7 @@ fn usage_in(WithUsage { usage, message, response, .. }: WithUsage) -> Option<Val
 pub enum Fault {
     /// The body is not a JSON object.
     NotJson,
-    /// The body has an `error` field.
+    /// The body has an `error` field that is not null.
     Error,
 }
 
@@ -113,63 +202,21 @@ pub fn usage_of_answer(answer: &[u8]) -> Result<Option<Usage>, Fault> {
         error: Option<IgnoredAny>,
     }
 
+    // A response that was cut off inside a character still has valid usage.
+    let answer = str::from_utf8(answer).map_or_else(|_| String::from_utf8_lossy(answer), Into::into);
+
     // Unreadable usage, such as a repeated field, must not discard a response that the provider has billed.
-    let without_usage = |OnlyError { error }| WithUsage { error, usage: None, message: None, response: None };
-    match serde_json::from_slice(answer).or_else(|_| serde_json::from_slice(answer).map(without_usage)) {
-        Ok(WithUsage { error: Some(_), .. }) => Err(Fault::Error),
-        Ok(parsed) if answer.trim_ascii_start().starts_with(b"{") => {
-            Ok(usage_in(parsed).and_then(|usage| PartialUsage::read(&usage).complete()))
+    let without_usage = |OnlyError { error }| Envelope { error, ..Envelope::default() };
+    match serde_json::from_str(&answer).or_else(|_| serde_json::from_str(&answer).map(without_usage)) {
+        Ok(Envelope { error: Some(_), .. }) => Err(Fault::Error),
+        Ok(envelope) if answer.trim_ascii_start().starts_with('{') => {
+            let mut usage = PartialUsage::default();
+            usage.read(&envelope);
+            Ok(usage.complete())
         }
         Ok(_) | Err(_) => Err(Fault::NotJson),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_form_tells_its_usage_and_a_wrong_one_is_none() {
-        let usage = |input, cached_input, output| Some(Usage { input, cached_input, output });
-        for (answer, expected) in [
-            (r#"{"usage":{"prompt_tokens":12,"completion_tokens":5,"total_tokens":17}}"#, usage(12, 0, 5)),
-            (
-                r#"{"usage":{"prompt_tokens":12,"completion_tokens":5,"prompt_tokens_details":{"cached_tokens":8}}}"#,
-                usage(12, 8, 5),
-            ),
-            (r#"{"usage":{"prompt_tokens":12,"total_tokens":12}}"#, usage(12, 0, 0)),
-            (
-                r#"{"usage":{"input_tokens":12,"input_tokens_details":{"cached_tokens":4},"output_tokens":5}}"#,
-                usage(12, 4, 5),
-            ),
-            (
-                r#"{"usage":{"input_tokens":12,"cache_read_input_tokens":100,"cache_creation_input_tokens":10,"output_tokens":5}}"#,
-                usage(122, 100, 5),
-            ),
-            (r#"{"usage":{"prompt_tokens":-3,"completion_tokens":5}}"#, None),
-            (r#"{"usage":{"prompt_tokens":99999999999,"completion_tokens":5}}"#, None),
-            (r#"{"usage":{"prompt_tokens":"12"}}"#, None),
-            (r#"{"usage":null}"#, None),
-            (r#"{"usage":7,"message":"text"}"#, None),
-            ("{}", None),
-            ("<html>", None),
-        ] {
-            assert_eq!(usage_of_answer(answer.as_bytes()).ok().flatten(), expected, "{answer}");
-        }
-    }
-
-    #[test]
-    fn a_2xx_body_can_be_an_error_or_malformed() {
-        for (body, expected) in [
-            (r#"{"choices":[],"error":null}"#, None),
-            (r#"{"data":[]}"#, None),
-            (r#"{"usage":{},"usage":{}}"#, None),
-            (r#"{"error":{"message":"overloaded"}}"#, Some(Fault::Error)),
-            ("", Some(Fault::NotJson)),
-            (r#"{"a":"#, Some(Fault::NotJson)),
-            ("[null]", Some(Fault::NotJson)),
-        ] {
-            assert_eq!(usage_of_answer(body.as_bytes()).err(), expected, "{body}");
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,149 @@
+//! Finds the duration of an audio file without decoding it.
+
+use memchr::memmem;
+
+/// Opus at 6 kbit/s, the lowest nominal bitrate among the formats that providers accept.
+const LOWEST_BYTES_PER_SECOND: u64 = 750;
+
+/// Returns a file's duration in seconds, rounded up. A file that does not state it counts at the lowest bitrate.
+pub(crate) fn audio_seconds(file: &[u8]) -> u64 {
+    let stated = match file {
+        [b'R', b'I', b'F', b'F', ..] => wav(file),
+        [b'f', b'L', b'a', b'C', ..] => flac(file),
+        [b'O', b'g', b'g', b'S', ..] => ogg(file),
+        [_, _, _, _, b'f', b't', b'y', b'p', ..] => mp4(file),
+        [0x1A, 0x45, 0xDF, 0xA3, ..] => webm(file),
+        _ => mp3(file),
+    };
+
+    // An encoder that writes to a pipe leaves the duration at 0 or sets all its bits.
+    stated.filter(|seconds| (1..=file.len() as u64).contains(seconds)).unwrap_or(seconds_at_lowest_bitrate(file.len()))
+}
+
+pub(crate) fn seconds_at_lowest_bitrate(bytes: usize) -> u64 {
+    (bytes as u64).div_ceil(LOWEST_BYTES_PER_SECOND)
+}
+
+/// Measures the data itself, because streamed files have no valid length field.
+fn wav(file: &[u8]) -> Option<u64> {
+    let format = after(file, b"fmt ")?;
+    let bits_per_second = little(format, 6, 2)? * little(format, 8, 4)? * little(format, 18, 2)?;
+    let byte_rate = little(format, 12, 4)?.min(bits_per_second / 8);
+    seconds(after(format, b"data")?.get(4..)?.len() as u64, byte_rate)
+}
+
+/// Reads the stream info block (RFC 9639, 8.2).
+fn flac(file: &[u8]) -> Option<u64> {
+    let fields = big(file, 18, 8)?;
+    seconds(fields & ((1 << 36) - 1), fields >> 44)
+}
+
+/// Reads the granule position of the last page (RFC 3533, 6). Chained streams restart it, so they have no duration.
+fn ogg(file: &[u8]) -> Option<u64> {
+    let header = file.get(28..)?;
+    let rate =
+        if header.starts_with(b"OpusHead") { 48_000 } else { little(header.strip_prefix(b"\x01vorbis")?, 5, 4)? };
+    let samples = little(file, memmem::rfind(file, b"OggS\0")? + 6, 8)?;
+    seconds(samples, rate).filter(|_| after(header, b"OggS\0\x02").is_none())
+}
+
+/// Reads the movie header. In a fragmented file it covers only the first fragment.
+fn mp4(file: &[u8]) -> Option<u64> {
+    let header = after(after(file, b"moov")?, b"mvhd").filter(|header| after(header, b"mvex").is_none())?;
+    match header.first()? {
+        0 => seconds(big(header, 16, 4)?, big(header, 12, 4)?),
+        _ => seconds(big(header, 24, 8)?, big(header, 20, 4)?),
+    }
+}
+
+/// Reads the `Duration` before the first cluster, if the timestamp scale is the usual millisecond (RFC 9559, 5.1.2).
+fn webm(file: &[u8]) -> Option<u64> {
+    let header = &file[..memmem::find(file, b"\x1F\x43\xB6\x75")?];
+    let info = after(header, b"\x2A\xD7\xB1\x83\x0F\x42\x40")?;
+    let milliseconds = match after(info, b"\x44\x89\x88") {
+        Some(double) => f64::from_be_bytes(*double.first_chunk()?),
+        None => f64::from(f32::from_be_bytes(*after(info, b"\x44\x89\x84")?.first_chunk()?)),
+    };
+    seconds(milliseconds.ceil() as u64, 1_000)
+}
+
+/// Adds up the frames. Any bytes after the last valid frame count at the lowest bitrate.
+fn mp3(file: &[u8]) -> Option<u64> {
+    let mut rest = file;
+    if file.starts_with(b"ID3") {
+        let tag_bytes = file.get(6..10)?.iter().fold(0, |size, byte| (size << 7) | usize::from(byte & 0x7F));
+        rest = file.get(10 + tag_bytes..)?;
+    }
+    let mut total_us = 0;
+    while let Some((bytes, duration_us)) = mp3_frame(rest) {
+        rest = rest.get(bytes..).unwrap_or_default();
+        total_us += duration_us;
+    }
+    seconds(total_us + rest.len() as u64 * 1_000_000 / LOWEST_BYTES_PER_SECOND, 1_000_000)
+}
+
+/// Returns the length in bytes and the duration in microseconds of a Layer III frame.
+fn mp3_frame(frame: &[u8]) -> Option<(usize, u64)> {
+    const MPEG_1_KBITS: [u64; 14] = [32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320];
+    const MPEG_2_KBITS: [u64; 14] = [8, 16, 24, 32, 40, 48, 56, 64, 80, 96, 112, 128, 144, 160];
+    const SAMPLE_RATES: [u64; 3] = [44_100, 48_000, 32_000];
+
+    let [0xFF, version, rates, ..] = *frame else { return None };
+    let (kbits, samples, divisor): (_, u64, u64) = match version & 0xFE {
+        0xFA => (MPEG_1_KBITS, 1_152, 1),
+        0xF2 => (MPEG_2_KBITS, 576, 2),
+        0xE2 => (MPEG_2_KBITS, 576, 4),
+        _ => return None,
+    };
+    let byte_rate = kbits.get(usize::from(rates >> 4).checked_sub(1)?)? * 125;
+    let sample_rate = SAMPLE_RATES.get(usize::from((rates >> 2) & 3))? / divisor;
+    let padding = usize::from((rates >> 1) & 1);
+    Some(((samples * byte_rate / sample_rate) as usize + padding, (samples * 1_000_000).div_ceil(sample_rate)))
+}
+
+fn seconds(units: u64, per_second: u64) -> Option<u64> {
+    (per_second > 0).then(|| units.div_ceil(per_second))
+}
+
+fn after<'a>(bytes: &'a [u8], marker: &[u8]) -> Option<&'a [u8]> {
+    memmem::find(bytes, marker).map(|at| &bytes[at + marker.len()..])
+}
+
+fn big(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
+    Some(bytes.get(at..at + length)?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+}
+
+fn little(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
+    big(bytes, at, length).map(|number| number.swap_bytes() >> (64 - 8 * length))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Mono, 8 kHz, 8 bits, without length fields.
+    pub(crate) fn wav_of(seconds: usize) -> Vec<u8> {
+        let header = b"RIFF\0\0\0\0WAVEfmt \x10\0\0\0\x01\0\x01\0\x40\x1F\0\0\x40\x1F\0\0\x01\0\x08\0data\0\0\0\0";
+        [header.to_vec(), vec![0; 8_000 * seconds]].concat()
+    }
+
+    #[test]
+    fn each_format_states_its_duration_and_survives_truncation() {
+        let join = |parts: &[&[u8]]| parts.concat();
+        let frames = join(&[b"\xFF\xFB\x90\0", &[0; 413]]).repeat(260);
+        let webm = b"\x1A\x45\xDF\xA3\x2A\xD7\xB1\x83\x0F\x42\x40\x44\x89\x88";
+        for (format, file) in [
+            ("wav", wav_of(7)),
+            ("mp3", join(&[b"ID3\x04\0\0\0\0\0\x02..", &frames])),
+            ("flac", join(&[b"fLaC", &[0; 14], &((8_000_u64 << 44) + 56_000).to_be_bytes()])),
+            ("opus", join(&[b"OggS", &[0; 24], b"OpusHeadOggS\0\x04", &336_000_u64.to_le_bytes()])),
+            ("mp4", join(&[b"....ftypmoov....mvhd", &[0; 12], &10_u32.to_be_bytes(), &61_u32.to_be_bytes()])),
+            ("webm", join(&[webm, &6_500_f64.to_be_bytes(), b"\x1F\x43\xB6\x75"])),
+            ("flac without a duration", join(&[b"fLaC", &[0; 5_000]])),
+            ("unknown", vec![1; 5_000]),
+        ] {
+            assert_eq!(audio_seconds(&file), 7, "{format}");
+            assert!((0..file.len().min(64)).all(|end| audio_seconds(&file[..end]) <= 7), "{format}");
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! A model's effective prices and limits: the operator's overrides on top of the built-in table.
+
+use tollgate_limiter::Pattern;
+
+use crate::images::ImagePricing;
+use crate::price_table::{base_name, row};
+use crate::{Model, PriceOverride, Prices, Provider, ProviderKind};
+
+/// The number of tokens that a price covers, and a factor of 1.
+pub(crate) const MILLION: u64 = 1_000_000;
+
+/// The effective prices and limits of a model.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct ModelSpec {
+    /// Maximum input plus output tokens per call, if known.
+    pub context_window: Option<u64>,
+    /// Maximum output tokens per choice, if known.
+    pub max_output: Option<u64>,
+    /// The known prices.
+    pub prices: PriceOverride,
+    pub(crate) factors: Factors,
+    pub(crate) overhead: Overhead,
+    pub(crate) image_pricing: ImagePricing,
+    /// Whether the provider writes to its cache only if the request has `cache_control`.
+    pub(crate) caches_on_request: bool,
+    /// Whether the input and output prices are those of the built-in table.
+    pub(crate) has_list_prices: bool,
+}
+
+/// Surcharges on token prices, as factors in millionths.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Factors {
+    pub(crate) fast: u64,
+    pub(crate) ultrafast: u64,
+    pub(crate) us_only: u64,
+    /// The number of input tokens above which `long_input` and `long_output` apply to the entire call.
+    pub(crate) long_above: u64,
+    pub(crate) long_input: u64,
+    pub(crate) long_output: u64,
+}
+
+impl Default for Factors {
+    fn default() -> Self {
+        let one = MILLION;
+        Self { fast: one, ultrafast: one, us_only: one, long_above: u64::MAX, long_input: one, long_output: one }
+    }
+}
+
+/// Maximum input tokens that a provider bills besides the request's text.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Overhead {
+    /// The chat template, including a default system prompt.
+    pub(crate) framing: u64,
+    /// The system prompt that introduces tools or a response schema.
+    pub(crate) tools: u64,
+    pub(crate) image: u64,
+    pub(crate) low_detail_image: Option<u64>,
+}
+
+impl Default for Overhead {
+    /// The assumptions for an unknown model, sized for the templates and vision encoders of common open models.
+    fn default() -> Self {
+        Self { framing: 64, tools: 850, image: 16_384, low_detail_image: None }
+    }
+}
+
+impl Provider {
+    /// Resolves a model's prices and limits. The model's own take precedence over `prices`, and those over the table.
+    pub fn spec(&self, model: &Model) -> ModelSpec {
+        let name = model.name.as_str();
+        let (base, mut spec) = match row(self.kind, name) {
+            Some((base, spec)) => (base, *spec),
+            None => (base_name(name), ModelSpec::unknown(self.kind, name)),
+        };
+
+        let specificity = |key: &str| match key {
+            _ if key == name => Some((3, 0)),
+            _ if self.models.get(key).is_some_and(|listed| listed.name == name) => Some((2, 0)),
+            _ if key == base => Some((1, 0)),
+            _ => (key.contains('*') && Pattern::new(key).matches(name)).then_some((0, key.len())),
+        };
+        let mut matching: Vec<_> = self.prices.iter().filter_map(|(key, set)| Some((specificity(key)?, set))).collect();
+        matching.sort_by_key(|(specificity, _)| *specificity);
+        matching.into_iter().for_each(|(_, set)| spec.apply(set));
+
+        if let Some(Prices { input, cached_input, output }) = model.prices {
+            let (input, output) = (Some(input), Some(output));
+            spec.apply(&PriceOverride { input, output, cached_input: cached_input.or(input), ..Default::default() });
+        }
+        spec.prices.context_window = model.context_window.or(spec.prices.context_window);
+        ModelSpec { context_window: spec.prices.context_window, max_output: spec.prices.max_output, ..spec }
+    }
+}
+
+impl ModelSpec {
+    /// Orders models from cheap to expensive by input plus output price. Models without token prices come last.
+    pub fn price_rank(&self) -> u64 {
+        let output = self.prices.output.or(self.prices.image_output).unwrap_or(0);
+        self.prices.input.map_or(u64::MAX, |input| input.saturating_add(output))
+    }
+
+    /// A model without a row. Grok's system prompt is longer than the default allows.
+    fn unknown(kind: ProviderKind, name: &str) -> Self {
+        let mut spec = Self::default();
+        if kind == ProviderKind::Anthropic || name.contains("claude") {
+            spec.caches_on_request = true;
+        } else if name.contains("grok") {
+            spec.overhead.framing = 1_250;
+        }
+        spec
+    }
+
+    fn apply(&mut self, set: &PriceOverride) {
+        let old = self.prices;
+
+        // Cache and batch prices keep their ratio to the price that they derive from.
+        let scaled = |price: Option<u64>, from: Option<u64>, to: Option<u64>| match (from, to) {
+            (_, Some(0)) | (Some(0), Some(_)) => None,
+            (Some(from), Some(to)) => price.map(|price| scale(price, to, from)),
+            (None, _) | (_, None) => price,
+        };
+        let with_input = |price| scaled(price, old.input, set.input);
+
+        // Other prices remain, unless the override makes the model free.
+        let is_free = set.input == Some(0) && set.output.or(old.output).or(old.image_output).unwrap_or(0) == 0;
+        let kept = |price: Option<u64>| price.map(|price| if is_free { 0 } else { price });
+        let outputs_only_images = self.has_list_prices && old.output.is_none();
+        self.prices = PriceOverride {
+            input: set.input.or(old.input),
+            output: set.output.or(old.output),
+            cached_input: set.cached_input.or(with_input(old.cached_input)),
+            cache_write: set.cache_write.or(with_input(old.cache_write)),
+            cache_write_1h: set.cache_write_1h.or(with_input(old.cache_write_1h)),
+            batch_input: set.batch_input.or(with_input(old.batch_input)),
+            batch_output: set.batch_output.or(scaled(old.batch_output, old.output, set.output)),
+            audio_input: set.audio_input.or(kept(old.audio_input)),
+            audio_output: set.audio_output.or(kept(old.audio_output)),
+            image_input: set.image_input.or(kept(old.image_input)),
+            image_output: set.image_output.or(set.output.filter(|_| outputs_only_images)).or(kept(old.image_output)),
+            characters: set.characters.or(kept(old.characters)),
+            per_image: set.per_image.or(kept(old.per_image)),
+            per_minute: set.per_minute.or(kept(old.per_minute)),
+            per_request: set.per_request.or(kept(old.per_request)),
+            per_search: set.per_search.or(kept(old.per_search)),
+            context_window: set.context_window.or(old.context_window),
+            max_output: set.max_output.or(old.max_output),
+        };
+        self.has_list_prices &= set.input.or(set.output).is_none();
+        if set.per_image.is_some() {
+            self.image_pricing = ImagePricing::Flat;
+        }
+    }
+}
+
+/// Returns `value * numerator / denominator`, rounded down and saturating.
+pub(crate) fn scale(value: u64, numerator: u64, denominator: u64) -> u64 {
+    u64::try_from(u128::from(value) * u128::from(numerator) / u128::from(denominator)).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::provider::tests::provider;
+
+    pub(crate) fn spec(model: &str, prices: Value) -> ModelSpec {
+        let provider = Provider { prices: serde_json::from_value(prices).expect("valid prices"), ..provider(&[]) };
+        provider.spec(&Model { name: model.to_owned(), ..Model::default() })
+    }
+
+    #[test]
+    fn the_most_specific_override_wins_field_by_field() {
+        for (overrides, expected) in [
+            (json!({"other": {"input": 1}}), [2_500_000, 1_250_000, 10_000_000]),
+            (json!({"gpt-4o": {"input": 8}}), [8, 4, 10_000_000]),
+            (json!({"*": {"input": 2, "output": 3}, "gpt-*": {"input": 6}}), [6, 3, 3]),
+            (json!({"gpt-4o-20*": {"output": 3}, "gpt-4o": {"output": 4, "cached_input": 0}}), [2_500_000, 0, 4]),
+        ] {
+            let PriceOverride { input, cached_input, output, .. } = spec("gpt-4o-2024-08-06", overrides).prices;
+            assert_eq!([input, cached_input, output], expected.map(Some));
+        }
+    }
+
+    #[test]
+    fn a_listed_model_takes_precedence() {
+        let set = PriceOverride { input: Some(1), context_window: Some(5), ..Default::default() };
+        let provider = Provider { prices: [("gpt-4o".to_owned(), set)].into(), ..provider(&[]) };
+        let prices = Some(Prices { input: 7, cached_input: None, output: 9 });
+        let spec = provider.spec(&Model { name: "gpt-4o".to_owned(), context_window: Some(99), prices });
+        assert_eq!((spec.price_rank(), spec.prices.cached_input), (16, Some(7)));
+        assert_eq!((spec.context_window, spec.max_output), (Some(99), Some(16_384)));
+    }
+}

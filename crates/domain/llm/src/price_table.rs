@@ -1,0 +1,173 @@
+//! The built-in price table, `prices.txt`, and the rules that match a model name to a row.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use crate::ProviderKind::{self, Anthropic, AzureOpenAi, DeepSeek, Gemini, OpenAi};
+use crate::images::ImagePricing;
+use crate::model_spec::MILLION;
+use crate::{ModelSpec, PriceOverride};
+
+/// The day on which the built-in prices were compiled.
+pub const PRICES_DATE: &str = "2026-12-28";
+
+type Section = (ProviderKind, BTreeMap<&'static str, ModelSpec>);
+
+static TABLE: LazyLock<Vec<Section>> = LazyLock::new(|| parse(include_str!("prices.txt")));
+
+/// Iterates over the built-in table. Azure OpenAI has rows only for models that differ from OpenAI's.
+pub fn built_in_prices() -> impl Iterator<Item = (ProviderKind, &'static str, PriceOverride)> {
+    TABLE.iter().flat_map(|(kind, rows)| rows.iter().map(|(name, spec)| (*kind, *name, spec.prices)))
+}
+
+impl ProviderKind {
+    /// Returns whether the built-in table attributes a model to this kind of provider.
+    pub fn sells(self, model: &str) -> bool {
+        own_row(self, model).is_some()
+    }
+}
+
+/// Finds the name and contents of a model's row. A provider may resell another's proprietary model.
+pub(crate) fn row(kind: ProviderKind, model: &str) -> Option<(&'static str, &'static ModelSpec)> {
+    own_row(kind, model).or_else(|| {
+        let (vendors, model): (&[ProviderKind], _) = match model.split_once('/') {
+            None => (&[OpenAi, Anthropic, Gemini, DeepSeek], model),
+            Some(("openai", model)) => (&[OpenAi], model),
+            Some(("azure", model)) => (&[AzureOpenAi], model),
+            Some(("anthropic", model)) => (&[Anthropic], model),
+            Some(("google" | "gemini" | "models", model)) => (&[Gemini], model),
+            Some(_) => return None,
+        };
+
+        // DeepSeek's versioned names also denote open weights, which each host prices differently.
+        vendors.iter().find_map(|vendor| own_row(*vendor, model)).filter(|_| !model.starts_with("deepseek-v"))
+    })
+}
+
+fn own_row(kind: ProviderKind, model: &str) -> Option<(&'static str, &'static ModelSpec)> {
+    let model = model.strip_prefix("models/").filter(|_| kind == Gemini).unwrap_or(model);
+    let exact = |kind, name: &str| TABLE.iter().find(|section| section.0 == kind)?.1.get_key_value(name);
+    let find = |name| exact(kind, name).or_else(|| if kind == AzureOpenAi { exact(OpenAi, name) } else { None });
+    find(model).or_else(|| find(base_name(model))).map(|(name, spec)| (*name, spec))
+}
+
+/// Removes the date of a snapshot, or the owner and ID of a fine-tuned model.
+pub(crate) fn base_name(model: &str) -> &str {
+    if model.starts_with("ft:") {
+        return model.match_indices(':').nth(1).map_or(model, |(end, _)| &model[..end]);
+    }
+    let undated = |shape: &str| {
+        let (name, date) = model.split_at_checked(model.len().checked_sub(shape.len())?)?;
+        let fits = |(byte, wanted): (u8, u8)| if wanted == b'#' { byte.is_ascii_digit() } else { byte == wanted };
+        date.bytes().zip(shape.bytes()).all(fits).then_some(name)
+    };
+    ["-20##-##-##", "-20######", "@20######"].into_iter().find_map(undated).unwrap_or(model)
+}
+
+/// Parses the table. It is compiled in, so a malformed row is a bug and panics in every test.
+fn parse(text: &'static str) -> Vec<Section> {
+    let mut sections: Vec<Section> = Vec::new();
+    let mut defaults = ModelSpec::default();
+    for (name, cells) in text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' ')) {
+        let kind = match name {
+            "[openai]" => OpenAi,
+            "[azure_openai]" => AzureOpenAi,
+            "[anthropic]" => Anthropic,
+            "[gemini]" => Gemini,
+            "[deepseek]" => DeepSeek,
+            _ => {
+                let (_, rows) = sections.last_mut().expect("prices.txt starts with a section");
+                let spec = with_cells(ModelSpec { image_pricing: ImagePricing::of(name), ..defaults }, cells);
+                assert!(rows.insert(name, spec).is_none(), "prices.txt repeats {name}");
+                continue;
+            }
+        };
+        let caches_on_request = kind == Anthropic;
+        defaults = with_cells(ModelSpec { caches_on_request, has_list_prices: true, ..ModelSpec::default() }, cells);
+        sections.push((kind, BTreeMap::new()));
+    }
+    sections
+}
+
+fn with_cells(mut spec: ModelSpec, cells: &str) -> ModelSpec {
+    let ModelSpec { prices, factors, overhead, .. } = &mut spec;
+    let mut batch = None;
+    for cell in cells.split_whitespace() {
+        let parsed = cell.split_once('=').and_then(|(key, value)| Some((key, value.parse::<f64>().ok()?)));
+        let (key, value) = parsed.unwrap_or_else(|| panic!("prices.txt has a malformed cell: {cell}"));
+        let (tokens, millionths) = (value as u64, (value * MILLION as f64).round() as u64);
+        match key {
+            "input" => prices.input = Some(millionths),
+            "output" => prices.output = Some(millionths),
+            "cached" => prices.cached_input = Some(millionths),
+            "write" => prices.cache_write = Some(millionths),
+            "write_long" => prices.cache_write_1h = Some(millionths),
+            "audio_in" => prices.audio_input = Some(millionths),
+            "audio_out" => prices.audio_output = Some(millionths),
+            "image_in" => prices.image_input = Some(millionths),
+            "image_out" => prices.image_output = Some(millionths),
+            "characters" => prices.characters = Some(millionths),
+            "image" => prices.per_image = Some(millionths),
+            "minute" => prices.per_minute = Some(millionths),
+            "request" => prices.per_request = Some(millionths),
+            "search" => prices.per_search = Some(millionths),
+            "context" => prices.context_window = Some(tokens),
+            "max_output" => prices.max_output = Some(tokens),
+            "batch" => batch = Some(millionths),
+            "fast" => factors.fast = millionths,
+            "ultrafast" => factors.ultrafast = millionths,
+            "us" => factors.us_only = millionths,
+            "long" => factors.long_above = tokens,
+            "long_in" => factors.long_input = millionths,
+            "long_out" => factors.long_output = millionths,
+            "vision" => overhead.image = tokens,
+            "vision_low" => overhead.low_detail_image = Some(tokens),
+            "framing" => overhead.framing = tokens,
+            "tools" => overhead.tools = tokens,
+            _ => panic!("prices.txt has an unknown key: {cell}"),
+        }
+    }
+    let in_batch = |price: Option<u64>| Some(price? * batch? / MILLION);
+    (prices.batch_input, prices.batch_output) = (in_batch(prices.input), in_batch(prices.output));
+    spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ProviderKind::OpenAiCompatible;
+
+    #[test]
+    fn names_match_exactly_or_as_snapshots() {
+        for (kind, model, expected) in [
+            (OpenAi, "gpt-4o-2024-08-06", Some("gpt-4o")),
+            (OpenAi, "gpt-4o-2024-05-13", Some("gpt-4o-2024-05-13")),
+            (OpenAi, "gpt-4o-mini-2024-07-18", Some("gpt-4o-mini")),
+            (OpenAi, "gpt-4o-pro", None),
+            (OpenAi, "gpt-4o-ééééé", None),
+            (OpenAi, "ft:gpt-4o-2024-08-06:acme::id", Some("ft:gpt-4o-2024-08-06")),
+            (OpenAi, "ft:gpt-5:acme::id", None),
+            (AzureOpenAi, "gpt-4o", Some("gpt-4o")),
+            (Anthropic, "claude-sonnet-4-5-20250929", Some("claude-sonnet-4-5")),
+            (Anthropic, "claude-sonnet-4-9", None),
+            (Gemini, "models/gemini-2.5-pro", Some("gemini-2.5-pro")),
+            (DeepSeek, "deepseek-v4-pro", Some("deepseek-v4-pro")),
+            (OpenAiCompatible, "deepseek-v4-pro", None),
+            (OpenAiCompatible, "anthropic/claude-haiku-4-5", Some("claude-haiku-4-5")),
+            (OpenAiCompatible, "gpt-4o", Some("gpt-4o")),
+            (OpenAiCompatible, "acme/gpt-4o", None),
+        ] {
+            assert_eq!(row(kind, model).map(|(name, _)| name), expected, "{model}");
+        }
+        assert!(AzureOpenAi.sells("gpt-4o") && !Anthropic.sells("gpt-4o") && !OpenAiCompatible.sells("gpt-4o"));
+    }
+
+    #[test]
+    fn every_row_has_plausible_prices() {
+        for (_, name, prices) in built_in_prices() {
+            assert!(prices.input.or(prices.per_image).or(prices.per_minute).or(prices.characters) > Some(0), "{name}");
+            assert!(prices.cached_input.max(prices.batch_input) <= prices.input, "{name}");
+            assert!(prices.cache_write.is_none() || prices.cache_write >= prices.input, "{name}");
+        }
+    }
+}
