@@ -10,11 +10,12 @@ use reqwest::header::{HeaderMap, HeaderName};
 use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, JoinTokenAnswer,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, ProviderAnswer,
-    ProviderDocument, ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument,
-    RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, TestAlertAnswer,
-    TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    AddNodeRequest, AlertsAnswer, BucketAnswer, BudgetAnswer, ClusterAnswer, ExplainAnswer, Explanation,
+    JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList,
+    ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument,
+    ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument, RouteList,
+    SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest,
+    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use crate::call::Call;
@@ -305,6 +306,78 @@ impl<T: Target> Api<T> {
     /// See [`Api`]; [`Error::InvalidName`].
     pub async fn revoke_token(&self, id: &str) -> Result<(), Error> {
         self.send(&Call::revoke_token(id)).await?.succeeded()
+    }
+
+    /// Lists the LLM keys of one team or of all, without their secrets.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn keys(&self, team: Option<&str>) -> Result<KeyList, Error> {
+        self.send(&Call::keys(team)).await?.answer()
+    }
+
+    /// Returns an LLM key and the usage of its limits.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn key(&self, name: &str) -> Result<KeyAnswer, Error> {
+        self.send(&Call::key(name)).await?.answer()
+    }
+
+    /// Creates an LLM key with its limits. Only this response contains its secret.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn create_key(&self, key: &KeyRequest) -> Result<KeyAnswer, Error> {
+        self.send(&Call::create_key(key)).await?.answer()
+    }
+
+    /// Changes the limits of an LLM key, and keeps their usage.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn update_key(&self, name: &str, change: &KeyChange) -> Result<KeyAnswer, Error> {
+        self.send(&Call::update_key(name, change)).await?.answer()
+    }
+
+    /// Replaces the secret of an LLM key, and keeps its limits.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn rotate_key(&self, name: &str, rotation: &KeyRotation) -> Result<KeyAnswer, Error> {
+        self.send(&Call::rotate_key(name, rotation)).await?.answer()
+    }
+
+    /// Revokes an LLM key.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn revoke_key(&self, name: &str) -> Result<KeyRevocation, Error> {
+        self.send(&Call::revoke_key(name)).await?.answer()
+    }
+
+    /// Returns the limits of this client's own key. `user` and `model` select buckets of the limits keyed by them.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn budget(&self, user: Option<&str>, model: Option<&str>) -> Result<BudgetAnswer, Error> {
+        self.send(&Call::budget(user, model)).await?.answer()
+    }
+
+    /// Reports the cluster's LLM spend.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn spend(&self, request: &SpendRequest) -> Result<SpendAnswer, Error> {
+        self.send(&Call::spend(request, "json")).await?.answer()
+    }
+
+    /// Lists the built-in model prices and the providers' overrides.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn prices(&self) -> Result<PriceList, Error> {
+        self.send(&Call::prices()).await?.answer()
     }
 
     /// Lists the LLM providers, without their API keys.

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde::Serialize;
 use tollgate_api::{
-    AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, LimitDocument, ModeRequest,
-    OutcomesRequest, ProviderDocument, QueueChange, RedisImportRequest, RenewRequest, ReportRequest, RouteDocument,
-    SettleRequest, SilenceRequest, SizingRequest, TestAlertRequest, TokenRequest, WorkerCount, frames,
+    AcquireBatchRequest, AcquireManyRequest, AcquireRequest, AddNodeRequest, KeyChange, KeyRequest, KeyRotation,
+    LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, QueueChange, RedisImportRequest, RenewRequest,
+    ReportRequest, RouteDocument, SettleRequest, SilenceRequest, SizingRequest, SpendRequest, TestAlertRequest,
+    TokenRequest, WorkerCount, frames,
 };
 
 use crate::BucketQuery;
@@ -154,6 +155,20 @@ impl Call {
         Self { is_idempotent: false, ..Self::new(Method::DELETE, ["v1", "providers", id]) }
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn provider(id: &str) -> Self {
+        Self::new(Method::GET, ["v1", "providers", id])
+    }
+
+    #[cfg(feature = "cli")]
+    pub(crate) fn patch_provider(id: &str, patch: &serde_json::Value) -> Self {
+        Self { body: Some(json(patch)), ..Self::new(Method::PATCH, ["v1", "providers", id]) }
+    }
+
+    pub(crate) fn prices() -> Self {
+        Self::new(Method::GET, ["v1", "prices"])
+    }
+
     pub(crate) fn routes() -> Self {
         Self::new(Method::GET, ["v1", "routes"])
     }
@@ -175,6 +190,47 @@ impl Call {
     pub(crate) fn audit(limit: u64) -> Self {
         let query = vec![("limit".to_owned(), limit.to_string())];
         Self { query, ..Self::new(Method::GET, ["v1", "audit"]) }
+    }
+
+    pub(crate) fn keys(team: Option<&str>) -> Self {
+        Self { query: present([("team", team)]), ..Self::new(Method::GET, ["v1", "keys"]) }
+    }
+
+    pub(crate) fn key(name: &str) -> Self {
+        Self::new(Method::GET, ["v1", "keys", name])
+    }
+
+    /// Not retried, even after a 503: the first attempt may have created a key.
+    pub(crate) fn create_key(key: &KeyRequest) -> Self {
+        Self { reports_unavailable: true, ..Self::post("keys", key) }
+    }
+
+    /// Not idempotent: a retry cannot remove a limit again.
+    pub(crate) fn update_key(name: &str, change: &KeyChange) -> Self {
+        Self { method: Method::PATCH, body: Some(json(change)), is_idempotent: false, ..Self::key(name) }
+    }
+
+    /// Not idempotent: each attempt issues a secret.
+    pub(crate) fn rotate_key(name: &str, rotation: &KeyRotation) -> Self {
+        let call = Self::new(Method::POST, ["v1", "keys", name, "rotate"]);
+        Self { body: Some(json(rotation)), is_idempotent: false, ..call }
+    }
+
+    /// Not idempotent: a retry after a successful attempt returns 404.
+    pub(crate) fn revoke_key(name: &str) -> Self {
+        Self { method: Method::DELETE, is_idempotent: false, ..Self::key(name) }
+    }
+
+    pub(crate) fn budget(user: Option<&str>, model: Option<&str>) -> Self {
+        Self { query: present([("user", user), ("model", model)]), ..Self::new(Method::GET, ["v1", "budget"]) }
+    }
+
+    pub(crate) fn spend(SpendRequest { by, since, until, filters }: &SpendRequest, format: &str) -> Self {
+        let by = (!by.is_empty()).then(|| by.join(","));
+        let [by, since, until] = [&by, since, until].map(Option::as_deref);
+        let mut query = present([("by", by), ("since", since), ("until", until), ("format", Some(format))]);
+        query.extend_from_slice(filters);
+        Self { query, ..Self::new(Method::GET, ["v1", "spend"]) }
     }
 
     pub(crate) fn tokens() -> Self {
@@ -385,6 +441,11 @@ impl Call {
     pub(crate) fn ready() -> Self {
         Self { reports_unavailable: true, ..Self::new(Method::GET, ["ready"]) }
     }
+}
+
+/// Builds a query from the parameters that have a value.
+fn present<const N: usize>(parameters: [(&str, Option<&str>); N]) -> Vec<(String, String)> {
+    parameters.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect()
 }
 
 fn query(bucket: &BucketQuery) -> Vec<(String, String)> {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
-    AddNodeRequest, AlertsAnswer, BucketAnswer, ClusterAnswer, ExplainAnswer, Explanation, Health, JoinTokenAnswer,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, ProviderAnswer,
-    ProviderDocument, ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument,
-    RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, StatsAnswer,
-    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    AddNodeRequest, AlertsAnswer, BucketAnswer, BudgetAnswer, ClusterAnswer, ExplainAnswer, Explanation, Health,
+    JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList,
+    ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument,
+    ProviderList, RenewAnswer, RenewRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument, RouteList,
+    SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest,
+    StatsAnswer, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use super::{Api, Client};
@@ -67,6 +68,15 @@ impl<T: Target> Api<T> {
         cluster() -> ClusterAnswer;
         add_node(node: &AddNodeRequest) -> ClusterAnswer;
         make_join_token() -> JoinTokenAnswer;
+        keys(team: Option<&str>) -> KeyList;
+        key(name: &str) -> KeyAnswer;
+        create_key(key: &KeyRequest) -> KeyAnswer;
+        update_key(name: &str, change: &KeyChange) -> KeyAnswer;
+        rotate_key(name: &str, rotation: &KeyRotation) -> KeyAnswer;
+        revoke_key(name: &str) -> KeyRevocation;
+        budget(user: Option<&str>, model: Option<&str>) -> BudgetAnswer;
+        spend(request: &SpendRequest) -> SpendAnswer;
+        prices() -> PriceList;
         tokens() -> TokenList;
         create_token(token: &TokenRequest) -> TokenAnswer;
         revoke_token(id: &str) -> ();

@@ -1,6 +1,9 @@
 //! The output and exit status of a command.
 
-use super::Failure;
+use super::{Connection, DEADLINE, Failure};
+use crate::Error;
+use crate::call::Call;
+use crate::reply::Reply;
 
 /// Output of a command, and its result.
 #[derive(Debug)]
@@ -21,6 +24,21 @@ pub enum Verdict {
 }
 
 impl Outcome {
+    /// Sends one call and renders its reply.
+    pub(super) async fn of_call(
+        call: &Call,
+        connection: &Connection,
+        render: &(dyn Fn(&Reply) -> Result<String, Error> + Sync),
+    ) -> Self {
+        let sent = Box::pin(async { connection.client(DEADLINE)?.send(call).await });
+        let reply = match sent.await {
+            Ok(reply) => reply,
+            Err(error) => return Self::failed(error),
+        };
+        let outcome = render(&reply).map_or_else(Self::failed, |text| Self { text, verdict: Ok(Verdict::Yes) });
+        if connection.json { outcome.with_raw(&reply.body) } else { outcome }
+    }
+
     pub(super) fn failed(failure: impl Into<Failure>) -> Self {
         Self { text: String::new(), verdict: Err(failure.into()) }
     }

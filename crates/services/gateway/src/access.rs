@@ -153,6 +153,11 @@ impl Grant {
         if self.is_bound() { Err(AccessError::Bound) } else { Ok(()) }
     }
 
+    /// Returns the caller's token, if any.
+    pub fn token(&self) -> Option<&Token> {
+        self.token.as_deref()
+    }
+
     /// Returns the name of the caller's token, if any.
     pub fn token_name(&self) -> Option<&str> {
         self.token.as_ref().map(|token| token.name.as_str())

@@ -57,7 +57,7 @@ impl ResultFormat {
         match self {
             Self::Json(list) => format!("{{\"{list}\":[").into_bytes(),
             Self::JsonLines => Vec::new(),
-            Self::Csv => row(&COLUMNS.map(str::to_owned)),
+            Self::Csv => csv_row(&COLUMNS.map(str::to_owned)),
         }
     }
 
@@ -74,16 +74,16 @@ impl ResultFormat {
             Self::Json(_) if is_first => json(),
             Self::Json(_) => [b",", &json()[..]].concat(),
             Self::JsonLines => [&json()[..], b"\n"].concat(),
-            Self::Csv => row(&cells(answer)),
+            Self::Csv => csv_row(&cells(answer)),
         }
     }
 }
 
 fn cells(answer: &MessageAnswer) -> [String; 12] {
-    let text = |text: &Option<String>| guarded(text.as_deref().unwrap_or_default());
+    let text = |text: &Option<String>| csv_text(text.as_deref().unwrap_or_default());
     [
         answer.message_id.clone(),
-        guarded(&answer.custom_id),
+        csv_text(&answer.custom_id),
         answer.status.clone(),
         text(&answer.prompt),
         text(&answer.result),
@@ -98,11 +98,12 @@ fn cells(answer: &MessageAnswer) -> [String; 12] {
 }
 
 /// Escapes text that a spreadsheet would interpret as a formula.
-fn guarded(text: &str) -> String {
+pub fn csv_text(text: &str) -> String {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
 
-fn row(cells: &[String]) -> Vec<u8> {
+/// Encodes one CSV record.
+pub fn csv_row(cells: &[String]) -> Vec<u8> {
     let mut writer = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
     writer.write_record(cells).expect("writing to a Vec cannot fail");
     writer.into_inner().expect("writing to a Vec cannot fail")
@@ -145,7 +146,7 @@ mod tests {
     #[test]
     fn cells_that_spreadsheets_would_run_are_texts() {
         let cells = ["=1+1", "+1", "-1", "@a", "\ta", "a,b", "say \"hi\"", "two\nlines", ""];
-        let written = row(&cells.map(guarded));
+        let written = csv_row(&cells.map(csv_text));
         let expected = "'=1+1,'+1,'-1,'@a,'\ta,\"a,b\",\"say \"\"hi\"\"\",\"two\nlines\",\r\n";
         assert_eq!(String::from_utf8_lossy(&written), expected);
     }

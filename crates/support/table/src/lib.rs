@@ -40,6 +40,12 @@ pub fn render<const N: usize>(
     rows: impl IntoIterator<Item = [String; N]>,
     style: Style,
 ) -> String {
+    render_rows(&columns, rows.into_iter().map(Vec::from), style)
+}
+
+/// Like [`render`], for columns that are chosen at run time.
+#[must_use]
+pub fn render_rows(columns: &[Column<'_>], rows: impl IntoIterator<Item = Vec<String>>, style: Style) -> String {
     let mut table = Table::new();
     table.load_style(match style {
         Style::Terminal => UTF8_HORIZONTAL_ONLY,
@@ -47,7 +53,7 @@ pub fn render<const N: usize>(
         Style::Markdown => ASCII_MARKDOWN,
     });
 
-    table.set_header(columns.map(Column::title));
+    table.set_header(columns.iter().map(|column| column.title()));
     table.add_rows(rows);
 
     for (column, kind) in table.column_iter_mut().zip(columns) {

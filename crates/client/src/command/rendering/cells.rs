@@ -14,6 +14,20 @@ pub(super) fn or_nothing(text: String) -> String {
     if text.is_empty() { NOTHING.to_owned() } else { text }
 }
 
+/// Escapes the characters with which a client's text could control a terminal or reorder a line.
+pub(super) fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for letter in text.chars() {
+        let is_layout = matches!(letter, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if is_layout || letter.is_control() {
+            escaped.extend(letter.escape_default());
+        } else {
+            escaped.push(letter);
+        }
+    }
+    escaped
+}
+
 /// Formats Unix milliseconds as RFC 3339, truncated to seconds.
 pub(super) fn time(unix_ms: i64) -> String {
     let time = jiff::Timestamp::from_second(unix_ms.div_euclid(1_000));

@@ -10,8 +10,9 @@ use tollgate_auth::{Scope, Scopes, Token};
 use tollgate_gateway::Gateway;
 
 use crate::body::Json;
+use crate::llm::keys;
 use crate::place::Name;
-use crate::respond::{ProblemResponse, change_problem};
+use crate::respond::{ProblemResponse, change_problem, problem};
 
 pub(crate) fn scope(scope: TokenScope) -> Scope {
     match scope {
@@ -55,7 +56,7 @@ pub(crate) fn answer(id: &str, token: &Token) -> TokenAnswer {
     responses(
         (status = 201, description = "The token was created and is valid on every node", body = TokenAnswer),
         (status = 400, description = "The request is invalid"),
-        (status = 409, description = "The maximum number of tokens is reached"),
+        (status = 409, description = "The maximum number of tokens is reached, or an LLM key has the name"),
         (status = 413, description = "The request body is too large"),
         (status = 503, description = "The change could not be committed"),
     )
@@ -65,6 +66,10 @@ pub(crate) async fn create(
     Json(request): Json<TokenRequest>,
 ) -> Result<Response, ProblemResponse> {
     request.validate().map_err(Problem::from)?;
+    if keys::exists(&gateway, &request.name) {
+        let detail = "a key has this name, and the token would share its budgets; choose another name";
+        return Err(problem(StatusCode::CONFLICT, detail).with_field("name").into());
+    }
     let prefixes = request.bound_prefixes();
     let scopes: Scopes = request.scopes.into_iter().map(scope).collect();
     let made = gateway.make_token(request.name, scopes, |token| {

@@ -1,0 +1,102 @@
+//! Renders the output of `tollgate keys` and `budget`.
+
+use tollgate_api::{BudgetAnswer, KeyAnswer, KeyLimit, KeyList, KeyRevocation};
+
+use super::cells::{NOTHING, or_nothing, printable, time};
+use crate::command::table;
+
+pub(in crate::command) fn list(KeyList { keys }: &KeyList, is_terminal: bool) -> String {
+    let header = ["NAME", "TEAM", "MODELS", "KEY BUDGET", "TEAM BUDGET", "OTHER LIMITS", "EXPIRES", "LAST USED"];
+    let rows = keys.iter().map(|key| {
+        let mut columns = [Vec::new(), Vec::new(), Vec::new()];
+        for limit in &key.limits {
+            let allowed = allowance(limit);
+            match &limit.spent_usd {
+                Some(spent) => {
+                    columns[usize::from(limit.scope != "key")].push(format!("{} of {allowed}", money(spent)))
+                }
+                None => columns[2].push(limit.by.iter().fold(allowed, |text, label| text + " per " + label)),
+            }
+        }
+        let [own, shared, other] = columns.map(|entries| or_nothing(entries.join(", ")));
+        let [name, team, models] = [&key.name, &key.team, &key.models.join(",")].map(|text| printable(text));
+        [name, team, models, own, shared, other, or_never(key.expires_ms), or_never(key.last_used_ms)]
+    });
+    table::render(header, rows, is_terminal)
+}
+
+pub(in crate::command) fn key(key: &KeyAnswer, is_terminal: bool) -> String {
+    let (title, expires) = (title(&key.name, Some(&key.team), &key.models), or_never(key.expires_ms));
+    let jobs = if key.jobs { ", batch jobs allowed" } else { "" };
+    format!("{title}{jobs}, expires {expires}\n{}", limits(&key.limits, is_terminal))
+}
+
+pub(in crate::command) fn budget(budget: &BudgetAnswer, is_terminal: bool) -> String {
+    format!("{}\n{}", title(&budget.key, budget.team.as_deref(), &budget.models), limits(&budget.limits, is_terminal))
+}
+
+pub(in crate::command) fn revocation(name: &str, KeyRevocation { kept_limits }: &KeyRevocation) -> String {
+    if kept_limits.is_empty() {
+        return format!("revoked key {name}\n");
+    }
+    let kept = kept_limits.join(", ");
+    format!("revoked key {name}\nkept {kept} for its batch jobs; to delete them, repeat this command when those end\n")
+}
+
+fn title(name: &str, team: Option<&str>, models: &[String]) -> String {
+    printable(&format!("key {name}, team {}, models {}", team.unwrap_or(NOTHING), models.join(",")))
+}
+
+fn limits(limits: &[KeyLimit], is_terminal: bool) -> String {
+    let table = if limits.is_empty() {
+        String::new()
+    } else if limits.iter().all(|limit| limit.spent.is_none()) {
+        let rows = limits.iter().map(|limit| [limit.name.clone(), audience(limit), allowance(limit)]);
+        table::render(["LIMIT", "APPLIES TO", "ALLOWS"], rows, is_terminal)
+    } else {
+        let rows = limits.iter().map(|limit| {
+            let [spent, remaining] = [(limit.spent, &limit.spent_usd), (limit.remaining, &limit.remaining_usd)]
+                .map(|(units, dollars)| dollars.as_deref().map(money).or(units.map(|units| units.to_string())));
+            let [spent, remaining, resets] =
+                [spent, remaining, limit.resets_at.clone()].map(|text| or_nothing(text.unwrap_or_default()));
+            [limit.name.clone(), audience(limit), allowance(limit), spent, remaining, resets]
+        });
+        table::render(["LIMIT", "APPLIES TO", "ALLOWS", "SPENT", "REMAINING", "RESETS"], rows, is_terminal)
+    };
+    let has_budget = limits.iter().any(|limit| limit.limit_usd.is_some() && !limit.by.iter().any(|by| by == "user"));
+    if has_budget { table } else { table + "no budget limits this key's total cost\n" }
+}
+
+fn audience(limit: &KeyLimit) -> String {
+    let mut text = String::from(match limit.scope.as_str() {
+        "key" => "this key",
+        "team" => "the whole team",
+        _ => "all matching callers",
+    });
+    text.extend(limit.by.iter().map(|label| format!(", per {label}")));
+    text.extend(limit.only.iter().map(|(label, patterns)| format!(", {label} {}", patterns.join("|"))));
+    printable(&text)
+}
+
+fn allowance(limit: &KeyLimit) -> String {
+    let amount = limit.limit_usd.as_deref().map_or_else(|| format!("{} {}", limit.limit, limit.unit), money);
+    let period = match limit.per.as_deref() {
+        None => return amount + " in flight",
+        Some("1m") => "minute",
+        Some("1d") => "day",
+        Some("1w") => "week",
+        Some("1mo") => "month",
+        Some(other) => other,
+    };
+    format!("{amount}/{period}")
+}
+
+/// Drops the zeros after the cents.
+fn money(decimal: &str) -> String {
+    let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, ""));
+    format!("${whole}.{:0<2}", fraction.trim_end_matches('0'))
+}
+
+fn or_never(at_ms: Option<i64>) -> String {
+    at_ms.map_or_else(|| "never".to_owned(), time)
+}

@@ -1,0 +1,203 @@
+//! `GET /v1/budget`: the limits on a token's LLM calls, and their usage.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use jiff::Timestamp;
+use jiff::civil::Weekday;
+use jiff::tz::Offset;
+use tollgate_api::{BudgetAnswer, KeyLimit, Problem, validate_labels};
+use tollgate_config::document_from_limit;
+use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
+use tollgate_limiter::{Algorithm, BucketStatus, Calendar, CalendarUnit, Limit, Pattern, Selector};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL};
+
+use super::money::dollars;
+use crate::place::Parameters;
+use crate::respond::{ProblemResponse, bad_field, bad_request, millis, refusal};
+
+/// The label that names a key's team.
+pub(super) const TEAM_LABEL: &str = "team";
+
+/// The label that names a call's end user.
+pub(super) const USER_LABEL: &str = "user";
+
+/// The units that LLM calls are charged in.
+const UNITS: [&str; 5] = [COST_UNIT, "tokens", "input_tokens", "output_tokens", "requests"];
+
+/// The labels that differ between the calls of one token.
+const CALL_LABELS: [&str; 6] = ["endpoint", "queue", USER_LABEL, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL];
+
+/// Returns the caller's own budgets and rate limits.
+///
+/// The response covers the limits on the LLM calls of the request's key or API token, including its team's.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/budget",
+    params(
+        ("user" = Option<String>, Query, description = "Show this user's usage of the caller's per-user limits"),
+        ("model" = Option<String>, Query, description = "Show this model's usage of the caller's per-model limits"),
+    ),
+    responses(
+        (status = 200, description = "The limits and their usage", body = BudgetAnswer),
+        (status = 400, description = "The query is invalid, or the request has no token"),
+        (status = 503, description = "The usage could not be read"),
+    )
+))]
+pub(crate) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    parameters: Parameters,
+) -> Result<Json<BudgetAnswer>, ProblemResponse> {
+    let names = [USER_LABEL, MODEL_LABEL];
+    let values = parameters.only(names)?;
+    let Some(key) = grant.token_name().map(str::to_owned) else {
+        return Err(bad_request(
+            "send the key whose budget to show (TOLLGATE_TOKEN), or run `tollgate keys show NAME`",
+        ));
+    };
+    let mut holder = Holder::new(grant.prefix(), grant.labels());
+    for (name, value) in names.into_iter().zip(values) {
+        let Some(value) = value else { continue };
+        validate_labels([(name, &value)]).map_err(Problem::from)?;
+        if holder.queried.insert(name.to_owned(), value.clone()).is_some_and(|bound| bound != value) {
+            return Err(bad_field(name, "differs from the label that the token is bound to"));
+        }
+    }
+
+    let limits = holder.read(&gateway, holder.limits(&gateway)).await?;
+    let (team, models) = (holder.bound.get(TEAM_LABEL).cloned(), allowed_models(&holder.bound));
+    Ok(Json(BudgetAnswer { key, team, models, limits }))
+}
+
+/// The model patterns of a token with these labels.
+pub(super) fn allowed_models(labels: &BTreeMap<String, String>) -> Vec<String> {
+    labels.get(ALLOWED_MODELS_LABEL).map_or("*", String::as_str).split(',').map(str::to_owned).collect()
+}
+
+/// The holder of a token, as limits see it.
+pub(super) struct Holder {
+    prefix: String,
+    /// The labels on all of the token's calls.
+    bound: BTreeMap<String, String>,
+    /// The bound labels and those of the query.
+    queried: BTreeMap<String, String>,
+}
+
+impl Holder {
+    pub(super) fn new(prefix: &str, bound: BTreeMap<String, String>) -> Self {
+        Self { prefix: prefix.to_owned(), queried: bound.clone(), bound }
+    }
+
+    /// The enforced limits that the holder's calls can match, with money limits first.
+    pub(super) fn limits(&self, gateway: &Gateway) -> Vec<Arc<Limit>> {
+        let all = gateway.node().limits();
+        let mut limits: Vec<_> =
+            all.iter().map(|(_, limit)| limit).filter(|limit| self.matches(limit)).cloned().collect();
+        limits.sort_by_key(|limit| limit.unit.as_str() != COST_UNIT);
+        limits
+    }
+
+    fn matches(&self, limit: &Limit) -> bool {
+        let labels = self.labels_for(limit);
+        let can_match = |selector: &Selector| match (labels.get(&selector.label), selector.label.as_str()) {
+            (Some(value), _) => selector.takes(value),
+            (None, "endpoint") => selector.any_of.iter().any(is_for_llm_calls),
+            // The patterns of a shared limit may name the users and queues of other tenants.
+            (None, USER_LABEL | "queue") => self.owns(limit) || selector.takes("*"),
+            (None, label) => CALL_LABELS.contains(&label),
+        };
+        !limit.shadow
+            && limit.name.provider().is_none()
+            && UNITS.contains(&limit.unit.as_str())
+            && limit.prefix.as_ref().is_none_or(|prefix| *prefix == self.prefix)
+            && limit.selectors.iter().all(can_match)
+    }
+
+    /// Returns whether only calls with the holder's value of `label` share its bucket.
+    fn is_separated_by(&self, limit: &Limit, label: &str) -> bool {
+        let Some(value) = self.bound.get(label) else { return false };
+        let is_exact = |selector: &Selector| selector.any_of.iter().all(|pattern| pattern.as_str() == value);
+        limit.counts_by(label) || limit.selectors.iter().any(|selector| selector.label == label && is_exact(selector))
+    }
+
+    fn owns(&self, limit: &Limit) -> bool {
+        self.bound.keys().any(|label| self.is_separated_by(limit, label))
+    }
+
+    /// A query cannot select a bucket of a shared limit, which may be another tenant's.
+    fn labels_for(&self, limit: &Limit) -> &BTreeMap<String, String> {
+        if self.owns(limit) { &self.queried } else { &self.bound }
+    }
+
+    /// Describes a limit without its usage.
+    pub(super) fn describe(&self, limit: &Limit) -> KeyLimit {
+        let varies = |label: &String| CALL_LABELS.contains(&label.as_str()) && !self.bound.contains_key(label);
+        let conditions = limit.selectors.iter().filter(|selector| varies(&selector.label) && !selector.takes("llm/*"));
+        let patterns =
+            |selector: &Selector| selector.any_of.iter().map(|pattern| pattern.as_str().to_owned()).collect();
+        let scopes = [(TOKEN_LABEL, "key"), (TEAM_LABEL, "team")];
+        let scope = scopes.into_iter().find(|(label, _)| self.is_separated_by(limit, label));
+        let document = document_from_limit(limit);
+        let capacity = if limit.is_ban { 0 } else { limit.algorithm.capacity() };
+        KeyLimit {
+            name: document.name,
+            scope: scope.map_or("shared", |(_, scope)| scope).to_owned(),
+            by: document.by.into_iter().filter(varies).collect(),
+            only: conditions.map(|selector| (selector.label.clone(), patterns(selector))).collect(),
+            unit: limit.unit.to_string(),
+            per: document.per.map(|per| per.to_string()).or(document.requests_per_minute.map(|_| "1m".to_owned())),
+            limit: capacity,
+            limit_usd: in_dollars(limit, capacity),
+            ..KeyLimit::default()
+        }
+    }
+
+    /// Describes limits, with the usage of those in which the holder's labels select one bucket.
+    pub(super) async fn read(&self, gateway: &Gateway, limits: Vec<Arc<Limit>>) -> Result<Vec<KeyLimit>, Problem> {
+        let mut described = Vec::new();
+        for limit in limits {
+            let (mut entry, labels) = (self.describe(&limit), self.labels_for(&limit));
+            if entry.by.iter().all(|label| labels.contains_key(label)) {
+                let status = gateway.node().bucket(&entry.name, &self.prefix, labels).await;
+                let Some(status) = status.map_err(|error| refusal(&error))? else { continue };
+                let remaining = status.remaining.min(entry.limit);
+                let spent = entry.limit - remaining;
+                (entry.spent, entry.spent_usd) = (Some(spent), in_dollars(&limit, spent));
+                (entry.remaining, entry.remaining_usd) = (Some(remaining), in_dollars(&limit, remaining));
+                entry.resets_at = reset_time(&limit, &status, gateway.node().wall_ms());
+            }
+            described.push(entry);
+        }
+        Ok(described)
+    }
+}
+
+/// Returns whether an endpoint pattern can match below `llm/`.
+fn is_for_llm_calls(pattern: &Pattern) -> bool {
+    let text = pattern.as_str();
+    text.starts_with("llm/") || text.split_once('*').is_some_and(|(start, _)| "llm/".starts_with(start))
+}
+
+fn in_dollars(limit: &Limit, units: u64) -> Option<String> {
+    (limit.unit.as_str() == COST_UNIT).then(|| dollars(units))
+}
+
+/// The end of a UTC calendar window, or else the second in which a used bucket is full again.
+fn reset_time(limit: &Limit, status: &BucketStatus, now_ms: i64) -> Option<String> {
+    let Algorithm::FixedWindow(_, Some(Calendar { unit, zone: None, .. })) = limit.algorithm else {
+        let at_ms = now_ms.saturating_add_unsigned(millis(status.reset_after_ns) + 500);
+        return Timestamp::from_second(at_ms / 1_000)
+            .ok()
+            .filter(|_| status.reset_after_ns > 0)
+            .map(|at| at.to_string());
+    };
+    let today = Offset::UTC.to_datetime(Timestamp::from_millisecond(now_ms).ok()?).date();
+    let next = match unit {
+        CalendarUnit::Day => today.tomorrow(),
+        CalendarUnit::Week => today.nth_weekday(1, Weekday::Monday),
+        CalendarUnit::Month => today.last_of_month().tomorrow(),
+    };
+    Some(format!("{}T00:00:00Z", next.ok()?))
+}

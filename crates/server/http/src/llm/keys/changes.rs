@@ -1,0 +1,254 @@
+//! Commits changes to keys, in an order that never leaves a token or its batch jobs without their limits.
+
+use std::collections::BTreeSet;
+
+use axum::http::StatusCode;
+use futures::future::BoxFuture;
+use tollgate_api::{DEFAULT_PREFIX, FieldError, KeyChange, KeyRequest, KeyRevocation, KeyRotation, Problem};
+use tollgate_auth::{Scope, Token};
+use tollgate_gateway::{Gateway, TOKEN_LABEL};
+use tollgate_job_service::JobDesk;
+use tollgate_limiter::{Limit, LimitName};
+use tollgate_llm::ALLOWED_MODELS_LABEL;
+use tollgate_node::{ChangeError, Definitions};
+
+use super::definition::{Key, MAX_NAME_BYTES, MAX_TEAM_BYTES, models_label, validate_name};
+use super::lock::KeyLock;
+use crate::respond::{change_problem, problem};
+
+/// Default names to try. Each failure means that a concurrent request took the name.
+const NAME_ATTEMPTS: usize = 256;
+
+/// A token's secret, ID and stored form.
+pub(super) type Issued = (String, String, Token);
+
+/// Creates a key under its requested name, or under the first free default name.
+pub(super) async fn create(gateway: &Gateway, request: &KeyRequest) -> Result<Issued, Problem> {
+    validate_name("team", &request.team, MAX_TEAM_BYTES)?;
+    validate_ttl(request.ttl_ms)?;
+    if let Some(name) = &request.name {
+        validate_name("name", name, MAX_NAME_BYTES)?;
+        let created = locked(gateway, name, Box::pin(create_named(gateway, name, request))).await?;
+        let taken = || conflict(format!("a key or token named {name:?} exists; choose another name, or update it"));
+        return created.ok_or_else(|| taken().with_field("name"));
+    }
+
+    let mut number = 0;
+    for _ in 0..NAME_ATTEMPTS {
+        let name = next_free_name(&current(gateway)?, &request.team, &mut number);
+        let Some(lock) = KeyLock::take(gateway.node(), &name).await? else { continue };
+        let created = Box::pin(create_named(gateway, &name, request)).await;
+        lock.release().await;
+        if let Some(issued) = created? {
+            return Ok(issued);
+        }
+    }
+    Err(conflict("too many keys are being created for this team; retry, or choose a name".to_owned()))
+}
+
+/// Advances `number` to the next of `team`, `team-2`, `team-3`, … that has neither a token nor limits.
+fn next_free_name(present: &Definitions, team: &str, number: &mut u32) -> String {
+    let taken: BTreeSet<_> = present.tokens.iter().map(|(_, token)| &token.name).collect();
+    loop {
+        *number += 1;
+        let name = if *number == 1 { team.to_owned() } else { format!("{team}-{number}") };
+        if !taken.contains(&name) && (Key { name: &name, team }).own_limits(&present.limits).is_empty() {
+            return name;
+        }
+    }
+}
+
+/// Commits the limits and then the token. Returns `None` if the name is taken.
+async fn create_named(gateway: &Gateway, name: &str, request: &KeyRequest) -> Result<Option<Issued>, Problem> {
+    let KeyRequest { team, budgets, team_budgets, user_budgets, tpm, rpm, models, jobs, ttl_ms, .. } = request.clone();
+    let (key, present) = (Key { name, team: &team }, current(gateway)?);
+    let models = models.as_deref().map(models_label).transpose()?;
+    let change = KeyChange { budgets, team_budgets, user_budgets, tpm, rpm, remove: Vec::new() };
+    let limits = key.limits_to_put(&change, &present.limits)?;
+    if present.tokens.iter().any(|(_, token)| token.name == name) {
+        return Ok(None);
+    }
+    if !key.own_limits(&present.limits).is_empty() {
+        return Err(conflict(format!("an earlier key of this name left limits; run `tollgate keys revoke {name}`")));
+    }
+    let amount = |limit: &Limit| (!limit.is_ban).then(|| limit.full_capacity());
+    for shared in key.team_limits(&present.limits) {
+        if limits.iter().any(|limit| limit.name == shared.name && amount(limit) != amount(&shared)) {
+            let detail = format!("`{}` has another amount; omit it, and change it with `keys update`", shared.name);
+            return Err(conflict(detail).with_field("team_budgets"));
+        }
+    }
+
+    if let Err(error) = put_limits(gateway, limits).await {
+        return Err(undo_creation(gateway, key, &error).await);
+    }
+    let scopes = [Scope::Llm].into_iter().chain(jobs.then_some(Scope::Jobs)).collect();
+    let issued = gateway.make_token(name.to_owned(), scopes, |token| {
+        (token.prefixes, token.labels) = (vec![DEFAULT_PREFIX.to_owned()], key.labels(models.as_deref()));
+        token.expires_ms = ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
+    });
+    match issued.await {
+        Ok(issued) => Ok(Some(issued)),
+        // The token may still commit, so its limits must stay.
+        Err(error @ ChangeError::Unavailable(_)) => Err(change_problem(&error)),
+        Err(error) => Err(undo_creation(gateway, key, &error).await),
+    }
+}
+
+/// Deletes the limits of a key that got no token. Team budgets stay, because another key may rely on them.
+async fn undo_creation(gateway: &Gateway, key: Key<'_>, cause: &ChangeError) -> Problem {
+    let names = key.own_limits(&gateway.node().limits()).iter().map(|limit| limit.name.clone()).collect();
+    if let Err(error) = delete_limits(gateway, names).await {
+        tracing::warn!(key = key.name, %error, "failed to delete the limits of an incomplete key");
+    }
+    change_problem(cause)
+}
+
+/// Sets and removes limits. The caller holds the key's lock.
+pub(super) async fn update(gateway: &Gateway, name: &str, change: &KeyChange) -> Result<(), Problem> {
+    let present = current(gateway)?;
+    let (_, _, key) = find(&present, name)?;
+    let limits = key.limits_to_put(change, &present.limits)?;
+    let removed = change.remove.iter().map(|text| key.limit_to_remove(text, &present.limits));
+    let removed = removed.collect::<Result<Vec<_>, _>>()?;
+    if let Some(limit) = limits.iter().find(|limit| removed.contains(&limit.name)) {
+        return Err(FieldError::new("remove", format!("cannot both set and remove `{}`", limit.name)).into());
+    }
+    if limits.is_empty() && removed.is_empty() {
+        return Err(problem(StatusCode::BAD_REQUEST, "nothing to change: set or remove a budget, `tpm` or `rpm`"));
+    }
+
+    put_limits(gateway, limits).await.map_err(|error| change_problem(&error))?;
+    delete_limits(gateway, removed).await.map_err(|error| change_problem(&error))
+}
+
+/// Issues a new token, and then revokes the earlier ones. The caller holds the key's lock.
+pub(super) async fn rotate(gateway: &Gateway, name: &str, rotation: &KeyRotation) -> Result<Issued, Problem> {
+    validate_ttl(rotation.ttl_ms)?;
+    let models = rotation.models.as_deref().map(models_label).transpose()?;
+    let present = current(gateway)?;
+    let (_, old, _) = find(&present, name)?;
+    let expires_ms = rotation.ttl_ms.map(|ttl_ms| present.at_ms.saturating_add_unsigned(ttl_ms)).or(old.expires_ms);
+    if expires_ms.is_some_and(|end_ms| end_ms <= present.at_ms) {
+        return Err(FieldError::new("ttl_ms", "is required, because the key has expired").into());
+    }
+
+    let issued = gateway.make_token(name.to_owned(), old.scopes, |token| {
+        (token.prefixes, token.labels, token.expires_ms) = (old.prefixes.clone(), old.labels.clone(), expires_ms);
+        token.labels.extend(models.map(|models| (ALLOWED_MODELS_LABEL.to_owned(), models)));
+    });
+    let issued = issued.await.map_err(|error| change_problem(&error))?;
+    revoke_tokens(gateway, &present, name).await?;
+    Ok(issued)
+}
+
+/// Revokes a key, and deletes its limits unless batch jobs may need them.
+pub(super) async fn revoke(gateway: &Gateway, desk: &JobDesk, name: &str) -> Result<KeyRevocation, Problem> {
+    let present = current(gateway)?;
+    // The limits can outlast the token, and their names do not depend on the team.
+    let key = Key { name, team: "" };
+    let has_jobs = match find(&present, name) {
+        Ok((_, token, _)) => token.scopes.allow(Scope::Jobs),
+        Err(unknown) if key.own_limits(&present.limits).is_empty() => return Err(unknown),
+        Err(_) => has_running_batch(desk, name).await?,
+    };
+
+    // A held lock must not keep a leaked secret valid.
+    revoke_tokens(gateway, &present, key.name).await?;
+    let finish = async {
+        // A concurrent rotation may have issued another token.
+        let present = current(gateway)?;
+        revoke_tokens(gateway, &present, key.name).await?;
+        let names: Vec<_> = key.own_limits(&present.limits).iter().map(|limit| limit.name.clone()).collect();
+        if has_jobs {
+            return Ok(KeyRevocation { kept_limits: names.iter().map(LimitName::to_string).collect() });
+        }
+        delete_limits(gateway, names).await.map_err(|error| change_problem(&error))?;
+        Ok(KeyRevocation::default())
+    };
+    locked(gateway, key.name, Box::pin(finish)).await
+}
+
+async fn has_running_batch(desk: &JobDesk, key: &str) -> Result<bool, Problem> {
+    let mut after = None;
+    loop {
+        let page = desk.stored_batches(after.as_deref(), usize::MAX, |_| true).await;
+        let page = page.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        let Some((last, _)) = page.last() else { return Ok(false) };
+        let mut running = page.iter().filter(|(_, progress)| tollgate_job_service::outcome(progress).is_none());
+        if running.any(|(batch, _)| batch.submitted.labels.get(TOKEN_LABEL).is_some_and(|name| name == key)) {
+            return Ok(true);
+        }
+        after = Some(last.submitted.id.to_string());
+    }
+}
+
+/// Runs `change` while holding the lock of the key `name`.
+pub(super) async fn locked<T>(
+    gateway: &Gateway,
+    name: &str,
+    change: BoxFuture<'_, Result<T, Problem>>,
+) -> Result<T, Problem> {
+    let lock = KeyLock::take(gateway.node(), name).await?.ok_or_else(|| {
+        let unlock = format!("tollgate limits delete {}", KeyLock::limit_name(name));
+        conflict(format!("another request is changing the key {name:?}; retry, or run `{unlock}` if its node failed"))
+    })?;
+    let result = change.await;
+    lock.release().await;
+    result
+}
+
+/// The definitions, including every acknowledged change.
+pub(super) fn current(gateway: &Gateway) -> Result<Definitions, Problem> {
+    gateway.node().definitions().map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+}
+
+/// Every key, with its token's ID and its token.
+pub(super) fn all(present: &Definitions) -> impl Iterator<Item = (&str, &Token, Key<'_>)> {
+    present.tokens.iter().filter_map(|(id, token)| Some((id, token, Key::of(token)?)))
+}
+
+/// Finds a key by its name.
+pub(super) fn find<'a>(present: &'a Definitions, name: &str) -> Result<(&'a str, &'a Token, Key<'a>), Problem> {
+    let found = all(present).find(|(_, _, key)| key.name == name);
+    // The text is not repeated, because it may be a secret that was passed by mistake.
+    found.ok_or_else(|| problem(StatusCode::NOT_FOUND, "no key has this name; see `tollgate keys list`"))
+}
+
+/// Revokes all tokens of a key. An interrupted rotation leaves two.
+async fn revoke_tokens(gateway: &Gateway, present: &Definitions, name: &str) -> Result<(), Problem> {
+    let ids: Vec<_> = all(present).filter(|(_, _, key)| key.name == name).map(|(id, ..)| id.to_owned()).collect();
+    for id in ids {
+        match gateway.node().revoke_token(id).await {
+            Ok(()) | Err(ChangeError::UnknownToken) => {}
+            Err(error) => return Err(change_problem(&error)),
+        }
+    }
+    Ok(())
+}
+
+async fn put_limits(gateway: &Gateway, limits: Vec<Limit>) -> Result<(), ChangeError> {
+    for limit in limits {
+        gateway.node().put_limit(limit.clone()).await?;
+        gateway.telemetry().know_one(&limit);
+    }
+    Ok(())
+}
+
+async fn delete_limits(gateway: &Gateway, names: Vec<LimitName>) -> Result<(), ChangeError> {
+    for name in names {
+        match gateway.node().delete_limit(name).await {
+            Ok(()) | Err(ChangeError::UnknownLimit) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn validate_ttl(ttl_ms: Option<u64>) -> Result<(), FieldError> {
+    if ttl_ms == Some(0) { Err(FieldError::new("ttl_ms", "must be at least 1")) } else { Ok(()) }
+}
+
+fn conflict(detail: String) -> Problem {
+    problem(StatusCode::CONFLICT, detail)
+}
