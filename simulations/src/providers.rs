@@ -320,7 +320,7 @@ fn provider(tpm: u64) -> Provider {
         told_limits: BTreeMap::new(),
         headers: BTreeMap::new(),
         config: String::new(),
-        is_private: false,
+        ..Provider::default()
     }
 }
 

@@ -11,15 +11,15 @@ use tollgate_test_support::provider::Provider;
 
 const KEY: &str = "sk-canary-4f1d8a7c9b2e";
 
-/// Files below a folder that hold the key.
-fn files_with_key(folder: &Path) -> Vec<String> {
+/// Files below a folder that contain `secret`.
+pub(crate) fn files_with(secret: &str, folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).expect("it can be read").flatten().map(|entry| entry.path());
     let found = entries.flat_map(|path| {
         if path.is_dir() {
-            return files_with_key(&path);
+            return files_with(secret, &path);
         }
         let bytes = std::fs::read(&path).unwrap_or_default();
-        let has_key = bytes.windows(KEY.len()).any(|window| window == KEY.as_bytes());
+        let has_key = bytes.windows(secret.len()).any(|window| window == secret.as_bytes());
         has_key.then(|| path.display().to_string()).into_iter().collect()
     });
     found.collect()
@@ -52,7 +52,7 @@ async fn a_key_is_seen_nowhere_and_needs_the_master_key() {
     }
     assert!(!cluster.log(1).contains(KEY), "in the log");
     cluster.kill(1);
-    assert_eq!(files_with_key(data.path()), Vec::<String>::new());
+    assert_eq!(files_with(KEY, data.path()), Vec::<String>::new());
 
     // With another master key that provider alone cannot be called, and is told of.
     let other = place.with("TOLLGATE_SECRETS__MASTER_KEY", &MASTER_KEY.replace('7', "8"));

@@ -40,6 +40,10 @@ pub struct BackupProvider {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub sealed_key: Option<String>,
+    /// The credentials of the provider's proxy, encrypted with the master key and bound to the provider's ID and proxy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub sealed_proxy_credentials: Option<String>,
 }
 
 /// The response to `POST /v1/restore`. Definitions are identified by type and name, such as `limit search`.

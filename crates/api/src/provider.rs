@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::{Secret, integer};
+use crate::{PriceDocument, Secret, integer};
 
 /// The type of an LLM provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,23 +37,23 @@ pub enum ProviderKind {
 pub struct ModelDocument {
     /// The model name to send to the provider, 1 to 256 bytes.
     pub name: String,
-    /// The model's context window in tokens, for input and output combined. It is informational, so omitting it does
-    /// not affect calls.
+    /// The model's context window in tokens, for input and output combined. If omitted, the built-in value
+    /// applies.
     #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, format = "uint64"))]
     pub context_window: Option<u64>,
     /// Price in dollars per million input tokens, 0 to 1,000,000. If omitted, input is free. If `output_price` is also
-    /// omitted, the model has no known price.
+    /// omitted, the built-in prices apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub input_price: Option<f64>,
     /// Price in dollars per million input tokens served from the provider's cache, 0 to 1,000,000. If omitted,
-    /// `input_price` applies.
+    /// `input_price` applies. Without `input_price` and `output_price`, it is stored as `cache_read` in `prices`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub cached_input_price: Option<f64>,
     /// Price in dollars per million output tokens, 0 to 1,000,000. If omitted, output is free. If `input_price` is also
-    /// omitted, the model has no known price.
+    /// omitted, the built-in prices apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]
     pub output_price: Option<f64>,
@@ -140,9 +140,56 @@ pub struct ProviderDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, value_type = Option<Object>))]
     pub config: Option<Value>,
+    /// Up to 500 overrides of the built-in prices, keyed by model name or by a pattern with `*`. They do not affect
+    /// which models the provider serves. Default: `{}`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub prices: BTreeMap<String, PriceDocument>,
+    /// Whether the provider also serves models that `models` does not list. If omitted, it serves them when no other
+    /// provider does, provided that every entry in `models` has a price and a `name` equal to its key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub other_models: Option<bool>,
+    /// URL of an HTTP proxy for all calls, such as `http://user:password@proxy.internal:3128`. Credentials are
+    /// write-only and stored encrypted. If omitted, nodes connect directly.
+    #[serde(default, serialize_with = "exposed", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, value_type = Option<String>))]
+    pub proxy: Option<Secret>,
+    /// Whether to request usage in streams by adding `stream_options`. If omitted, it is added until the provider
+    /// rejects it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub stream_usage: Option<bool>,
+    /// Maximum silence in a stream in milliseconds, 100 to 3,600,000. If omitted, the node's `llm.stream_idle_timeout`
+    /// applies.
+    #[serde(default, deserialize_with = "integer::some_whole", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 100, maximum = 3_600_000, format = "uint64"))]
+    pub idle_timeout_ms: Option<u64>,
 }
 
-/// Serializes the API key unredacted. Only a request to a node may contain it.
+impl ProviderDocument {
+    /// Creates a provider of this kind with default settings.
+    pub fn new(kind: ProviderKind) -> Self {
+        Self {
+            id: String::new(),
+            kind,
+            base_url: None,
+            api_key: None,
+            models: BTreeMap::new(),
+            limits: ProviderLimitsDocument::default(),
+            timeout_ms: None,
+            headers: BTreeMap::new(),
+            private: false,
+            config: None,
+            prices: BTreeMap::new(),
+            other_models: None,
+            proxy: None,
+            stream_usage: None,
+            idle_timeout_ms: None,
+        }
+    }
+}
+
+/// Serializes a secret unredacted. Only a request to a node may contain it.
 fn exposed<S: Serializer>(key: &Option<Secret>, serializer: S) -> Result<S::Ok, S::Error> {
     key.as_ref().map(Secret::expose).serialize(serializer)
 }
@@ -187,6 +234,25 @@ pub struct ProviderAnswer {
     pub private: bool,
     /// Arbitrary metadata stored with the provider.
     pub config: Option<Value>,
+    /// Overrides of the built-in prices, keyed by model name or pattern.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub prices: BTreeMap<String, PriceDocument>,
+    /// Whether the provider also serves models that `models` does not list, if set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub other_models: Option<bool>,
+    /// URL of the outbound proxy, if any. Credentials appear as `…`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub proxy: Option<String>,
+    /// Whether `stream_options` is added to streamed calls, if set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub stream_usage: Option<bool>,
+    /// Maximum silence in a stream in milliseconds, if set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub idle_timeout_ms: Option<u64>,
 }
 
 /// The response to `GET /v1/providers`.
@@ -254,6 +320,11 @@ pub struct RouteProviderDocument {
     #[serde(default = "one")]
     #[cfg_attr(feature = "openapi", schema(default = 1))]
     pub weight: u32,
+    /// The provider's model that serves the route's calls. If omitted, it is the requested model. Unless the route
+    /// lists `models`, set it on all providers or none; clients then use the route's name as their model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub model: Option<String>,
 }
 
 fn one() -> u32 {
@@ -312,6 +383,10 @@ pub struct RouteDocument {
     /// of calls. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hedge: bool,
+    /// If `true`, chat calls are translated between OpenAI's and Anthropic's formats for providers of the other format.
+    /// Default: `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub translate: bool,
 }
 
 /// The response to `GET /v1/routes`.

@@ -1,16 +1,19 @@
 //! Arguments of `providers`, `routes` and `secrets`.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use tollgate_api::{
-    ModelDocument, ProviderDocument, ProviderKind, ProviderLimitsDocument, RouteDocument, RouteOnLimit,
-    RouteProviderDocument, RouteStrategy, Secret,
+    ModelDocument, PriceDocument, Problem, ProviderDocument, ProviderKind, ProviderLimitsDocument, RouteDocument,
+    RouteJitter, RouteOnLimit, RouteProviderDocument, RouteStrategy, Secret,
 };
 
+use super::prices::dollars;
 use super::{Failure, limit_file};
+use crate::Error;
 use crate::call::Call;
 
 /// Provider kinds that are inferred from the provider ID.
@@ -80,6 +83,48 @@ pub struct AddProviderArguments {
     /// Maximum concurrent calls
     #[arg(long, value_name = "N")]
     pub concurrency: Option<u64>,
+    /// Dollars per million input and output tokens of a model or * pattern (repeatable) [default: built-in prices]
+    #[arg(long = "price", value_name = "MODEL=INPUT,OUTPUT")]
+    pub prices: Vec<ModelPrice>,
+    /// Also serve models that --model does not list
+    #[arg(long, requires = "models")]
+    pub other_models: bool,
+    /// Serve only the calls, routes and queues that name this provider
+    #[arg(long)]
+    pub private: bool,
+    /// HTTP proxy for all calls; credentials in the URL are stored encrypted
+    #[arg(long, value_name = "URL", value_parser = |url: &str| Ok::<_, Infallible>(Secret::new(url)))]
+    pub proxy: Option<Secret>,
+    /// File that contains the proxy URL, or - for standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "proxy")]
+    pub proxy_file: Option<String>,
+    /// Request usage in streams with stream_options [default: until the provider rejects it]
+    #[arg(long, value_name = "BOOL")]
+    pub stream_usage: Option<bool>,
+    /// Timeout for a whole call in milliseconds [default: 600000]
+    #[arg(long, value_name = "MILLISECONDS")]
+    pub timeout_ms: Option<u64>,
+    /// Maximum silence in a stream in milliseconds [default: the node's llm.stream_idle_timeout]
+    #[arg(long, value_name = "MILLISECONDS")]
+    pub idle_timeout_ms: Option<u64>,
+}
+
+/// The token prices of a model, such as `gpt-4o=2.5,10`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModelPrice(String, PriceDocument);
+
+// Parsing rejects NaN.
+impl Eq for ModelPrice {}
+
+impl FromStr for ModelPrice {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.rsplit_once('=').and_then(|(model, prices)| Some((model, prices.split_once(',')?)));
+        let (model, (input, output)) = parts.ok_or("expected MODEL=INPUT,OUTPUT, such as gpt-4o=2.5,10")?;
+        let (input, output) = (Some(dollars(input)?), Some(dollars(output)?));
+        Ok(Self(model.to_owned(), PriceDocument { input, output, ..PriceDocument::default() }))
+    }
 }
 
 impl AddProviderArguments {
@@ -89,24 +134,36 @@ impl AddProviderArguments {
             let (name, own) = text.split_once('=').unwrap_or((text, text));
             (name.to_owned(), ModelDocument { name: own.to_owned(), ..ModelDocument::default() })
         };
+        let mut prices = BTreeMap::new();
+        for ModelPrice(model, price) in &self.prices {
+            if prices.insert(model.clone(), *price).is_some() {
+                let detail = format!("--price is given twice for {model}");
+                return Err(Error::Refused(Problem::new(400, "Bad Request", detail)).into());
+            }
+        }
         let Self { rpm, tpm, concurrency, .. } = *self;
         Ok(ProviderDocument {
             id: self.id.clone(),
             kind: self.kind.or(known).unwrap_or(ProviderKind::OpenAiCompatible),
             base_url: self.base_url.clone(),
-            api_key: self.api_key_file.as_deref().map(read_key).transpose()?,
+            api_key: self.api_key_file.as_deref().map(read_secret).transpose()?,
             models: self.models.iter().map(model).collect(),
             limits: ProviderLimitsDocument { rpm, tpm, concurrency, ..ProviderLimitsDocument::default() },
-            timeout_ms: None,
+            timeout_ms: self.timeout_ms,
             headers: BTreeMap::new(),
-            private: false,
+            private: self.private,
             config: None,
+            prices,
+            other_models: self.other_models.then_some(true),
+            proxy: self.proxy_file.as_deref().map(read_secret).transpose()?.or_else(|| self.proxy.clone()),
+            stream_usage: self.stream_usage,
+            idle_timeout_ms: self.idle_timeout_ms,
         })
     }
 }
 
-/// Reads an API key and trims trailing whitespace.
-fn read_key(file: &str) -> Result<Secret, Failure> {
+/// Reads a secret and trims trailing whitespace.
+fn read_secret(file: &str) -> Result<Secret, Failure> {
     let text = limit_file::read_text(file).map_err(|source| Failure::Unreadable { file: file.to_owned(), source })?;
     Ok(Secret::new(text.trim_end()))
 }
@@ -153,7 +210,7 @@ pub enum RoutesCommand {
 pub struct PutRouteArguments {
     /// Route name, which requests can use as their model
     pub name: String,
-    /// Provider as ID, ID:PRIORITY or ID:PRIORITY:WEIGHT; priority 0 is tried first (repeatable)
+    /// Provider as ID or ID/MODEL, then optionally :PRIORITY or :PRIORITY:WEIGHT; priority 0 is tried first (repeatable)
     #[arg(long = "provider", value_name = "ID", required = true)]
     pub providers: Vec<RoutedProvider>,
     /// Model to serve (repeatable) [default: all models of the route's providers]
@@ -183,9 +240,15 @@ pub struct PutRouteArguments {
     /// Also send a slow call to the next provider; both calls are billed
     #[arg(long)]
     pub hedge: bool,
+    /// Jitter of the backoff between attempts: full or decorrelated
+    #[arg(long, default_value = "full", value_parser = json_word::<RouteJitter>)]
+    pub jitter: RouteJitter,
+    /// Translate chat calls between OpenAI's and Anthropic's formats
+    #[arg(long)]
+    pub translate: bool,
 }
 
-/// A provider of a route, such as `azure:1:2`.
+/// A provider of a route, such as `azure:1:2` or `openai/gpt-5:1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutedProvider(RouteProviderDocument);
 
@@ -193,15 +256,22 @@ impl FromStr for RoutedProvider {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut parts = text.splitn(3, ':');
-        let id = parts.next().unwrap_or_default().to_owned();
-        let mut number = |default| match parts.next().map(str::parse) {
-            None => Ok(default),
-            Some(Ok(number)) => Ok(number),
-            Some(Err(_)) => Err("expected ID[:PRIORITY[:WEIGHT]], such as azure:1".to_owned()),
+        // Numbers are read from the end, because a model name can contain colons, as in `llama3:8b`.
+        let (target, priority, weight) = match trailing_number(text) {
+            None => (text, 0, 1),
+            Some((rest, last)) => trailing_number(rest).map_or((rest, last, 1), |(rest, first)| (rest, first, last)),
         };
-        Ok(Self(RouteProviderDocument { id, priority: number(0)?, weight: number(1)? }))
+        let (id, model) = target.split_once('/').map_or((target, None), |(id, model)| (id, Some(model.to_owned())));
+        if id.contains(':') {
+            return Err("expected ID[/MODEL][:PRIORITY[:WEIGHT]], such as azure:1".to_owned());
+        }
+        Ok(Self(RouteProviderDocument { id: id.to_owned(), priority, weight, model }))
     }
+}
+
+fn trailing_number(text: &str) -> Option<(&str, u32)> {
+    let (rest, number) = text.rsplit_once(':')?;
+    Some((rest, number.parse().ok()?))
 }
 
 impl PutRouteArguments {
@@ -218,7 +288,8 @@ impl PutRouteArguments {
             deduplication: self.no_deduplication.then_some(false),
             larger_model: self.larger_model.clone(),
             hedge: self.hedge,
-            ..RouteDocument::default()
+            jitter: self.jitter,
+            translate: self.translate,
         }
     }
 }
@@ -241,6 +312,17 @@ fn json_word<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_model_of_a_route_may_contain_slashes_and_colons() {
+        for (text, model, priority) in
+            [("a/gpt", "gpt", 0), ("a/meta/llama:8b:2", "meta/llama:8b", 2), ("a/v1:0:3:1", "v1:0", 3)]
+        {
+            let expected =
+                RouteProviderDocument { id: "a".to_owned(), priority, weight: 1, model: Some(model.to_owned()) };
+            assert_eq!(text.parse(), Ok(RoutedProvider(expected)));
+        }
+    }
 
     #[test]
     fn a_provider_of_a_route_has_a_priority_and_a_weight() {

@@ -53,6 +53,15 @@ impl Resolved {
     }
 }
 
+/// Which of a provider's models a lookup considers.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Reach {
+    /// The models that it is configured to serve.
+    Offered,
+    /// Also those that a list of prices in `models` omits.
+    LastResort,
+}
+
 /// Why a model name could not be resolved to a provider.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ResolveError {
@@ -123,6 +132,11 @@ impl Catalog {
         &self.routes
     }
 
+    /// Returns whether any provider or route needs encoding extension 3.
+    pub fn is_extended(&self) -> bool {
+        self.providers.values().any(|provider| provider.is_extended()) || self.routes.values().any(Route::is_extended)
+    }
+
     /// Adds or replaces a provider and returns the old one. Changing its kind, URL or models invalidates the cache.
     ///
     /// # Errors
@@ -150,7 +164,7 @@ impl Catalog {
         Some(removed)
     }
 
-    /// Adds or replaces a route. Returns whether it is new.
+    /// Adds or replaces a route. Returns whether it is new. Changing a provider's model invalidates the cache.
     ///
     /// # Errors
     /// Fails if the cluster already has the maximum number of routes.
@@ -159,14 +173,20 @@ impl Catalog {
             return Err(CatalogFull);
         }
         self.version += 1;
+        if self.routes.get(name).into_iter().flat_map(Route::provider_models).ne(route.provider_models()) {
+            self.epochs.invalidate(&CacheScope::All);
+        }
         Ok(self.routes.insert(name.to_owned(), route).is_none())
     }
 
     /// Removes a route. Returns `false` if it does not exist.
     pub fn remove_route(&mut self, name: &str) -> bool {
-        let is_removed = self.routes.remove(name).is_some();
-        self.version += u64::from(is_removed);
-        is_removed
+        let Some(removed) = self.routes.remove(name) else { return false };
+        if removed.provider_models().next().is_some() {
+            self.epochs.invalidate(&CacheScope::All);
+        }
+        self.version += 1;
+        true
     }
 
     /// Lists the available model names, each with the route or provider that serves it.
@@ -176,8 +196,9 @@ impl Catalog {
         let mut models = BTreeMap::new();
         for (name, route) in all {
             let providers = route.providers.iter().filter_map(|provider| self.providers.get(&provider.id));
-            for model in providers.flat_map(|provider| provider.models.keys()) {
-                if route.models.is_empty() || route.models.contains(model) {
+            let listed = providers.flat_map(|provider| provider.models.keys()).chain(&route.models);
+            for model in listed.chain(route.is_alias().then_some(&name)) {
+                if !self.candidates(&name, &route, model, Reach::LastResort).is_empty() {
                     models.entry(model.clone()).or_insert_with(|| name.clone());
                 }
             }
@@ -191,24 +212,28 @@ impl Catalog {
     /// # Errors
     /// Fails if the name is unknown or ambiguous.
     pub fn resolve(&self, wanted: &str) -> Result<Resolved, ResolveError> {
+        self.resolve_within(wanted, Reach::Offered).or_else(|_| self.resolve_within(wanted, Reach::LastResort))
+    }
+
+    fn resolve_within(&self, wanted: &str, reach: Reach) -> Result<Resolved, ResolveError> {
         if self.providers.is_empty() {
             return Err(ResolveError::Empty);
         }
         if let Some(route) = self.named(wanted)
-            && let Some(model) = self.first_model(&route)
-            && let Some(found) = self.served(wanted, &route, &model)
+            && let Some(model) = self.first_model(wanted, &route)
+            && let Some(found) = self.served(wanted, &route, &model, reach)
         {
             return Ok(found);
         }
         if let Some((name, model)) = wanted.split_once('/')
             && let Some(route) = self.named(name)
-            && let Some(found) = self.served(name, &route, model)
+            && let Some(found) = self.served(name, &route, model, reach)
         {
             return Ok(found);
         }
 
         if let Some(route) = self.routes.get(wanted)
-            && self.first_model(route).is_none()
+            && self.first_model(wanted, route).is_none()
             && route.providers.iter().any(|provider| self.providers.contains_key(&provider.id))
         {
             return Err(ResolveError::NoModel(wanted.to_owned()));
@@ -221,11 +246,15 @@ impl Catalog {
         }
 
         // Prefer an explicitly listed model to a catch-all, then routes to providers.
-        let of_routes = self.routes.iter().filter_map(|(name, route)| self.served(name, route, wanted));
-        let of_providers = self.public_providers().filter_map(|id| self.served(id, &route_to(id), wanted));
+        let of_routes = self.routes.iter().filter_map(|(name, route)| self.served(name, route, wanted, reach));
+        let of_providers = self.public_providers().filter_map(|id| self.served(id, &route_to(id), wanted, reach));
         let (listed_routes, any_routes): (Vec<_>, Vec<_>) = of_routes.partition(Resolved::lists_model);
         let (listed, any): (Vec<_>, Vec<_>) = of_providers.partition(Resolved::lists_model);
-        for mut serving in [listed_routes, listed, any_routes, any] {
+
+        // Among providers that accept any model, prefer the model's vendor.
+        let is_vendor = |found: &Resolved| found.candidates.iter().any(|one| one.provider.kind.sells(wanted));
+        let (vendors, others): (Vec<_>, Vec<_>) = any.into_iter().partition(is_vendor);
+        for mut serving in [listed_routes, listed, any_routes, vendors, others] {
             match (serving.pop(), serving.is_empty()) {
                 (Some(only), true) => return Ok(only),
                 (Some(one), false) => {
@@ -243,10 +272,13 @@ impl Catalog {
     /// # Errors
     /// Fails if none of them serves the model.
     pub fn resolve_among(&self, name: &str, providers: &[String], model: &str) -> Result<Resolved, ResolveError> {
-        let provider = |(priority, id): (u32, &String)| RouteProvider { id: id.clone(), priority, weight: 1 };
+        let provider = |(priority, id): (u32, &String)| RouteProvider { priority, ..RouteProvider::new(id) };
         let providers = (0..).zip(providers).map(provider).collect();
         let route = Route { providers, on_limit: OnLimit::Fallback, ..Route::default() };
-        self.served(name, &route, model).ok_or_else(|| ResolveError::Unknown(model.to_owned()))
+        let served = |reach| self.served(name, &route, model, reach);
+        served(Reach::Offered)
+            .or_else(|| served(Reach::LastResort))
+            .ok_or_else(|| ResolveError::Unknown(model.to_owned()))
     }
 
     fn public_providers(&self) -> impl Iterator<Item = &String> {
@@ -260,40 +292,52 @@ impl Catalog {
     }
 
     /// Returns the default model for a call that specifies only a route.
-    fn first_model(&self, route: &Route) -> Option<String> {
+    fn first_model(&self, name: &str, route: &Route) -> Option<String> {
+        if route.is_alias() {
+            return Some(name.to_owned());
+        }
         let mut providers = route.providers.iter().filter_map(|provider| self.providers.get(&provider.id));
         let of_providers = || providers.find_map(|provider| provider.models.keys().next().cloned());
         route.models.first().cloned().or_else(of_providers)
     }
 
-    fn served(&self, name: &str, route: &Route, model: &str) -> Option<Resolved> {
-        if !route.models.is_empty() && !route.models.iter().any(|served| served == model) {
+    fn served(&self, name: &str, route: &Route, model: &str, reach: Reach) -> Option<Resolved> {
+        let candidates = self.candidates(name, route, model, reach);
+        if candidates.is_empty() {
             return None;
         }
-        let candidate = |RouteProvider { id, priority, weight }: &RouteProvider| {
+        Some(Resolved { route: name.to_owned(), settings: route.clone(), model: model.to_owned(), candidates })
+    }
+
+    fn candidates(&self, name: &str, route: &Route, wanted: &str, reach: Reach) -> Vec<Candidate> {
+        let is_allowed = route.models.is_empty() || route.models.iter().any(|served| served == wanted);
+        if !is_allowed || route.is_alias() && wanted != name {
+            return Vec::new();
+        }
+        let candidate = |RouteProvider { id, priority, weight, model }: &RouteProvider| {
             let provider = self.providers.get(id)?;
-            let model = provider.model(model)?;
+            let is_in_reach = reach == Reach::LastResort || provider.offers(wanted);
+            let model = provider.model(model.as_deref().or(is_in_reach.then_some(wanted))?)?;
             let (priority, weight) = (*priority, *weight);
             Some(Candidate { id: id.clone(), provider: Arc::clone(provider), model, priority, weight })
         };
-        let candidates: Vec<_> = route.providers.iter().filter_map(candidate).collect();
-        let found = Resolved { route: name.to_owned(), settings: route.clone(), model: model.to_owned(), candidates };
-        (!found.candidates.is_empty()).then_some(found)
+        route.providers.iter().filter_map(candidate).collect()
     }
 }
 
 /// Builds the implicit route for a call that goes directly to a provider.
 fn route_to(id: &str) -> Route {
-    Route { providers: vec![RouteProvider { id: id.to_owned(), priority: 0, weight: 1 }], ..Route::default() }
+    Route { providers: vec![RouteProvider::new(id)], ..Route::default() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::provider::tests::provider;
+    use crate::{Model, Prices, ProviderKind};
 
     fn route(providers: &[&str], models: &[&str]) -> Route {
-        let provider = |id: &&str| RouteProvider { id: (*id).to_owned(), priority: 0, weight: 1 };
+        let provider = |id: &&str| RouteProvider::new(id);
         Route {
             providers: providers.iter().map(provider).collect(),
             models: models.iter().map(|model| (*model).to_owned()).collect(),
@@ -368,6 +412,57 @@ mod tests {
         assert_eq!(candidates(&["b", "a"], "gpt"), Ok(vec![("b".to_owned(), 0), ("a".to_owned(), 1)]));
         assert_eq!(candidates(&["a", "b"], "mini"), Ok(vec![("b".to_owned(), 1)]));
         assert_eq!(candidates(&["a", "gone"], "mini"), Err(ResolveError::Unknown("mini".to_owned())));
+    }
+
+    #[test]
+    fn pricing_one_model_leaves_the_others_as_a_last_resort() {
+        let model = Model { name: "gpt".to_owned(), context_window: None, prices: Some(Prices::default()) };
+        let priced = Provider { models: [("gpt".to_owned(), model)].into(), ..provider(&[]) };
+        for (other_models, wanted, expected) in [
+            (None, "other", "both a:other"),
+            (None, "a/mini", "a a:mini"),
+            (None, "mini", "both b:own-mini"),
+            (None, "b/other", "none"),
+            (Some(true), "mini", "both a:mini b:own-mini"),
+            (Some(false), "a/other", "none"),
+            (Some(false), "a/gpt", "a a:gpt"),
+        ] {
+            let mut catalog = catalog(&[("b", &["mini"])], &[("both", route(&["a", "b"], &[]))]);
+            assert_eq!(catalog.put_provider("a", Provider { other_models, ..priced.clone() }), Ok(None));
+            assert_eq!(resolved(&catalog, wanted), expected, "{wanted} with {other_models:?}");
+        }
+    }
+
+    #[test]
+    fn a_bare_model_goes_to_its_only_vendor() {
+        let mut catalog = catalog(&[("a", &[])], &[]);
+        assert_eq!(catalog.put_provider("b", Provider { kind: ProviderKind::Anthropic, ..provider(&[]) }), Ok(None));
+        assert_eq!(resolved(&catalog, "gpt-4o"), "a a:gpt-4o");
+        assert_eq!(resolved(&catalog, "claude-sonnet-4-5"), "b b:claude-sonnet-4-5");
+        assert_eq!(resolved(&catalog, "other"), "several");
+        assert_eq!(catalog.put_provider("c", provider(&[])), Ok(None));
+        assert_eq!(resolved(&catalog, "gpt-4o"), "several");
+    }
+
+    #[test]
+    fn a_route_maps_its_model_to_that_of_each_provider() {
+        let (mut chat, mut mixed) = (route(&["a", "b"], &[]), route(&["a", "b"], &["mini"]));
+        chat.providers[0].model = Some("gpt".to_owned());
+        chat.providers[1].model = Some("opus".to_owned());
+        mixed.providers[1].model = Some("opus".to_owned());
+        let catalog = catalog(&[("a", &[]), ("b", &["opus"])], &[("chat", chat), ("mixed", mixed)]);
+        for (wanted, expected) in [
+            ("chat", "chat a:gpt b:own-opus"),
+            ("chat/chat", "chat a:gpt b:own-opus"),
+            ("chat/other", "none"),
+            ("gpt", "a a:gpt"),
+            ("opus", "b b:own-opus"),
+            ("mini", "mixed a:mini b:own-opus"),
+        ] {
+            assert_eq!(resolved(&catalog, wanted), expected, "{wanted}");
+        }
+        let models: Vec<_> = catalog.models().iter().map(|(model, by)| format!("{by}/{model}")).collect();
+        assert_eq!(models, ["chat/chat", "mixed/mini", "b/opus"]);
     }
 
     #[test]

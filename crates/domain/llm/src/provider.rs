@@ -1,5 +1,7 @@
 //! Provider definitions: URL, API key, models, prices and limits.
 
+mod stored;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_auth::secrets::SealedSecret;
 use tollgate_limiter::{Algorithm, Limit, LimitError, LimitName, Pace, Pattern, Selector, Unit};
 
-use crate::WireForm;
+use crate::{PriceOverride, WireForm};
 
 /// The label that holds a call's provider ID.
 pub const PROVIDER_LABEL: &str = "provider";
@@ -21,7 +23,7 @@ pub const ROUTE_LABEL: &str = "route";
 const PERMIT_GRACE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
 /// The kind of a provider, which determines its default URL, authentication and API formats.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum ProviderKind {
     /// OpenAI.
     OpenAi,
@@ -34,6 +36,7 @@ pub enum ProviderKind {
     /// DeepSeek.
     DeepSeek,
     /// Any other server with an OpenAI-compatible API.
+    #[default]
     OpenAiCompatible,
 }
 
@@ -109,8 +112,18 @@ pub struct ProviderLimits {
     pub per_window: Option<(u64, u64)>,
 }
 
-/// An upstream LLM API.
+/// An HTTP proxy through which a provider is called.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct OutboundProxy {
+    /// The scheme, host and port, without credentials.
+    pub url: String,
+    /// The encrypted `user:password`, percent-encoded as in a URL.
+    pub credentials: Option<StoredKey>,
+}
+
+/// An upstream LLM API.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(from = "stored::StoredProvider", into = "stored::StoredProvider")]
 pub struct Provider {
     /// The kind of provider.
     pub kind: ProviderKind,
@@ -132,20 +145,49 @@ pub struct Provider {
     pub config: String,
     /// Whether the provider must be selected explicitly, by its ID or through a route.
     pub is_private: bool,
+    /// Overrides of the built-in prices, by model name or `*` pattern.
+    pub prices: BTreeMap<String, PriceOverride>,
+    /// Whether the provider serves models that `models` omits. With `None`, it does so as a last resort if `models` only
+    /// sets prices.
+    pub other_models: Option<bool>,
+    /// The proxy for all requests, or `None` to connect directly.
+    pub proxy: Option<OutboundProxy>,
+    /// Whether to add `stream_options` to streamed calls. With `None`, it is added until the provider rejects it.
+    pub stream_usage: Option<bool>,
+    /// Maximum silence in a stream. With `None`, the node's configuration applies.
+    pub idle_timeout: Option<Duration>,
 }
 
 impl Provider {
     /// Looks up a model by its client-facing name.
     pub fn model(&self, name: &str) -> Option<Model> {
-        if self.models.is_empty() {
-            return Some(Model { name: name.to_owned(), ..Model::default() });
-        }
-        self.models.get(name).cloned()
+        let is_only_priced = |(name, model): (&String, &Model)| *name == model.name && model.prices.is_some();
+        self.models.get(name).cloned().or_else(|| {
+            let serves_others = self.other_models.unwrap_or_else(|| self.models.iter().all(is_only_priced));
+            serves_others.then(|| Model { name: name.to_owned(), ..Model::default() })
+        })
     }
 
-    /// The scheme, host and port of the base URL. An API key is valid for one origin only.
-    pub fn origin(&self) -> Vec<&str> {
-        self.base_url.split('/').take(3).collect()
+    /// Returns whether the provider serves a model other than as a last resort.
+    pub(crate) fn offers(&self, name: &str) -> bool {
+        self.other_models.unwrap_or(self.models.is_empty()) || self.models.contains_key(name)
+    }
+
+    /// Identifies the servers that can read the API key: the origin of the base URL and, without TLS, the proxy. A
+    /// stored key is valid for one audience only.
+    pub fn key_audience(&self) -> String {
+        let proxy = self.proxy.as_ref().filter(|_| !self.uses_tls()).map(|proxy| proxy.url.as_str());
+        self.base_url.split('/').take(3).chain(proxy).collect::<Vec<_>>().join("/")
+    }
+
+    /// Returns whether requests are encrypted all the way to the provider.
+    pub fn uses_tls(&self) -> bool {
+        self.base_url.starts_with("https://")
+    }
+
+    /// The encrypted credentials for the proxy, if it has any.
+    pub fn proxy_credentials(&self) -> Option<&StoredKey> {
+        self.proxy.as_ref()?.credentials.as_ref()
     }
 
     /// Builds the Tollgate limits that enforce this provider's limits. All prefixes share them.
@@ -189,15 +231,24 @@ impl Provider {
 }
 
 impl Provider {
+    /// Returns whether the capacities that `other` reported also hold for this provider.
+    pub fn has_same_capacity(&self, other: &Self) -> bool {
+        (&self.base_url, &self.api_key, &self.headers) == (&other.base_url, &other.api_key, &other.headers)
+            && (self.limits, self.other_models) == (other.limits, other.other_models)
+            && self.models.values().map(|model| &model.name).eq(other.models.values().map(|model| &model.name))
+    }
+
     /// Applies a capacity that the provider reported, up to the configured one. Returns `None` if nothing changes.
-    /// Providers report limits per model, so this applies only to a provider with exactly one model.
+    /// Providers report limits per model, so this applies only to a provider with exactly one model. The
+    /// caller must ignore reports about a model that was served as a last resort.
     #[must_use]
     pub fn with_told_limit(&self, limit: &str, told: u64) -> Option<Self> {
         let ProviderLimits { rpm, tpm, itpm, otpm, .. } = self.limits;
         let configured = [("rpm", rpm), ("tpm", tpm), ("itpm", itpm), ("otpm", otpm)];
         let configured = configured.into_iter().find(|(name, _)| *name == limit)?.1?;
         let smaller = (1..configured).contains(&told).then_some(told);
-        if self.models.len() != 1 || told == 0 || self.told_limits.get(limit).copied() == smaller {
+        let has_one_model = self.models.len() == 1 && self.other_models != Some(true);
+        if !has_one_model || told == 0 || self.told_limits.get(limit).copied() == smaller {
             return None;
         }
         let others =
@@ -216,14 +267,9 @@ pub(crate) mod tests {
         Provider {
             kind: ProviderKind::OpenAi,
             base_url: "https://provider.example/v1".to_owned(),
-            api_key: None,
             models: models.iter().map(model).collect(),
-            limits: ProviderLimits::default(),
-            told_limits: BTreeMap::new(),
             timeout: Duration::from_secs(600),
-            headers: BTreeMap::new(),
-            is_private: false,
-            config: String::new(),
+            ..Provider::default()
         }
     }
 
@@ -269,5 +315,7 @@ pub(crate) mod tests {
         }
         let several = Provider { limits, ..tests::provider(&["m", "n"]) };
         assert_eq!(several.with_told_limit("tpm", 30_000), None);
+        let open = Provider { limits, other_models: Some(true), ..tests::provider(&["m"]) };
+        assert_eq!(open.with_told_limit("tpm", 30_000), None);
     }
 }

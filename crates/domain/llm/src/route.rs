@@ -1,5 +1,7 @@
 //! Routes: which providers serve a call, and in which order they are tried.
 
+mod stored;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +36,7 @@ pub enum OnLimit {
 }
 
 /// A provider of a route.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RouteProvider {
     /// The provider ID.
     pub id: String,
@@ -42,10 +44,20 @@ pub struct RouteProvider {
     pub priority: u32,
     /// Its share among providers of the same priority. A provider with weight 0 is only a fallback.
     pub weight: u32,
+    /// The provider's model that serves every call of the route, or `None` for the requested model.
+    pub model: Option<String>,
+}
+
+impl RouteProvider {
+    /// Creates an entry with the highest priority and a weight of 1.
+    pub fn new(id: &str) -> Self {
+        Self { id: id.to_owned(), priority: 0, weight: 1, model: None }
+    }
 }
 
 /// A set of providers and the policy for calling them.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "stored::StoredRoute", into = "stored::StoredRoute")]
 pub struct Route {
     /// The providers that serve the route.
     pub providers: Vec<RouteProvider>,
@@ -69,6 +81,20 @@ pub struct Route {
     pub larger_model: Option<String>,
     /// Whether an unusually slow call triggers a hedged request, to the next provider if there is one.
     pub hedge: bool,
+    /// Whether calls are translated between OpenAI's and Anthropic's formats for providers of the other format.
+    pub translate: bool,
+}
+
+impl Route {
+    /// The ID and model of each provider that has its own model.
+    pub(crate) fn provider_models(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.providers.iter().filter_map(|provider| Some((&provider.id, provider.model.as_ref()?)))
+    }
+
+    /// Returns whether the route's name is its only model name, which each provider maps to its own model.
+    pub(crate) fn is_alias(&self) -> bool {
+        self.models.is_empty() && self.provider_models().next().is_some()
+    }
 }
 
 /// A provider that can serve a call.
@@ -97,7 +123,7 @@ pub fn order(
         Strategy::Priority => u64::from(candidate.priority),
         Strategy::Weighted => 0,
         Strategy::LeastLoaded => load(&candidate.id),
-        Strategy::LowestCost => candidate.model.prices.map_or(u64::MAX, |prices| prices.input + prices.output),
+        Strategy::LowestCost => candidate.provider.spec(&candidate.model).price_rank(),
     };
     while let Some(first) = candidates.iter().map(&rank).min() {
         let (tied, rest) = candidates.into_iter().partition(|candidate| rank(candidate) == first);

@@ -99,6 +99,11 @@ pub enum ChangeFailure {
     /// A member may not be able to decode the change. This is never sent to another node.
     #[error("the first `max_loss` can be set only while every node is up and runs a version that supports it")]
     OlderPeer,
+    /// A member may not be able to decode the provider or route. This is never sent to another node.
+    #[error(
+        "`prices`, `other_models`, `proxy`, `stream_usage`, `idle_timeout_ms`, `translate` and a route provider's `model` can first be set only while every node is up and runs a version that supports them"
+    )]
+    OlderLlmPeer,
 }
 
 /// Converts the result of a rejected change into an error.

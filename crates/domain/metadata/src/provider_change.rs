@@ -44,6 +44,15 @@ pub enum ProviderChange {
 }
 
 impl ProviderChange {
+    /// Returns whether the change stores a provider or route that needs encoding extension 3.
+    pub fn is_extended(&self) -> bool {
+        match self {
+            Self::Put(_, update, _) => update.after.is_extended(),
+            Self::PutRoute(_, route) => route.is_extended(),
+            Self::Delete(_) | Self::DeleteRoute(_) | Self::Invalidate(_) | Self::Configured(..) => false,
+        }
+    }
+
     /// Returns the provider limits that the change defines.
     pub(crate) fn limits(&self) -> &[Limit] {
         match self {
@@ -132,26 +141,12 @@ impl fmt::Display for ProviderChange {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-    use std::time::Duration;
-
-    use tollgate_llm::{ProviderKind, ProviderLimits, RouteProvider};
+    use tollgate_llm::{ProviderLimits, RouteProvider};
 
     use super::*;
 
     fn put(catalog: &Catalog, id: &str, limits: ProviderLimits) -> ProviderChange {
-        let provider = Provider {
-            kind: ProviderKind::OpenAi,
-            base_url: String::new(),
-            api_key: None,
-            models: BTreeMap::new(),
-            limits,
-            timeout: Duration::from_secs(1),
-            told_limits: BTreeMap::new(),
-            headers: BTreeMap::new(),
-            is_private: false,
-            config: String::new(),
-        };
+        let provider = Provider { limits, ..Provider::default() };
         let limits = provider.limits(id).expect("they can be");
         let before = catalog.provider(id).cloned();
         ProviderChange::Put(id.to_owned(), Box::new(ProviderUpdate { before, after: provider }), limits)
@@ -162,8 +157,7 @@ mod tests {
         let (mut catalog, mut limits) = (Catalog::default(), Limits::default());
         let both = ProviderLimits { rpm: Some(5), tpm: Some(100), ..Default::default() };
         let fewer = ProviderLimits { tpm: Some(100), ..Default::default() };
-        let route =
-            Route { providers: vec![RouteProvider { id: "a".to_owned(), priority: 0, weight: 1 }], ..Route::default() };
+        let route = Route { providers: vec![RouteProvider::new("a")], ..Route::default() };
         type Make<'a> = &'a dyn Fn(&Catalog) -> ProviderChange;
         let delete = |id: &str| ProviderChange::Delete(id.to_owned());
         let steps: [(Make<'_>, _, &[&str]); 8] = [

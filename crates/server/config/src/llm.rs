@@ -8,7 +8,7 @@ use tollgate_api::FieldError;
 use super::checks::in_range;
 use super::duration;
 
-/// Caching, deduplication, retries and call records of the LLM proxy.
+/// Caching, deduplication, retries, budgets, timeouts and call records of the LLM proxy.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(default, deny_unknown_fields, expecting = "a map of LLM proxy settings")]
 pub struct Llm {
@@ -28,6 +28,21 @@ pub struct Llm {
     /// How long to retain call records, `1h` to `366d`. Default: `1d`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub retention: Duration,
+    /// Whether to add a `max_tokens` that fits the remaining budget to a call that has none. Default: `true`.
+    pub cap_output: bool,
+    /// The output cap under a budget if the call has no `max_tokens` and the model's maximum is unknown, 16 to
+    /// 10,000,000. Default: `4096`.
+    pub default_max_tokens: u64,
+    /// Whether to read a response to its end after the client disconnects, so that budgets are charged its actual
+    /// usage. Default: `true`.
+    pub finish_abandoned_calls: bool,
+    /// Maximum silence in a stream, `100ms` to `1h`. A provider's `idle_timeout_ms` overrides it. If omitted, only the
+    /// provider's `timeout_ms` applies.
+    #[serde(deserialize_with = "duration::deserialize_some")]
+    pub stream_idle_timeout: Option<Duration>,
+    /// How long a stopping node waits for LLM calls in flight, `0s` to `1h`. Default: `120s`.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub drain_timeout: Duration,
 }
 
 impl Default for Llm {
@@ -40,6 +55,11 @@ impl Default for Llm {
             deduplication_window: Duration::from_secs(1),
             retries: true,
             retention: Duration::from_secs(86_400),
+            cap_output: true,
+            default_max_tokens: 4_096,
+            finish_abandoned_calls: true,
+            stream_idle_timeout: None,
+            drain_timeout: Duration::from_secs(120),
         }
     }
 }
@@ -49,6 +69,11 @@ impl Llm {
         in_range("cache_mb", &self.cache_mb, &(1..=100_000))?;
         in_range("cache_entries", &self.cache_entries, &(1..=10_000_000))?;
         in_range("deduplication_window", &self.deduplication_window, &(Duration::ZERO..=Duration::from_secs(60)))?;
+        in_range("default_max_tokens", &self.default_max_tokens, &(16..=10_000_000))?;
+        if let Some(idle) = &self.stream_idle_timeout {
+            in_range("stream_idle_timeout", idle, &(Duration::from_millis(100)..=Duration::from_secs(3_600)))?;
+        }
+        in_range("drain_timeout", &self.drain_timeout, &(Duration::ZERO..=Duration::from_secs(3_600)))?;
         in_range("retention", &self.retention, &(Duration::from_secs(3_600)..=Duration::from_secs(366 * 86_400)))
     }
 }

@@ -8,9 +8,13 @@ use tollgate_api::{
     RouteOnLimit, RouteProviderDocument, RouteStrategy, Secret, validate_url,
 };
 use tollgate_llm as llm;
-use tollgate_llm::{Jitter, Model, OnLimit, Prices, Provider, ProviderLimits, Route, RouteProvider, Strategy};
+use tollgate_llm::{
+    Jitter, Model, OnLimit, PriceOverride, Prices, Provider, ProviderLimits, Route, RouteProvider, Strategy,
+};
 
 use super::checks::in_range;
+use super::outbound_proxy::{proxy_credentials, proxy_from_url};
+use super::prices::{document_from_price, dollars, micros, price_from_document};
 
 /// Default timeout of a provider call.
 const DEFAULT_TIMEOUT_MS: u64 = 600_000;
@@ -38,13 +42,7 @@ const OWN_HEADERS: [&str; 9] = [
     "x-goog-api-key",
 ];
 
-/// Microdollars per dollar.
-const MICROS: f64 = 1_000_000.0;
-
-/// Maximum price, in dollars per million tokens.
-const MAX_PRICE: f64 = 1_000_000.0;
-
-/// Validates a provider document. Returns the ID and the provider, without its API key.
+/// Validates a provider document. Returns the ID and the provider, without its secrets.
 ///
 /// # Errors
 /// Reports the first invalid field.
@@ -68,6 +66,10 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
     });
     let timeout_ms = document.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
     in_range("timeout_ms", &timeout_ms, &(1_000..=MAX_TIMEOUT_MS))?;
+    document.idle_timeout_ms.map_or(Ok(()), |idle| in_range("idle_timeout_ms", &idle, &(100..=MAX_TIMEOUT_MS)))?;
+    if document.other_models == Some(false) && document.models.is_empty() {
+        return Err(FieldError::new("other_models", "cannot be false without `models`"));
+    }
     check_headers(&document.headers)?;
     let is_key =
         |key: &str| !key.is_empty() && key.len() <= MAX_KEY_BYTES && key.bytes().all(|byte| byte.is_ascii_graphic());
@@ -99,6 +101,11 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
         headers: document.headers.clone(),
         is_private: document.private,
         config,
+        prices: prices_from_document(document)?,
+        other_models: document.other_models,
+        proxy: document.proxy.as_ref().map(proxy_from_url).transpose()?,
+        stream_usage: document.stream_usage,
+        idle_timeout: document.idle_timeout_ms.map(Duration::from_millis),
     };
     provider.limits(&id).map_err(|error| FieldError::new("limits", error.problem))?;
     Ok((id, provider))
@@ -109,10 +116,12 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
 pub struct ConfiguredProvider {
     /// The provider ID.
     pub id: String,
-    /// The provider, without its API key.
+    /// The provider, without its secrets.
     pub provider: Provider,
     /// The API key. `None` if the key is set through the HTTP API instead.
     pub api_key: Option<Secret>,
+    /// The `user:password` of the provider's proxy.
+    pub proxy_credentials: Option<Secret>,
 }
 
 /// The LLM providers and routes defined in the configuration.
@@ -139,7 +148,12 @@ pub(super) fn read_catalog(
         if read.iter().any(|other| other.id == id) {
             return Err(within(FieldError::new("id", "is already used by another provider")));
         }
-        read.push(ConfiguredProvider { id, provider, api_key: document.api_key.clone() });
+        read.push(ConfiguredProvider {
+            id,
+            provider,
+            api_key: document.api_key.clone(),
+            proxy_credentials: proxy_credentials(document),
+        });
     }
 
     let mut read_routes: Vec<(String, Route)> = Vec::new();
@@ -153,12 +167,14 @@ pub(super) fn read_catalog(
         if let Some(place) = unknown {
             return Err(within(FieldError::new(format!("providers[{place}].id"), "is not defined in `providers`")));
         }
+        let provider = |id: &str| read.iter().find(|known| known.id == id).map(|known| &known.provider);
+        check_route_models(&route, provider).map_err(within)?;
         read_routes.push((name, route));
     }
     Ok(ConfiguredCatalog { providers: read, routes: read_routes })
 }
 
-/// Converts a provider to its document, without the API key.
+/// Converts a provider to its document, without its secrets.
 pub fn document_from_provider(id: &str, provider: &Provider) -> ProviderDocument {
     let ProviderLimits { rpm, tpm, itpm, otpm, concurrency, per_window } = provider.limits;
     let (limit, time_window) = per_window.unzip();
@@ -173,6 +189,11 @@ pub fn document_from_provider(id: &str, provider: &Provider) -> ProviderDocument
         headers: provider.headers.clone(),
         private: provider.is_private,
         config: serde_json::from_str(&provider.config).ok(),
+        prices: provider.prices.iter().map(|(model, price)| (model.clone(), document_from_price(price))).collect(),
+        other_models: provider.other_models,
+        proxy: provider.proxy.as_ref().map(|proxy| Secret::new(&proxy.url)),
+        stream_usage: provider.stream_usage,
+        idle_timeout_ms: provider.idle_timeout.map(|idle| u64::try_from(idle.as_millis()).unwrap_or(MAX_TIMEOUT_MS)),
     }
 }
 
@@ -200,13 +221,15 @@ pub fn route_from_document(document: &RouteDocument) -> Result<(String, Route), 
     {
         return Err(FieldError::new("larger_model", "must be one of `models`"));
     }
+    check_provider_models(document)?;
     document.attempts.map_or(Ok(()), |attempts| in_range("attempts", &attempts, &(1..=10)))?;
     document.deadline_ms.map_or(Ok(()), |deadline| in_range("deadline_ms", &deadline, &(100..=MAX_TIMEOUT_MS)))?;
 
-    let provider = |RouteProviderDocument { id, priority, weight }: &RouteProviderDocument| RouteProvider {
+    let provider = |RouteProviderDocument { id, priority, weight, model }: &RouteProviderDocument| RouteProvider {
         id: id.clone(),
         priority: *priority,
         weight: *weight,
+        model: model.clone(),
     };
     let route = Route {
         providers: document.providers.iter().map(provider).collect(),
@@ -232,16 +255,52 @@ pub fn route_from_document(document: &RouteDocument) -> Result<(String, Route), 
         deduplication: document.deduplication,
         larger_model: document.larger_model.clone(),
         hedge: document.hedge,
+        translate: document.translate,
     };
     Ok((document.name.clone(), route))
 }
 
+fn check_provider_models(route: &RouteDocument) -> Result<(), FieldError> {
+    if route.providers.iter().all(|provider| provider.model.is_none()) {
+        return Ok(());
+    }
+    if route.larger_model.is_some() {
+        return Err(FieldError::new("larger_model", "cannot be combined with a provider's `model`"));
+    }
+    for (index, provider) in route.providers.iter().enumerate() {
+        let field = format!("providers[{index}].model");
+        match &provider.model {
+            Some(model) => check_model_name(&field, model)?,
+            None if route.models.is_empty() => {
+                return Err(FieldError::new(field, "is required if another provider has one and `models` is empty"));
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each provider serves the model that the route names for it. `find` looks up a provider by ID.
+///
+/// # Errors
+/// Reports the first model that is not served.
+pub fn check_route_models<'a>(route: &Route, find: impl Fn(&str) -> Option<&'a Provider>) -> Result<(), FieldError> {
+    for (index, RouteProvider { id, model, .. }) in route.providers.iter().enumerate() {
+        if find(id).zip(model.as_ref()).is_some_and(|(provider, model)| provider.model(model).is_none()) {
+            let problem = format!("is not among the `models` of provider {id}");
+            return Err(FieldError::new(format!("providers[{index}].model"), problem));
+        }
+    }
+    Ok(())
+}
+
 /// Converts a route to its document.
 pub fn document_from_route(name: &str, route: &Route) -> RouteDocument {
-    let provider = |RouteProvider { id, priority, weight }: &RouteProvider| RouteProviderDocument {
+    let provider = |RouteProvider { id, priority, weight, model }: &RouteProvider| RouteProviderDocument {
         id: id.clone(),
         priority: *priority,
         weight: *weight,
+        model: model.clone(),
     };
     RouteDocument {
         name: name.to_owned(),
@@ -268,6 +327,7 @@ pub fn document_from_route(name: &str, route: &Route) -> RouteDocument {
         deduplication: route.deduplication,
         larger_model: route.larger_model.clone(),
         hedge: route.hedge,
+        translate: route.translate,
     }
 }
 
@@ -326,18 +386,36 @@ fn limits_from_document(document: ProviderLimitsDocument) -> Result<ProviderLimi
     }
 }
 
-fn model_from_document(name: &str, document: &ModelDocument) -> Result<Model, FieldError> {
-    for name in [name, &document.name] {
-        if !(1..=MAX_MODEL_BYTES).contains(&name.len()) || name.chars().any(char::is_control) {
-            return Err(FieldError::new("name", format!("must be 1 to {MAX_MODEL_BYTES} printable bytes")));
+fn check_model_name(field: &str, name: &str) -> Result<(), FieldError> {
+    if !(1..=MAX_MODEL_BYTES).contains(&name.len()) || name.chars().any(char::is_control) {
+        return Err(FieldError::new(field, format!("must be 1 to {MAX_MODEL_BYTES} printable bytes")));
+    }
+    Ok(())
+}
+
+fn prices_from_document(document: &ProviderDocument) -> Result<BTreeMap<String, PriceOverride>, FieldError> {
+    let mut prices = BTreeMap::new();
+    for (model, price) in &document.prices {
+        let field = format!("prices.{model}");
+        check_model_name(&field, model)?;
+        prices.insert(model.clone(), price_from_document(price).map_err(|error| error.within(field))?);
+    }
+
+    // A stored model cannot hold a cache price without the other two.
+    for model in document.models.values() {
+        if let (None, Some(_), None) = (model.input_price, model.cached_input_price, model.output_price) {
+            prices.entry(model.name.clone()).or_default().cached_input = micros("models", model.cached_input_price)?;
         }
     }
-    let micros = |field: &str, price: Option<f64>| match price {
-        Some(price) if !(0.0..=MAX_PRICE).contains(&price) => {
-            Err(FieldError::new(field, "must be from 0 to 1000000 dollars per million tokens"))
-        }
-        price => Ok(price.map(|price| (price * MICROS).round() as u64)),
-    };
+    if prices.len() > MAX_MODELS {
+        return Err(FieldError::new("prices", format!("must have at most {MAX_MODELS} entries")));
+    }
+    Ok(prices)
+}
+
+fn model_from_document(name: &str, document: &ModelDocument) -> Result<Model, FieldError> {
+    check_model_name("name", name)?;
+    check_model_name("name", &document.name)?;
     let input = micros("input_price", document.input_price)?;
     let cached_input = micros("cached_input_price", document.cached_input_price)?;
     let output = micros("output_price", document.output_price)?;
@@ -351,7 +429,6 @@ fn model_from_document(name: &str, document: &ModelDocument) -> Result<Model, Fi
 }
 
 fn document_from_model(model: &Model) -> ModelDocument {
-    let dollars = |micros: u64| micros as f64 / MICROS;
     ModelDocument {
         name: model.name.clone(),
         context_window: model.context_window,
@@ -372,7 +449,8 @@ fn kind_of(written: ProviderKind) -> llm::ProviderKind {
     }
 }
 
-fn document_kind(kind: llm::ProviderKind) -> ProviderKind {
+/// Converts a provider kind to its wire type.
+pub fn document_kind(kind: llm::ProviderKind) -> ProviderKind {
     match kind {
         llm::ProviderKind::OpenAi => ProviderKind::OpenAi,
         llm::ProviderKind::AzureOpenAi => ProviderKind::AzureOpenAi,
@@ -397,7 +475,9 @@ mod tests {
             "id": "main", "kind": "azure_openai", "base_url": "https://a.example/openai/v1/",
             "models": {"gpt": {"name": "gpt-4o", "context_window": 128000, "input_price": 2.5, "output_price": 10.0}},
             "limits": {"rpm": 500, "tpm": 90000, "limit": 7, "time_window": 10}, "timeout_ms": 60000,
-            "headers": {"OpenAI-Organization": "org-1"}, "config": {"region": "eu"}
+            "headers": {"OpenAI-Organization": "org-1"}, "config": {"region": "eu"},
+            "prices": {"o*": {"input": 0.075, "cache_read": 0, "max_output_tokens": 9}}, "other_models": true,
+            "proxy": "http://[::1]:3128", "stream_usage": false, "idle_timeout_ms": 500
         }"#;
         let (id, provider) = provider_from_document(&document(all)).expect("it is one");
         let shown = document_from_provider(&id, &provider);
@@ -412,6 +492,13 @@ mod tests {
 
         let (id, provider) = provider_from_document(&document(r#"{"kind": "openai"}"#)).expect("it needs no more");
         assert_eq!((id.as_str(), provider.base_url.as_str()), ("openai", "https://api.openai.com/v1"));
+    }
+
+    #[test]
+    fn a_lone_cache_price_becomes_an_override() {
+        let lone = document(r#"{"kind": "openai", "models": {"a": {"name": "b", "cached_input_price": 0.5}}}"#);
+        let (_, provider) = provider_from_document(&lone).expect("the provider is valid");
+        assert_eq!(provider.prices["b"], PriceOverride { cached_input: Some(500_000), ..PriceOverride::default() });
     }
 
     #[test]
@@ -430,6 +517,17 @@ mod tests {
             (r#""kind": "openai", "models": {"a": {"name": ""}}"#, "models.a.name"),
             (r#""kind": "openai", "models": {"a": {"name": "a", "input_price": -1}}"#, "models.a.input_price"),
             (r#""kind": "openai", "timeout_ms": 1"#, "timeout_ms"),
+            (r#""kind": "openai", "idle_timeout_ms": 0"#, "idle_timeout_ms"),
+            (r#""kind": "openai", "other_models": false"#, "other_models"),
+            (r#""kind": "openai", "prices": {"a": {}}"#, "prices.a"),
+            (r#""kind": "openai", "prices": {"a": {"input": -1}}"#, "prices.a.input"),
+            (r#""kind": "openai", "prices": {"a": {"output": 1e-7}}"#, "prices.a.output"),
+            (r#""kind": "openai", "prices": {"a": {"max_output_tokens": 0}}"#, "prices.a.max_output_tokens"),
+            (r#""kind": "openai", "proxy": "socks5://a:1""#, "proxy"),
+            (r#""kind": "openai", "proxy": "http://a/path""#, "proxy"),
+            (r#""kind": "openai", "proxy": "http://:1""#, "proxy"),
+            (r#""kind": "openai", "proxy": "http://user:1/2@a""#, "proxy"),
+            (r#""kind": "openai", "proxy": "http://…@a""#, "proxy"),
             (r#""kind": "openai", "api_key": "sk-1\n""#, "api_key"),
             (r#""kind": "openai", "api_key": """#, "api_key"),
         ] {
@@ -450,6 +548,9 @@ mod tests {
         for (json, expected) in [
             (r#"{"name": "", "providers": [{"id": "a"}]}"#, "name"),
             (r#"{"name": "a", "providers": []}"#, "providers"),
+            (r#"{"name": "a", "providers": [{"id": "a", "model": ""}]}"#, "providers[0].model"),
+            (r#"{"name": "a", "providers": [{"id": "a", "model": "m"}, {"id": "b"}]}"#, "providers[1].model"),
+            (r#"{"name": "a", "providers": [{"id": "a", "model": "m"}], "larger_model": "n"}"#, "larger_model"),
             (r#"{"name": "a", "providers": [{"id": "a"}, {"id": "a"}]}"#, "providers[1].id"),
             (r#"{"name": "a", "providers": [{"id": "a"}], "attempts": 0}"#, "attempts"),
             (r#"{"name": "a", "providers": [{"id": "a"}], "deadline_ms": 1}"#, "deadline_ms"),

@@ -25,7 +25,8 @@ enum Holds {
 }
 
 /// The secret keys outside `providers` whose `_file` variants are resolved here.
-const SECRETS: [(&[&str], Holds); 8] = [
+const SECRETS: [(&[&str], Holds); 9] = [
+    (&["tracing", "endpoint"], Holds::One),
     (&["redis", "url"], Holds::One),
     (&["redis", "failover_urls"], Holds::Lines),
     (&["alerts", "receivers", "slack", "url"], Holds::One),
@@ -43,11 +44,19 @@ const SECRETS: [(&[&str], Holds); 8] = [
 /// secret under the wrong key.
 pub(super) fn read_all(tree: &mut Node) -> Result<(), ConfigError> {
     SECRETS.into_iter().try_for_each(|(path, holds)| read_one(tree, path, holds))?;
+    read_map(tree, &["tracing", "headers"])?;
     let providers = tree.elements_of("providers").iter_mut();
     providers.enumerate().try_for_each(|(index, provider)| {
-        let read = read_one(provider, &["api_key"], Holds::One);
+        let read = ["api_key", "proxy"].into_iter().try_for_each(|key| read_one(provider, &[key], Holds::One));
         read.map_err(|error| error.within(&format!("providers[{index}]")))
     })
+}
+
+/// Resolves the `_file` keys of a map whose values are all secrets.
+fn read_map(tree: &mut Node, path: &[&str]) -> Result<(), ConfigError> {
+    let Some(Node { value: Value::Map(entries), .. }) = tree.at(path) else { return Ok(()) };
+    let keys: Vec<_> = entries.iter().filter_map(|(key, _)| key.strip_suffix(FILE_SUFFIX).map(str::to_owned)).collect();
+    keys.iter().try_for_each(|key| read_one(tree, &[path, &[key.as_str()]].concat(), Holds::One))
 }
 
 fn read_one(tree: &mut Node, path: &[&str], holds: Holds) -> Result<(), ConfigError> {

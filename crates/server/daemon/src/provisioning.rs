@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_config::{Config, ConfiguredCatalog, ConfiguredProvider};
-use tollgate_gateway::{Gateway, ProviderError};
+use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
 use tollgate_llm::{Catalog, Configured, Route};
-use tollgate_node::{Author, ChangeError, acting_for};
+use tollgate_node::{Author, ChangeError, ChangeFailure, acting_for};
 
 /// Initial and maximum retry backoff. The delay doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -104,6 +104,7 @@ fn plan(
     for provider in wanted.providers {
         let mut text = serde_json::to_vec(&provider.provider).expect("a provider serializes to JSON");
         text.extend(provider.api_key.iter().flat_map(|key| key.expose().bytes()));
+        text.extend(provider.proxy_credentials.iter().flat_map(|secret| " ".bytes().chain(secret.expose().bytes())));
         let exists = catalog.providers().contains_key(&provider.id);
         let step = Step::PutProvider(Box::new(provider));
         steps.extend(has_changed(&step, text, exists).then_some(step));
@@ -114,6 +115,8 @@ fn plan(
         let step = Step::PutRoute(name, route);
         steps.extend(has_changed(&step, text, exists).then_some(step));
     }
+
+    defer_extended(&mut steps);
 
     // Touching or copying a file is not an edit, so keep the recorded time.
     if entries(&configured).eq(before.into_iter().flat_map(entries)) {
@@ -133,6 +136,20 @@ fn plan(
     steps.extend(routes.iter().map(|name| Step::DeleteRoute(name[ROUTE.len()..].to_owned())));
     steps.extend(providers.iter().map(|name| Step::DeleteProvider(name[PROVIDER.len()..].to_owned())));
     Some((steps, configured))
+}
+
+/// Moves to the end the entries that must wait until every node supports them, and the routes that depend on those.
+/// An entry is never applied in part, because that could bypass its proxy or undercharge a budget.
+fn defer_extended(steps: &mut [Step]) {
+    let extended_id = |step: &Step| match step {
+        Step::PutProvider(wanted) if wanted.provider.is_extended() => Some(wanted.id.clone()),
+        _ => None,
+    };
+    let ids: Vec<String> = steps.iter().filter_map(extended_id).collect();
+    steps.sort_by_key(|step| match step {
+        Step::PutRoute(_, route) => route.is_extended() || route.providers.iter().any(|entry| ids.contains(&entry.id)),
+        _ => extended_id(step).is_some(),
+    });
 }
 
 /// True if a node has applied different entries from a newer file. Ignores future timestamps, which would make every
@@ -176,6 +193,9 @@ async fn until_taken(gateway: &Gateway, step: Step) -> Result<(), ProviderError>
     loop {
         match make(gateway, &step).await {
             Err(ProviderError::Change(ChangeError::UnknownProvider | ChangeError::UnknownRoute)) => return Ok(()),
+            Err(ProviderError::Change(ChangeError::Unavailable(reason @ ChangeFailure::OlderLlmPeer))) => {
+                tracing::warn!(name = name_of(&step), %reason, "deferring configured provider or route");
+            }
             // Retry: the cluster may have no leader, or another node may have applied the same change first.
             Err(ProviderError::Change(ChangeError::Unavailable(_) | ChangeError::Superseded)) => {}
             made => return made,
@@ -189,8 +209,9 @@ async fn make(gateway: &Gateway, step: &Step) -> Result<(), ProviderError> {
     let node = gateway.node();
     match step {
         Step::PutProvider(wanted) => {
-            let ConfiguredProvider { id, provider, api_key } = &**wanted;
-            if gateway.apply_provider(id, provider, api_key.as_ref()).await? {
+            let ConfiguredProvider { id, provider, api_key, proxy_credentials } = &**wanted;
+            let secrets = ProviderSecrets { api_key: api_key.as_ref(), proxy_credentials: proxy_credentials.as_ref() };
+            if gateway.apply_provider(id, provider, secrets).await? {
                 tracing::info!(provider = id, "applied configured provider");
             }
         }
@@ -254,6 +275,16 @@ mod tests {
             ("one that names nothing", 1, ConfiguredCatalog::default(), "-b true -openai true"),
         ] {
             assert_eq!(steps(&mut catalog, node, configuration, None), expected, "{claim}");
+        }
+    }
+
+    #[test]
+    fn extended_entries_come_last_and_follow_their_proxy_password() {
+        let mut catalog = Catalog::default();
+        let routes = "[{name: a, providers: [{id: openai}]}, {name: b, providers: [{id: gemini}]}]";
+        for (password, expected) in [("x", "+gemini +b +openai +a"), ("x", ""), ("y", "+openai")] {
+            let providers = format!("[{{kind: openai, proxy: 'http://u:{password}@localhost'}}, {{kind: gemini}}]");
+            assert_eq!(steps(&mut catalog, 1, wanted(&providers, routes), None), expected);
         }
     }
 

@@ -3,26 +3,28 @@
 //! It does not follow redirects, which could send an API key anywhere. It also ignores proxy environment variables, so
 //! that the configuration alone determines where keys go.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http::header::{ACCEPT, CONTENT_TYPE, PROXY_AUTHORIZATION, USER_AGENT};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::client::legacy::{self, connect::Connect};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use tokio_rustls::rustls::crypto::aws_lc_rs;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
-use tollgate_llm::{Operation, Provider, ProviderKind, WireForm};
-use tower_service::Service;
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use tokio_rustls::rustls;
+use tollgate_gateway::Gateway;
+use tollgate_llm::{MAX_PROVIDERS, OutboundProxy, Provider, ProviderKind, WireForm};
+use zeroize::Zeroizing;
 
-/// Connect timeout, including DNS, TCP and TLS.
-const CONNECT: Duration = Duration::from_secs(10);
+use crate::connector::{self, Direct, Proxied, ProxyHop};
+use crate::send_error::PROXY_REJECTED;
+pub(crate) use crate::send_error::SendError;
 
 /// Idle timeout of a pooled connection.
 const IDLE_CONNECTION: Duration = Duration::from_secs(60);
@@ -30,60 +32,106 @@ const IDLE_CONNECTION: Duration = Duration::from_secs(60);
 /// The default `anthropic-version` header.
 const ANTHROPIC_VERSION: &str = "2023-06-01";
 
-/// A silent connection is probed at this interval, so that a long call notices a dead provider.
-const KEEPALIVE: Duration = Duration::from_secs(15);
-
-pub(crate) type Client = legacy::Client<Connector, Full<Bytes>>;
 pub(crate) type Response = http::Response<Incoming>;
-type Https = HttpsConnector<HttpConnector>;
+type Pool<C> = legacy::Client<C, Full<Bytes>>;
 
-/// Opens a connection within [`CONNECT`].
+/// A proxy's URL, and the unique name of its encrypted credentials.
+type ProxyIdentity = (String, Option<String>);
+
+/// A client for all providers. Clones share their connections.
 #[derive(Clone)]
-pub(crate) struct Connector(Arc<Https>);
-
-impl Service<Uri> for Connector {
-    type Response = <Https as Service<Uri>>::Response;
-    type Error = <Https as Service<Uri>>::Error;
-    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = Https::clone(&self.0).call(uri);
-        Box::pin(async { tokio::time::timeout(CONNECT, connecting).await? })
-    }
+pub(crate) struct Client {
+    gateway: Arc<Gateway>,
+    connector: Direct,
+    direct: Pool<Direct>,
+    /// At most [`MAX_PROVIDERS`] pools. Beyond that some are obsolete, so all are dropped and rebuilt on demand.
+    proxied: Arc<Mutex<BTreeMap<ProxyIdentity, Pool<Proxied>>>>,
 }
 
-/// A client for all providers.
-pub(crate) fn client() -> Result<Client, rustls::Error> {
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT));
-    tcp.set_keepalive(Some(KEEPALIVE));
-    tcp.set_keepalive_interval(Some(KEEPALIVE));
-    tcp.set_keepalive_retries(Some(3));
-    #[cfg(target_os = "linux")]
-    tcp.set_tcp_user_timeout(Some(2 * KEEPALIVE));
+/// A request to a provider.
+pub(crate) struct Outbound<'a> {
+    pub(crate) method: Method,
+    pub(crate) form: WireForm,
+    /// The path and query below the base URL, without a leading slash.
+    pub(crate) path: &'a str,
+    /// The media type of the body. If empty, no header is sent.
+    pub(crate) content_type: &'a str,
+    /// The caller's headers to forward. The provider's configured headers override them.
+    pub(crate) headers: &'a [(&'static str, String)],
+    pub(crate) body: Vec<u8>,
+}
 
-    // Without `ca-certificates`, a container can still call providers over plain HTTP.
-    let crypto = Arc::new(aws_lc_rs::default_provider());
-    let tls = match HttpsConnectorBuilder::new().with_provider_and_platform_verifier(Arc::clone(&crypto)) {
-        Ok(tls) => tls,
-        Err(error) => {
-            tracing::warn!(%error, "failed to load trusted CA certificates; HTTPS calls to providers will fail");
-            let config = ClientConfig::builder_with_provider(crypto).with_safe_default_protocol_versions()?;
-            HttpsConnectorBuilder::new()
-                .with_tls_config(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
-        }
-    };
-    let connector = Connector(Arc::new(tls.https_or_http().enable_http1().wrap_connector(tcp)));
-    Ok(legacy::Client::builder(TokioExecutor::new())
+/// Creates a client. The gateway decrypts proxy credentials.
+pub(crate) fn client(gateway: Arc<Gateway>) -> Result<Client, rustls::Error> {
+    let connector = connector::direct()?;
+    Ok(Client { gateway, direct: pool(connector.clone()), connector, proxied: Arc::default() })
+}
+
+fn pool<C: Connect + Clone>(connector: C) -> Pool<C> {
+    legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_CONNECTION)
-        .build(connector))
+        .build(connector)
+}
+
+impl Client {
+    /// Sends a request and waits for the response headers. A provider with a proxy is never called directly.
+    pub(crate) async fn send(
+        &self,
+        provider: &Provider,
+        key: Option<&str>,
+        outbound: Outbound<'_>,
+    ) -> Result<Response, SendError> {
+        let mut request = request(provider, key, outbound).ok_or(SendError::InvalidUrl)?;
+        let Some(proxy) = &provider.proxy else { return Ok(self.direct.request(request).await?) };
+
+        // Inside a tunnel, the header would reach the provider instead of the proxy.
+        let authorization = self.authorization(proxy)?;
+        if !provider.uses_tls()
+            && let Some(authorization) = &authorization
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
+        }
+        let responding = self.pool_of(proxy, authorization)?.request(request);
+        match responding.await? {
+            response if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+                Err(SendError::Proxy(PROXY_REJECTED))
+            }
+            response => Ok(response),
+        }
+    }
+
+    /// Builds the Basic credentials (RFC 7617) of a proxy.
+    fn authorization(&self, proxy: &OutboundProxy) -> Result<Option<HeaderValue>, SendError> {
+        let Some(sealed) = &proxy.credentials else { return Ok(None) };
+        let unreadable = SendError::Proxy("this node's master key cannot decrypt its credentials");
+        let encoded = self.gateway.secrets().open(sealed).map_err(|_| unreadable)?;
+        let empty_password = (!encoded.contains(':')).then_some(b':');
+        let credentials = Zeroizing::new(percent_decode_str(&encoded).chain(empty_password).collect::<Vec<u8>>());
+
+        let value = format!("Basic {}", BASE64_STANDARD.encode(credentials.as_slice()));
+        let mut value = HeaderValue::try_from(value).expect("Base64 is valid in a header");
+        value.set_sensitive(true);
+        Ok(Some(value))
+    }
+
+    fn pool_of(&self, proxy: &OutboundProxy, authorization: Option<HeaderValue>) -> Result<Pool<Proxied>, SendError> {
+        let identity = (proxy.url.clone(), proxy.credentials.as_ref().map(|sealed| sealed.name.clone()));
+        if let Some(known) = self.proxied.lock().get(&identity) {
+            return Ok(known.clone());
+        }
+
+        // This reads the trust store, so it runs outside the lock.
+        let proxy = proxy.url.parse().map_err(|_| SendError::Proxy("its URL is invalid"))?;
+        let hop = ProxyHop { direct: self.connector.clone(), proxy, authorization };
+        let connector = connector::with_tls(hop).map_err(|_| SendError::Proxy("TLS is unavailable"))?;
+
+        let mut pools = self.proxied.lock();
+        if pools.len() >= MAX_PROVIDERS {
+            pools.clear();
+        }
+        Ok(pools.entry(identity).or_insert_with(|| pool(connector)).clone())
+    }
 }
 
 /// Reads the next chunk of a response body, or returns `None` at the end.
@@ -92,19 +140,18 @@ pub(crate) async fn next_chunk(response: &mut Response) -> Result<Option<Bytes>,
     Ok(response.body_mut().frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
 }
 
-/// Builds a provider request that forwards the client headers in `passed_on`. Returns `None` if the URL is invalid.
-pub(crate) fn request(
-    provider: &Provider,
-    key: Option<&str>,
-    operation: Operation,
-    passed_on: &[(&'static str, String)],
-    body: Vec<u8>,
-) -> Option<Request<Full<Bytes>>> {
+/// Builds a provider request. Returns `None` if the URL is invalid.
+fn request(provider: &Provider, key: Option<&str>, outbound: Outbound<'_>) -> Option<Request<Full<Bytes>>> {
+    let Outbound { method, form, path, content_type, headers: passed_on, body } = outbound;
     let mut headers = HeaderMap::new();
     headers.insert(ACCEPT, const { HeaderValue::from_static("*/*") });
     headers.insert(USER_AGENT, const { HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION"))) });
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if operation.form() == WireForm::Anthropic {
+    if !content_type.is_empty()
+        && let Ok(value) = HeaderValue::from_str(content_type)
+    {
+        headers.insert(CONTENT_TYPE, value);
+    }
+    if form == WireForm::Anthropic {
         headers.insert("anthropic-version", HeaderValue::from_static(ANTHROPIC_VERSION));
     }
     for (name, value) in passed_on {
@@ -117,14 +164,14 @@ pub(crate) fn request(
             headers.insert(name, value);
         }
     }
-    if let Some((name, mut value)) = key.and_then(|key| credential(provider.kind, operation.form(), key)) {
+    if let Some((name, mut value)) = key.and_then(|key| credential(provider.kind, form, key)) {
         value.set_sensitive(true);
         headers.insert(name, value);
     }
 
     let mut request = Request::new(body.into());
     (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) =
-        (Method::POST, uri(url(provider, operation))?, headers);
+        (method, uri(url(provider, form, path))?, headers);
     Some(request)
 }
 
@@ -144,11 +191,11 @@ fn credential(kind: ProviderKind, form: WireForm, key: &str) -> Option<(&'static
     Some((name, value.ok()?))
 }
 
-/// Builds an operation's URL. Unlike OpenAI's base URL, Anthropic's omits the API version.
-fn url(provider: &Provider, operation: Operation) -> String {
-    let needs_version = provider.kind == ProviderKind::Anthropic && operation.form() == WireForm::OpenAi;
+/// Builds a request's URL. Unlike OpenAI's base URL, Anthropic's omits the API version.
+fn url(provider: &Provider, form: WireForm, path: &str) -> String {
+    let needs_version = provider.kind == ProviderKind::Anthropic && form == WireForm::OpenAi;
     let version = if needs_version { "v1/" } else { "" };
-    [&provider.base_url, "/", version, operation.path()].concat()
+    [&provider.base_url, "/", version, path].concat()
 }
 
 #[cfg(test)]

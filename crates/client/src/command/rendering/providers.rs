@@ -33,7 +33,7 @@ fn table_of(providers: Vec<ProviderAnswer>, is_terminal: bool) -> String {
         [
             provider.id,
             json_name(provider.kind),
-            provider.base_url,
+            provider.base_url + &provider.proxy.map(|proxy| format!(" via {proxy}")).unwrap_or_default(),
             or_nothing(provider.api_key.unwrap_or_default()),
             match provider.status {
                 ProviderStatus::Ready => "ready".to_owned(),
@@ -61,10 +61,13 @@ pub(super) fn routes(arguments: &RoutesArguments, reply: &Reply, is_terminal: bo
             let header = ["NAME", "PROVIDERS", "MODELS", "STRATEGY", "ON LIMIT"];
             let rows = routes.into_iter().map(|route| {
                 let provider = |provider: &tollgate_api::RouteProviderDocument| {
-                    format!("{}:{}:{}", provider.id, provider.priority, provider.weight)
+                    let model = provider.model.as_ref().map(|model| format!("/{model}")).unwrap_or_default();
+                    format!("{}{model}:{}:{}", provider.id, provider.priority, provider.weight)
                 };
                 let providers: Vec<String> = route.providers.iter().map(provider).collect();
-                let models = if route.models.is_empty() { "all".to_owned() } else { route.models.join(" ") };
+                let is_alias = route.providers.iter().any(|provider| provider.model.is_some());
+                let unlisted = if is_alias { route.name.as_str() } else { "all" };
+                let models = if route.models.is_empty() { unlisted.to_owned() } else { route.models.join(" ") };
                 [route.name, providers.join(" "), models, json_name(route.strategy), json_name(route.on_limit)]
             });
             Ok((table::render(header, rows, is_terminal), Verdict::Yes))

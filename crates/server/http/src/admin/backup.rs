@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_api::{BACKUP_FORMAT, Backup, BackupProvider, Problem};
 use tollgate_config::{document_from_limit, document_from_provider, document_from_route};
-use tollgate_gateway::Gateway;
-use tollgate_llm::Provider;
+use tollgate_gateway::{Gateway, SecretError};
+use tollgate_llm::{Provider, StoredKey};
 use tollgate_node::Definitions;
 
 use crate::admin::tokens;
@@ -49,10 +49,17 @@ pub(crate) fn definitions(gateway: &Gateway) -> Result<Definitions, Problem> {
 }
 
 fn backup_provider(gateway: &Gateway, id: &str, provider: &Provider) -> Result<BackupProvider, Problem> {
-    let key = gateway.export_key(id, provider).map_err(|error| {
-        let detail = format!("cannot read the key of provider {id}: {error}; use another node, or set the key again");
-        problem(StatusCode::UNPROCESSABLE_ENTITY, detail)
-    })?;
-    let sealed_key = key.map(|key| serde_json::to_string(&key).expect("a sealed key is JSON"));
-    Ok(BackupProvider { provider: document_from_provider(id, provider), sealed_key })
+    let encode = |what: &str, sealed: Result<Option<StoredKey>, SecretError>| match sealed {
+        Ok(sealed) => Ok(sealed.map(|sealed| serde_json::to_string(&sealed).expect("a sealed key is JSON"))),
+        Err(error) => Err(problem(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            format!("cannot read the {what} of provider {id}: {error}; use another node, or set the {what} again"),
+        )),
+    };
+    let credentials = provider.proxy.as_ref().map_or(Ok(None), |proxy| gateway.export_proxy_credentials(id, proxy));
+    Ok(BackupProvider {
+        provider: document_from_provider(id, provider),
+        sealed_key: encode("key", gateway.export_key(id, provider))?,
+        sealed_proxy_credentials: encode("proxy credentials", credentials)?,
+    })
 }

@@ -7,14 +7,16 @@ use std::sync::Arc;
 
 use crate::llm::provider_changes::refused;
 use axum::extract::State;
-use tollgate_api::{Backup, BackupProvider, FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
+use tollgate_api::{
+    Backup, BackupProvider, FieldError, Problem, RestoreAnswer, Secret, TokenAnswer, TokenRequest, TokenScope,
+};
 use tollgate_config::{
     ConfiguredProvider, document_from_limit, document_from_provider, limit_from_document, provider_from_document,
-    route_from_document,
+    proxy_credentials, route_from_document,
 };
-use tollgate_gateway::Gateway;
+use tollgate_gateway::{Gateway, ProviderSecrets, SecretError};
 use tollgate_limiter::Limit;
-use tollgate_llm::Route;
+use tollgate_llm::{Route, StoredKey};
 use tollgate_node::Definitions;
 
 use super::{backup, tokens};
@@ -74,14 +76,31 @@ fn each<D, T>(field: &str, entries: &[D], read: impl Fn(&D) -> Result<T, FieldEr
 #[inline]
 fn read_provider(gateway: &Gateway, entry: &BackupProvider) -> Result<ConfiguredProvider, FieldError> {
     let (id, provider) = provider_from_document(&entry.provider).map_err(|error| error.within("provider"))?;
-    let open = |text: &String| {
-        let sealed = serde_json::from_str(text).map_err(|_| "the encrypted key is damaged".to_owned())?;
-        gateway.import_key(&id, &provider, &sealed).map_err(|error| error.to_string())
-    };
-    let api_key = entry.sealed_key.as_ref().map(open).transpose().map_err(|reason| {
-        FieldError::new("sealed_key", format!("{reason}; to restore the provider without its key, delete this field"))
+    let api_key = unseal("sealed_key", entry.sealed_key.as_deref(), |key| gateway.import_key(&id, &provider, key))?;
+    let credentials = unseal("sealed_proxy_credentials", entry.sealed_proxy_credentials.as_deref(), |sealed| {
+        gateway.import_proxy_credentials(&id, &provider, sealed)
     })?;
-    Ok(ConfiguredProvider { id, provider, api_key: api_key.or_else(|| entry.provider.api_key.clone()) })
+    Ok(ConfiguredProvider {
+        id,
+        provider,
+        api_key: api_key.or_else(|| entry.provider.api_key.clone()),
+        proxy_credentials: credentials.or_else(|| proxy_credentials(&entry.provider)),
+    })
+}
+
+/// Decrypts the secret in `field`, if it is present.
+fn unseal(
+    field: &str,
+    text: Option<&str>,
+    import: impl Fn(&StoredKey) -> Result<Secret, SecretError>,
+) -> Result<Option<Secret>, FieldError> {
+    let open = |text: &str| {
+        let sealed = serde_json::from_str(text).map_err(|_| "the encrypted key is damaged".to_owned())?;
+        import(&sealed).map_err(|error| error.to_string())
+    };
+    text.map(open).transpose().map_err(|reason| {
+        FieldError::new(field, format!("{reason}; to restore the provider without this secret, delete this field"))
+    })
 }
 
 fn validate_token(token: &TokenAnswer) -> Result<(), FieldError> {
@@ -125,14 +144,17 @@ impl Restore<'_> {
     }
 
     async fn providers(&mut self, providers: Vec<ConfiguredProvider>) -> Result<(), ProblemResponse> {
-        for ConfiguredProvider { id, provider, api_key } in providers {
+        for ConfiguredProvider { id, provider, api_key, proxy_credentials } in providers {
             // A configuration file may have recreated the provider without the key that was set through the API.
             let is_equal = self.present.catalog.provider(&id).map(|present| {
-                let lacks_key = api_key.is_some() && present.api_key.is_none();
-                !lacks_key && document_from_provider(&id, present) == document_from_provider(&id, &provider)
+                let lacks_secret = api_key.is_some() && present.api_key.is_none()
+                    || proxy_credentials.is_some() && present.proxy_credentials().is_none();
+                !lacks_secret && document_from_provider(&id, present) == document_from_provider(&id, &provider)
             });
             if self.writes(format!("provider {id}"), is_equal) {
-                self.gateway.apply_provider(&id, &provider, api_key.as_ref()).await.map_err(|error| refused(&error))?;
+                let secrets =
+                    ProviderSecrets { api_key: api_key.as_ref(), proxy_credentials: proxy_credentials.as_ref() };
+                self.gateway.apply_provider(&id, &provider, secrets).await.map_err(|error| refused(&error))?;
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::body::Raw;
-use crate::llm::provider_changes::{add_provider, replace_provider};
+use crate::llm::provider_changes::{Kept, add_provider, replace_provider};
 use crate::place::Name;
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
 use axum::Json;
@@ -81,16 +81,14 @@ impl OlderProvider {
         notes.insert(QUEUE.to_owned(), queue.into());
         Ok(ProviderDocument {
             id,
-            kind,
             base_url: endpoint.map(|endpoint| base_url(kind, endpoint)),
             api_key: self.api_key.clone().or(key_in_notes),
             models,
             limits: limits(self.limit, self.time_window),
-            timeout_ms: None,
-            headers: BTreeMap::new(),
             // Keep this provider from capturing the model names that clients of other APIs use.
             private: true,
             config: Some(notes.into()),
+            ..ProviderDocument::new(kind)
         })
     }
 }
@@ -248,15 +246,25 @@ pub(super) async fn update(
         before.clone()
     };
     let keeps_key = !change.contains_key("api_key");
-    replace_provider(&gateway, &id, &after.document(id.clone(), &name, model.as_deref())?, keeps_key).await?;
+    replace(&gateway, after.document(id.clone(), &name, model.as_deref())?, keeps_key).await?;
     if model != before {
         for other in of_queue.iter().filter(|other| **other != id) {
             let document = changed(&gateway, other, &Map::new())?.document(other.clone(), &name, model.as_deref())?;
-            replace_provider(&gateway, other, &document, true).await?;
+            replace(&gateway, document, true).await?;
         }
         desk.change_queue(&name, &QueueChange { model, ..QueueChange::default() }).await.map_err(refused)?;
     }
     Ok(done("provider updated", shown(&gateway, &id).unwrap_or_default()))
+}
+
+/// Replaces a provider, but keeps its prices, proxy and stream settings, which the legacy format lacks.
+async fn replace(gateway: &Gateway, mut document: ProviderDocument, keeps_key: bool) -> Result<(), ProblemResponse> {
+    if let Some(before) = gateway.node().catalog().provider(&document.id) {
+        let ProviderDocument { prices, stream_usage, idle_timeout_ms, .. } =
+            document_from_provider(&document.id, before);
+        document = ProviderDocument { prices, stream_usage, idle_timeout_ms, ..document };
+    }
+    replace_provider(gateway, &document.id, &document, Kept { api_key: keeps_key, proxy: true }).await
 }
 
 /// Returns the provider with `change` applied. `config` is merged instead of replaced.

@@ -2,10 +2,18 @@
 
 use axum::http::StatusCode;
 use tollgate_api::{Problem, ProviderDocument};
-use tollgate_config::provider_from_document;
-use tollgate_gateway::{Gateway, ProviderError};
+use tollgate_config::{provider_from_document, proxy_credentials};
+use tollgate_gateway::{Gateway, ProviderError, ProviderSecrets};
+use tollgate_llm::Provider;
 
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found, problem};
+
+/// The stored settings that a replaced provider keeps, because its document omits their secrets.
+#[derive(Clone, Copy)]
+pub(crate) struct Kept {
+    pub(crate) api_key: bool,
+    pub(crate) proxy: bool,
+}
 
 /// Builds the 404 for an unknown provider.
 pub(crate) fn unknown_provider(id: &str) -> ProblemResponse {
@@ -19,6 +27,9 @@ pub(crate) fn refused(error: &ProviderError) -> ProblemResponse {
         ProviderError::Secret(error) => {
             ProblemResponse(problem(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()).with_field("api_key"))
         }
+        ProviderError::ProxySecret(error) => {
+            ProblemResponse(problem(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()).with_field("proxy"))
+        }
         ProviderError::Change(error) => change_problem(error).into(),
     }
 }
@@ -30,16 +41,16 @@ pub(crate) async fn add_provider(gateway: &Gateway, document: &ProviderDocument)
         let detail = format!("provider {id:?} already exists; update it with PATCH, or choose another `id`");
         return Err(ProblemResponse(problem(StatusCode::CONFLICT, detail).with_field("id")));
     }
-    gateway.put_provider(&id, None, provider, document.api_key.as_ref()).await.map_err(|error| refused(&error))?;
+    store(gateway, &id, (None, provider), document).await?;
     Ok(id)
 }
 
-/// Replaces a provider, which may keep its key.
+/// Replaces a provider.
 pub(crate) async fn replace_provider(
     gateway: &Gateway,
     id: &str,
     document: &ProviderDocument,
-    keeps_key: bool,
+    kept: Kept,
 ) -> Result<(), ProblemResponse> {
     let catalog = gateway.node().catalog();
     let before = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
@@ -47,11 +58,25 @@ pub(crate) async fn replace_provider(
     if new_id != id {
         return Err(bad_field("id", "cannot change: add another provider instead"));
     }
-    provider.api_key = before.api_key.clone().filter(|_| keeps_key);
-    if provider.api_key.is_some() && provider.origin() != before.origin() {
-        let detail = "is required when the host changes: the stored key belongs to the previous host";
+    provider.api_key = before.api_key.clone().filter(|_| kept.api_key);
+    if kept.proxy {
+        provider.proxy.clone_from(&before.proxy);
+    }
+    if provider.api_key.is_some() && provider.key_audience() != before.key_audience() {
+        let detail = "is required when the host changes, or the proxy of an http:// provider: both can read the key";
         return Err(ProblemResponse(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).with_field("api_key")));
     }
-    let key = document.api_key.as_ref();
-    gateway.put_provider(id, Some(before.clone()), provider, key).await.map_err(|error| refused(&error))
+    store(gateway, id, (Some(before.clone()), provider), document).await
+}
+
+/// Commits a provider with the secrets in its document.
+async fn store(
+    gateway: &Gateway,
+    id: &str,
+    (before, after): (Option<Provider>, Provider),
+    document: &ProviderDocument,
+) -> Result<(), ProblemResponse> {
+    let credentials = proxy_credentials(document);
+    let secrets = ProviderSecrets { api_key: document.api_key.as_ref(), proxy_credentials: credentials.as_ref() };
+    gateway.put_provider(id, before, after, secrets).await.map_err(|error| refused(&error))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::llm::provider_changes::{add_provider, refused, replace_provider, unknown_provider};
+use crate::llm::provider_changes::{Kept, add_provider, refused, replace_provider, unknown_provider};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -11,7 +11,7 @@ use tollgate_api::{
     Problem, ProviderAnswer, ProviderDocument, ProviderList, ProviderStatus, RotationAnswer, RouteDocument, RouteList,
     parse_json,
 };
-use tollgate_config::{document_from_provider, document_from_route, route_from_document};
+use tollgate_config::{check_route_models, document_from_provider, document_from_route, route_from_document};
 use tollgate_gateway::Gateway;
 use tollgate_llm::{CacheScope, Provider};
 
@@ -34,6 +34,14 @@ fn answer(gateway: &Gateway, id: &str, provider: &Provider) -> ProviderAnswer {
         headers: document.headers,
         private: document.private,
         config: document.config,
+        prices: document.prices,
+        other_models: document.other_models,
+        proxy: provider.proxy.as_ref().map(|proxy| match proxy.credentials {
+            Some(_) => proxy.url.replacen("://", "://…@", 1),
+            None => proxy.url.clone(),
+        }),
+        stream_usage: document.stream_usage,
+        idle_timeout_ms: document.idle_timeout_ms,
     }
 }
 
@@ -119,11 +127,11 @@ pub(crate) async fn change(
 async fn change_provider(gateway: &Gateway, id: &str, patch: Map<String, Value>) -> Result<(), ProblemResponse> {
     let catalog = gateway.node().catalog();
     let before = catalog.provider(id).ok_or_else(|| unknown_provider(id))?;
-    let keeps_key = !patch.contains_key("api_key");
+    let kept = Kept { api_key: !patch.contains_key("api_key"), proxy: !patch.contains_key("proxy") };
     let mut document = serde_json::to_value(document_from_provider(id, before)).expect("a document is JSON");
     merge(&mut document, Value::Object(patch));
     let document: ProviderDocument = parse_json(document.to_string().as_bytes()).map_err(Problem::from)?;
-    replace_provider(gateway, id, &document, keeps_key).await
+    replace_provider(gateway, id, &document, kept).await
 }
 
 /// Applies a merge patch, as RFC 7396 defines it.
@@ -220,6 +228,7 @@ pub(crate) async fn put_route(
         return Err(bad_field(&format!("providers[{index}].id"), detail));
     }
     let (name, route) = route_from_document(&document).map_err(Problem::from)?;
+    check_route_models(&route, |id| catalog.provider(id)).map_err(Problem::from)?;
     let serves = |larger: &String| {
         let providers = route.providers.iter().filter_map(|provider| catalog.provider(&provider.id));
         providers.into_iter().any(|provider| provider.model(larger).is_some())
@@ -249,7 +258,7 @@ pub(crate) async fn delete_route(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Re-encrypts the providers' API keys.
+/// Re-encrypts the providers' API keys and proxy credentials.
 ///
 /// Uses this node's first master key. Afterwards, provider keys do not need the second master key.
 #[cfg_attr(test, utoipa::path(

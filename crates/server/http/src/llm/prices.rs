@@ -1,0 +1,45 @@
+//! Handler for `GET /v1/prices`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use tollgate_api::{BuiltInPrice, PriceList, ProviderPrice};
+use tollgate_config::{document_from_price, document_kind};
+use tollgate_gateway::Gateway;
+use tollgate_llm::{PRICES_DATE, PriceOverride, Prices, Provider, built_in_prices};
+
+/// Lists the built-in model prices and the providers' overrides.
+///
+/// To override a price, set `prices` with `PATCH /v1/providers/{id}`.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/prices", responses((status = 200, description = "All prices", body = PriceList))))]
+pub(crate) async fn list(State(gateway): State<Arc<Gateway>>) -> axum::Json<PriceList> {
+    let built_in = built_in_prices().map(|(kind, model, prices)| BuiltInPrice {
+        kind: document_kind(kind),
+        model: model.to_owned(),
+        prices: document_from_price(&prices),
+    });
+    let catalog = gateway.node().catalog();
+    let overrides = catalog.providers().iter().flat_map(|(id, provider)| overrides(id, provider)).collect();
+    axum::Json(PriceList { date: PRICES_DATE.to_owned(), built_in: built_in.collect(), overrides })
+}
+
+fn overrides(id: &str, provider: &Provider) -> Vec<ProviderPrice> {
+    let entry = |source: &str, model: &str, prices: &PriceOverride| ProviderPrice {
+        provider: id.to_owned(),
+        model: model.to_owned(),
+        source: source.to_owned(),
+        prices: document_from_price(prices),
+    };
+    let of_models = provider.models.iter().filter_map(|(name, model)| {
+        let Prices { input, cached_input, output } = model.prices?;
+        let prices = PriceOverride {
+            input: Some(input),
+            cached_input,
+            output: Some(output),
+            context_window: model.context_window,
+            ..PriceOverride::default()
+        };
+        Some(entry("models", name, &prices))
+    });
+    of_models.chain(provider.prices.iter().map(|(model, prices)| entry("prices", model, prices))).collect()
+}
