@@ -5,6 +5,7 @@ mod arrivals;
 mod bucket;
 mod budget;
 mod context;
+mod durable_limits;
 mod inline_limits;
 mod options;
 mod paced;
@@ -15,9 +16,11 @@ mod resets;
 mod reshaping;
 mod shares;
 mod spending;
+mod tight_grants;
 mod warm;
 mod window_uses;
 mod windowed;
+mod withheld;
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -38,12 +41,15 @@ use crate::{
 use bucket::Bucket;
 use budget::Holding;
 use context::DecisionContext;
+use durable_limits::DurableLimits;
 use inline_limits::{InlineLimits, Prepared};
 use pending_grants::{Committed, PendingGrants};
 use resets::{MAX_RESETS, Resets};
 use reshaping::{Reshaping, Spent, spent_beyond_horizon};
 use shares::Owners;
 use spending::{Lowered, Spending};
+use tight_grants::TightGrants;
+use withheld::Freed;
 
 /// Cap on the commit latency used to size grants, in nanoseconds. Slower commits delay requests but must not enlarge
 /// grants, because a crash loses the units granted in advance.
@@ -118,6 +124,7 @@ pub struct Leader {
     /// The owners of rationed buckets.
     owners: Owners,
     allowances: Allowances,
+    durable: DurableLimits,
 }
 
 impl Leader {
@@ -143,6 +150,7 @@ impl Leader {
             forgetting: Steps::default(),
             inline_limits: InlineLimits::default(),
             allowances: Allowances::default(),
+            durable: DurableLimits::default(),
         }
     }
 
@@ -157,6 +165,12 @@ impl Leader {
     /// Without allowances, a leader commits every unit before spending it.
     pub fn permit_allowances(&mut self, limits: &Limits, is_permitted: bool) {
         self.allowances.govern(limits, is_permitted, self.options.horizon_lead_ns);
+    }
+
+    /// Sets the limits that determine which buckets belong to [budgets](crate::Limit::is_budget). A budget is granted at
+    /// most its `max_loss` in advance. If every node supports that, its receipts are also [durable](Receipt::is_durable).
+    pub fn follow_budgets(&mut self, limits: &Limits, supports_durable: bool) {
+        self.durable.follow(limits, supports_durable);
     }
 
     /// Disables allowances. Returns `true` if a proposal must commit before the limits can change.
@@ -271,6 +285,7 @@ impl Leader {
             wanted: &mut self.wanted,
             holding: &mut self.holding,
             allowances: &mut self.allowances,
+            durable: &self.durable,
         };
 
         let decision = decide_by_algorithm(&mut context, &algorithm, spending);
@@ -339,15 +354,7 @@ impl Leader {
     ///
     /// Except for permits, nothing is refunded if a leadership has since ended without a handover.
     pub fn give_back(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
-        let was_moved = self.was_moved(receipt);
-        let (Some(granted), Some(spending)) =
-            (state.limit(receipt.bucket.limit), self.limits.get_mut(&receipt.bucket.limit))
-        else {
-            return 0;
-        };
-
-        let units = units.min(receipt.units);
-        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), receipt.bucket.limit, now);
+        let Some(granted) = state.limit(receipt.bucket.limit) else { return 0 };
         match receipt.spent {
             // Permits are replicated, so any later leader can release one. A release is never partial.
             SpentAt::Permit(permit) => {
@@ -361,18 +368,44 @@ impl Leader {
                 permits.into_iter().for_each(|id| self.wanted.release(receipt.bucket, id));
                 out
             }
-            SpentAt::Interval { .. } | SpentAt::Slice { .. } => {
-                let is_void = self.resets.is_void(receipt) || was_moved;
-                let is_honoured = state.honours(receipt.leadership) && !is_void;
-                let back = if is_honoured { spending.give_back(granted, receipt, units, at) } else { 0 };
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } if state.honours(receipt.issuer()) => {
+                let back = self.refund(state, now, receipt, units).map_or(0, |(back, _)| back);
                 if back > 0 {
                     self.wanted.leave_unused(receipt.bucket);
                 }
-
                 back
             }
-            SpentAt::Nothing => 0,
+            SpentAt::Interval { .. } | SpentAt::Slice { .. } | SpentAt::Nothing => 0,
         }
+    }
+
+    /// Subtracts up to `units` of a receipt from the usage in memory, unless the receipt is void.
+    fn refund(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> Option<(u64, Freed)> {
+        if self.resets.is_void(receipt) || self.was_moved(receipt) {
+            return None;
+        }
+        let limit = receipt.bucket.limit;
+        let at = Reshaping::adjusted_at(self.reshaping.as_ref(), limit, now);
+        let unseen_until = (!state.honours(receipt.issuer())).then(|| at.plus(state.deposed_ns(at)));
+        self.limits.get_mut(&limit)?.give_back(state.limit(limit)?, receipt, units.min(receipt.units), at, unseen_until)
+    }
+
+    /// Refunds a durable receipt in the log entry that records its settlement. Returns the units refunded.
+    fn refund_durably(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
+        let has_survived =
+            || self.durable.has_survived(state, receipt, now) && !Planted::CrashVoidsBudgetRefunds.is_made();
+        if !(state.honours(receipt.issuer()) || has_survived()) {
+            return 0;
+        }
+        let Some((back, freed)) = self.refund(state, now, receipt, units).filter(|(_, freed)| freed.amount > 0) else {
+            return 0;
+        };
+        if !Planted::RefundSpentBeforeCommit.is_made() {
+            self.wanted.withheld.add(receipt.bucket, freed);
+        }
+        self.wanted.owe(receipt.bucket);
+        self.wanted.leave_unused(receipt.bucket);
+        back
     }
 
     /// Adds `units` to the bucket's next grant, for a request queued behind those that got [`Decision::Wait`] from
@@ -436,7 +469,9 @@ impl Leader {
             }
             return Settled { returned: 0, charged: self.charge_debt(state, now, settlement, debt) };
         }
-        Settled { returned: self.give_back(state, now, receipt, unused), charged: 0 }
+        let refund =
+            if receipt.is_durable() && !receipt.is_of_permit() { Self::refund_durably } else { Self::give_back };
+        Settled { returned: refund(self, state, now, receipt, unused), charged: 0 }
     }
 
     /// Charges units that were already used, even beyond the capacity. Returns the number charged.
@@ -482,6 +517,9 @@ impl Leader {
             return;
         }
         self.resets.note(bucket, Reset { at: now, until: granted.counts_until(now) });
+        if let Some((id, record)) = self.durable.reset_record(bucket, self.leadership, now) {
+            self.wanted.settle(id, record);
+        }
     }
 
     /// Like [`Leader::reset`], but does nothing and returns `false` if any leader has already handled this `request`.
@@ -591,21 +629,7 @@ impl Leader {
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
         let mut grants = self.wanted.take();
         grants.horizon = horizon;
-        self.fetch(self.wanted.buckets());
-        self.wanted.buckets().for_each(|bucket| state.fetch(bucket));
-        for (id, want) in self.wanted.take_buckets() {
-            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
-                continue;
-            };
-
-            let headroom = self.allowances.headroom(id.limit, &granted.algorithm, self.options.horizon_lead_ns);
-            let bucket = Bucket { id, granted, headroom, is_reset: self.wanted.is_resetting(id) };
-            spending.grants_for(&mut grants, &bucket, want, &self.options, id.limit.covered(covered), stamp.at);
-            if want.units > granted.algorithm.capacity() / 10 {
-                self.wanted.ask_for_much(id);
-            }
-        }
-
+        self.grant_wanted(state, stamp.at, covered, &mut grants);
         self.lower_unused(state, stamp.at, &mut grants);
         self.allowances.propose(&mut grants, state, stamp.at, self.options.horizon_lead_ns);
         self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
@@ -629,13 +653,51 @@ impl Leader {
         Some(Command::Grant { leadership: self.leadership, stamp, grants })
     }
 
+    /// Adds the grants that buckets have requested. `covered` is the horizon once the entry has committed.
+    fn grant_wanted(&mut self, state: &State, now: ShardTime, covered: ShardTime, grants: &mut Grants) {
+        self.fetch(self.wanted.buckets());
+        self.wanted.buckets().for_each(|bucket| state.fetch(bucket));
+        for (id, want) in self.wanted.take_buckets() {
+            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
+                continue;
+            };
+
+            let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
+            let headroom =
+                self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
+            let bucket = Bucket { id, granted, headroom, is_reset: self.wanted.is_resetting(id) };
+            if max_spare.is_some() {
+                TightGrants { grants, wanted: &mut self.wanted, options, covered, now }.fit(
+                    spending,
+                    &bucket,
+                    Some(want),
+                );
+            } else {
+                spending.grants_for(grants, &bucket, want, options, id.limit.covered(covered), now);
+            }
+            if want.units > max_spare.map_or(granted.algorithm.capacity() / 10, |_| 0) {
+                self.wanted.ask_for_much(id);
+            }
+        }
+    }
+
     /// Lowers grants that far exceed their buckets' needs, because a crash would lose the excess.
     fn lower_unused(&mut self, state: &State, now: ShardTime, grants: &mut Grants) {
         for id in self.wanted.take_unused() {
             // The limit may have been deleted.
-            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get(&id.limit)) else { continue };
-            let most = self.allowances.headroom(id.limit, &granted.algorithm, self.options.horizon_lead_ns).most;
-            match spending.lowered(granted, id.key, most, id.limit.covered(state.horizon()), &self.options, now) {
+            let (Some(granted), Some(spending)) = (state.limit(id.limit), self.limits.get_mut(&id.limit)) else {
+                continue;
+            };
+            let (options, max_spare) = (&self.options, self.durable.max_spare(id.limit));
+            let headroom =
+                self.allowances.headroom(id.limit, &granted.algorithm, options.horizon_lead_ns).within(max_spare);
+            let covered = id.limit.covered(state.horizon());
+            if max_spare.is_some() {
+                let bucket = Bucket { id, granted, headroom, is_reset: false };
+                TightGrants { grants, wanted: &mut self.wanted, options, covered, now }.fit(spending, &bucket, None);
+                continue;
+            }
+            match spending.lowered(granted, id.key, headroom.most, covered, options, now) {
                 Lowered::None => {}
                 Lowered::Ceiling(ceiling) => {
                     grants.ceilings.push((id, ceiling));

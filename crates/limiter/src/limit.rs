@@ -140,6 +140,12 @@ pub struct Limit {
 /// block a bucket for years.
 const MAX_DEBT_IN_BURSTS: u64 = 10;
 
+/// The unit of money: millionths of a dollar.
+const MONEY_UNIT: &str = "cost_micros";
+
+/// A token bucket with a longer period is a quota.
+const LONGEST_RATE_PERIOD_NS: i64 = 60_000_000_000;
+
 impl Limit {
     /// Default lifetime of a reservation, in nanoseconds. It outlasts a slow upstream call and its retries.
     pub const RESERVATION_TTL_NS: i64 = 600 * 1_000_000_000;
@@ -171,7 +177,26 @@ impl Limit {
     /// Returns the maximum units that a bucket may spend before they commit. A failover under load can cost every
     /// bucket that many. The default is 1% of the capacity, or 0 for `cost_micros`.
     pub fn max_loss(&self) -> u64 {
-        self.max_loss.unwrap_or(if self.unit.as_str() == "cost_micros" { 0 } else { self.algorithm.capacity() / 100 })
+        self.max_loss.unwrap_or(if self.unit.as_str() == MONEY_UNIT { 0 } else { self.algorithm.capacity() / 100 })
+    }
+
+    /// Returns whether the limit is a budget: an enforced limit on money, or an enforced quota of tokens.
+    pub fn is_budget(&self) -> bool {
+        let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
+        is_enforced && self.has_budget_unit() && (self.unit.as_str() == MONEY_UNIT || self.is_quota())
+    }
+
+    pub(crate) fn has_budget_unit(&self) -> bool {
+        matches!(self.unit.as_str(), MONEY_UNIT | "tokens" | "input_tokens" | "output_tokens")
+    }
+
+    /// Returns whether the limit is a window, or a token bucket with a period above a minute.
+    pub fn is_quota(&self) -> bool {
+        match self.adaptive.as_deref().unwrap_or(&self.algorithm) {
+            Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => true,
+            Algorithm::TokenBucket(pace) => pace.per_ns() > LONGEST_RATE_PERIOD_NS,
+            Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
+        }
     }
 
     /// Returns the maximum units that a settlement may charge beyond its reservation, or `None` for a concurrency

@@ -16,13 +16,27 @@ pub struct Receipt {
     /// When the units were taken.
     pub(crate) taken: ShardTime,
     /// The leadership that issued the receipt. If it or a later one ends without a handover, the units become
-    /// non-refundable, because a successor cannot distinguish them from unrecorded usage.
+    /// non-refundable, because a successor cannot distinguish them from unrecorded usage. The exception is a receipt
+    /// with the bit [`Receipt::DURABLE`] in this number.
     pub(crate) leadership: u64,
     /// Generation of the limit: the number of changes of its algorithm.
     pub(crate) generation: u32,
 }
 
 impl Receipt {
+    /// Marks a durable receipt. Earlier versions see an unknown leadership, so they never refund one unsafely.
+    pub(crate) const DURABLE: u64 = 1 << 63;
+
+    /// Returns whether a settlement refunds the units even after a leader crash, as it does for budgets.
+    pub fn is_durable(&self) -> bool {
+        self.leadership & Self::DURABLE != 0
+    }
+
+    /// The leadership that issued the receipt.
+    pub(crate) fn issuer(&self) -> u64 {
+        self.leadership & !Self::DURABLE
+    }
+
     /// Creates an empty receipt. Its limit id is unused, because limits are numbered from 0.
     pub fn of_nothing(key: Key) -> Self {
         Self::without_units(BucketId::new(LimitId(u64::MAX >> 1), key), SpentAt::Nothing)

@@ -326,10 +326,12 @@ impl BucketClient {
         }
     }
 
-    /// Returns the denied cost and status to cache for a remote bucket. Denials are always cached. The status after an
+    /// Returns the denied cost and status to cache for a remote bucket. The status after an
     /// admission is cached only if this node hosts no replica of the shard.
     fn worth_remembering(&self, matched: &Matched, outcome: &Outcome) -> Option<(u64, BucketStatus)> {
         match outcome {
+            // A budget's refunds are large and frequent, and its callers size their next request by `remaining`.
+            Outcome::Denied(status) if matched.limit.is_budget() => Some((0, *status)),
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
                 // A local replica already knows the remaining units.

@@ -421,7 +421,7 @@ impl Router {
     }
 
     /// Settles a reservation that has never left this node. Only its holder can settle it, so the parts whose cost was
-    /// reserved exactly need no commit.
+    /// reserved exactly need no commit. For budgets, success means that every refund has committed.
     pub async fn settle_own(
         &self,
         reservation: &Reservation,
@@ -430,7 +430,9 @@ impl Router {
         let (spent, mut changed) = (reservation.spent(actuals), reservation.clone());
         let is_exact = |part: &Part| actuals.of(&part.unit).is_none_or(|actual| actual == part.receipt.units);
         changed.parts.retain(|part| part.receipt.is_of_permit() || !is_exact(part));
-        if !changed.parts.is_empty() {
+        if changed.permits().next().is_none() && changed.parts.iter().any(|part| part.receipt.is_durable()) {
+            Box::pin(self.settler.settle_completely(&changed, &spent)).await?;
+        } else if !changed.parts.is_empty() {
             self.settle(&changed, &spent).await?;
         }
         Ok(())

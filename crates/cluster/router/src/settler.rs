@@ -132,6 +132,19 @@ impl Settler {
         }
     }
 
+    /// Settles all parts of a reservation that has a single holder and no permits. It fails unless every part has
+    /// committed, and a retry completes the rest.
+    pub(crate) async fn settle_completely(
+        &self,
+        reservation: &Reservation,
+        spent: &[UnitsSpent],
+    ) -> Result<(), SettleReservationError> {
+        self.check_debt(reservation, spent)?;
+        let mut settlements = reservation.settlements(reservation.id, spent);
+        self.bound_debts(&mut settlements);
+        self.settle_each(&settlements).await.map(drop)
+    }
+
     /// Settles the remaining parts under the winning request. Unavailable parts are retried in the background.
     async fn follow(
         self: &Arc<Self>,

@@ -307,6 +307,7 @@ impl<W: Waiter> Shard<W> {
             return self.effects.push(Effect::Stop("another leader has taken over"));
         }
 
+        leader.follow_budgets(context.limits, context.agreement.has_llm_extensions);
         let mut leading = Leading { leader: &mut leader, context, now: stamp.at };
         for (kind, receipt) in self.holds.take_expired(stamp.at) {
             if kind == HoldKind::Lasting {

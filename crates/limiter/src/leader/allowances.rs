@@ -61,6 +61,13 @@ pub(super) struct Headroom {
     pub(super) most: u64,
 }
 
+impl Headroom {
+    /// Caps the spare units at those of a budget, if the limit is one.
+    pub(super) fn within(self, max_spare: Option<u64>) -> Self {
+        max_spare.map_or(self, |spare| Self { least: self.least.min(spare), most: self.most.min(spare) })
+    }
+}
+
 impl Allowances {
     /// Records a request that needs a commit, now or later.
     pub(super) fn note(&mut self, bucket: BucketId, cost: u64) {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allowances::Allowances;
 use super::budget::Holding;
+use super::durable_limits::DurableLimits;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use super::shares::Owners;
@@ -47,6 +48,7 @@ pub(super) struct DecisionContext<'a> {
     pub(super) wanted: &'a mut PendingGrants,
     pub(super) holding: &'a mut Holding,
     pub(super) allowances: &'a mut Allowances,
+    pub(super) durable: &'a DurableLimits,
 }
 
 impl DecisionContext<'_> {
@@ -58,6 +60,21 @@ impl DecisionContext<'_> {
     /// Returns whether units must be granted before they are spent.
     pub(super) fn needs_grant(&self) -> bool {
         self.ask.consistency == Consistency::Exact
+    }
+
+    /// The most units that the bucket may be granted in advance.
+    pub(super) fn max_spare(&self) -> u64 {
+        self.durable.max_spare(self.ask.bucket.limit).unwrap_or(u64::MAX)
+    }
+
+    /// The refunds that the request must not spend yet, or `None` if it must wait for their commit.
+    #[inline]
+    pub(super) fn withheld(&self, slice: Option<ShardTime>) -> Option<i128> {
+        if self.needs_grant() {
+            self.wanted.withheld.amount(self.ask.bucket, self.granted.generation, slice)
+        } else {
+            Some(0)
+        }
     }
 
     /// Returns whether the bucket already exists or fits in the budget.
@@ -140,7 +157,8 @@ impl DecisionContext<'_> {
 
     pub(super) fn admitted(&self, status: BucketStatus, units: u64, spent: SpentAt) -> Decision {
         let bucket = self.ask.bucket;
-        let (leadership, generation) = (self.leadership, self.granted.generation);
+        let mark = if self.durable.is_durable(bucket.limit) && self.needs_grant() { Receipt::DURABLE } else { 0 };
+        let (leadership, generation) = (self.leadership | mark, self.granted.generation);
         Decision::Admitted(status, Receipt { bucket, units, spent, taken: self.now, leadership, generation })
     }
 }

@@ -60,7 +60,9 @@ impl DecisionContext<'_> {
             return Decision::Refused(Refusal::NoRoom);
         }
 
-        if !self.draw_on_grant(pace, pace.at(end), ceiling, is_new) {
+        // The request must also fit if the withheld refunds never commit.
+        let withheld = self.withheld(None).filter(|ticks| *ticks == 0 || pace.wait_ns(end + ticks, now) == 0);
+        if !withheld.is_some_and(|ticks| self.draw_on_grant(pace, pace.at(end + ticks), ceiling, is_new)) {
             let last_use = self.last_use(pace);
             let fits = |units| pace.wait_ns(pace.end(arrival, last_use, units), now) == 0;
             return self.wait_for_grant(is_new, fits);
@@ -171,9 +173,11 @@ impl DecisionContext<'_> {
     /// Requests the next grant of a bucket that has spent up to `end`, before its `right` runs out.
     fn ask_ahead(&mut self, pace: Pace, end: ShardTime, right: ShardTime, allowance_ns: i64) {
         let bucket = self.ask.bucket;
-        let Headroom { least, .. } =
-            self.allowances.headroom(bucket.limit, &self.granted.algorithm, self.options.horizon_lead_ns);
-        let units = units_a_grant(pace, pace.ticks(end), self.options, self.now);
+        let Headroom { least, .. } = self
+            .allowances
+            .headroom(bucket.limit, &self.granted.algorithm, self.options.horizon_lead_ns)
+            .within(self.durable.max_spare(bucket.limit));
+        let units = units_a_grant(pace, pace.ticks(end), self.options, self.now).min(self.max_spare());
         let grantable_ns = latest_ceiling(pace, self.options, self.now).since(end).max(0);
         let reserve_ns = pace.ceil_ns(pace.span(units)).min(grantable_ns) / 2;
 

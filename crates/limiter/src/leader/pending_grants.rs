@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::withheld::Withheld;
 use crate::permits::{Permit, units_out};
 use crate::state::LimitState;
 use crate::window::SliceGrant;
@@ -41,6 +42,8 @@ pub(super) struct PendingGrants {
     is_jittered: bool,
     /// Changes that go into the next log entry verbatim, such as permits, releases, settlements and resets.
     grants: Grants,
+    /// Refunds that cannot be spent yet.
+    pub(super) withheld: Withheld,
     /// Requested permits that are not known to be committed, by bucket.
     pending_permits: BTreeMap<BucketId, Vec<Permit>>,
     /// The first bucket of the next log entry, if not all buckets fit.
@@ -86,7 +89,7 @@ pub(super) struct Want {
     pub(super) usable_ns: i64,
     /// True if the window's next slice needs a grant too.
     pub(super) next_slice: bool,
-    /// True if a settlement overdrew the bucket. It is acknowledged when the next log entry commits.
+    /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.
     pub(super) is_in_debt: bool,
     /// True if the bucket has spent from an allowance, so the next log entry must carry its usage.
     pub(super) is_behind: bool,
@@ -105,6 +108,7 @@ impl PendingGrants {
             patience_ns: i64::MAX,
             is_jittered: false,
             grants: Grants::default(),
+            withheld: Withheld::default(),
             pending_permits: BTreeMap::new(),
             take_next: BucketId::default(),
             buckets_in_flight: Vec::new(),
@@ -313,7 +317,7 @@ impl PendingGrants {
         self.is_request_waiting = true;
     }
 
-    /// Adds the bucket's debt to the next log entry.
+    /// Adds the bucket's debt or durable refund to the next log entry.
     pub(super) fn owe(&mut self, bucket: BucketId) {
         self.want(bucket, 0).is_in_debt = true;
         self.is_debt_waiting = true;
@@ -412,6 +416,7 @@ impl PendingGrants {
     /// Takes the changes that go into the next log entry verbatim.
     pub(super) fn take(&mut self) -> Grants {
         let grants = std::mem::take(&mut self.grants);
+        self.withheld.propose();
         self.resets_in_flight.extend_from_slice(&grants.reset);
         let removals = grants.inline_limits.iter().filter(|(_, algorithm)| algorithm.is_none());
         self.removals_in_flight.extend(removals.map(|(limit, _)| *limit));
@@ -496,6 +501,7 @@ impl PendingGrants {
         self.new_buckets_in_flight.clear();
         self.buckets_in_flight.clear();
         self.removals_in_flight.clear();
+        self.withheld.committed();
 
         // Large grants may have left an excess, and buckets with lowered grants may now be evictable.
         for bucket in std::mem::take(&mut self.much_in_flight) {

@@ -33,6 +33,14 @@ pub(super) fn named_end(granted: &LimitState, refunds: &Refunds, receipt: &Recei
     Some(end)
 }
 
+/// The earliest that a receipt's interval can end, in the current generation. It needs no refund history, because the
+/// units cannot have refilled before they were taken.
+pub(super) fn earliest_end(granted: &LimitState, receipt: &Receipt) -> Option<Ticks> {
+    let pace = granted.algorithm_of(receipt.generation)?.pace()?;
+    let spent = SpentAt::Interval { end: pace.ticks(receipt.taken) + pace.span(receipt.units) };
+    named_end(granted, &Refunds::default(), &Receipt { spent, ..*receipt })
+}
+
 /// The latest that a receipt's interval can end: within a burst of when it was taken, if the limit has not changed since.
 pub(super) fn latest_end(granted: &LimitState, receipt: &Receipt, pace: Pace) -> Ticks {
     if receipt.generation == granted.generation { pace.latest_end(receipt.taken) } else { MOST_TICKS }

@@ -4,8 +4,9 @@ use super::arrivals::Arrivals;
 use super::bucket::Bucket;
 use super::options::LeaderOptions;
 use super::pending_grants::Want;
-use super::receipt_ends::{has_passed, latest_end, named_end, slice_now};
+use super::receipt_ends::{earliest_end, has_passed, latest_end, named_end, slice_now};
 use super::window_uses::WindowUses;
+use super::withheld::Freed;
 use super::{paced, windowed};
 use crate::gcra::Rounding;
 use crate::refunds::{Moved, Refund, Refunds};
@@ -95,33 +96,48 @@ impl Spending {
         }
     }
 
-    /// Refunds up to `units`, excluding those that have refilled. Returns the number refunded.
-    pub(super) fn give_back(&mut self, granted: &LimitState, receipt: &Receipt, units: u64, now: ShardTime) -> u64 {
+    /// Refunds up to `units`, excluding those that have refilled. Returns the number refunded and the part of the grants
+    /// that they free.
+    ///
+    /// For a receipt from before a crash, `unseen_until` is the time up to which earlier leaders may spend.
+    pub(super) fn give_back(
+        &mut self,
+        granted: &LimitState,
+        receipt: &Receipt,
+        units: u64,
+        now: ShardTime,
+        unseen_until: Option<ShardTime>,
+    ) -> Option<(u64, Freed)> {
+        let (generation, key) = (granted.generation, receipt.bucket.key);
         match self {
             Self::Paced(algorithm, arrivals, refunds) => {
-                let Some(pace) = algorithm.pace() else { return 0 };
-                let Some(named) = named_end(granted, refunds, receipt) else { return 0 };
-                let (generation, key, now) = (granted.generation, receipt.bucket.key, pace.ticks(now));
+                let pace = algorithm.pace()?;
+                let now = pace.ticks(now);
                 let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(granted.start(key)));
-                let end = refunds.end_now(generation, key, named).min(latest_end(granted, receipt, pace));
+                let (named, end, from) = if let Some(until) = unseen_until {
+                    // The interval's position is unknown, so the refund shifts all other receipts.
+                    (now, earliest_end(granted, receipt)?.min(arrival), pace.ticks(until))
+                } else {
+                    let named = named_end(granted, refunds, receipt)?;
+                    (named, refunds.end_now(generation, key, named).min(latest_end(granted, receipt, pace)), now)
+                };
 
-                let lowered = pace.refunded(arrival, end, units, refunds.refundable_from(generation, key, named, now));
-                if lowered != arrival {
-                    let back = arrival - lowered;
+                let lowered = pace.refunded(arrival, end, units, refunds.refundable_from(generation, key, named, from));
+                let back = arrival - lowered;
+                if back != 0 {
                     refunds.note(generation, key, Refund { end: named, arrival, back }, now);
                     arrivals.set(pace, key, lowered);
                 }
 
                 // Round, because a fraction of a unit refills even before an immediate refund.
-                pace.nearest_units(arrival - lowered).min(units)
+                Some((pace.nearest_units(back).min(units), Freed { generation, slice: None, amount: back }))
             }
             Self::Windowed(algorithm, uses) => {
-                let Some(rule) = WindowRule::of(algorithm) else { return 0 };
-                let Some(start) = slice_now(granted, receipt) else { return 0 };
-                let key = receipt.bucket.key;
-                uses.expand(rule, key, granted.slices(key)).give_back(start, units, now)
+                let (rule, start) = (WindowRule::of(algorithm)?, slice_now(granted, receipt)?);
+                let back = uses.expand(rule, key, granted.slices(key)).give_back(start, units, now);
+                Some((back, Freed { generation, slice: Some(start), amount: back.into() }))
             }
-            Self::Permitted => 0,
+            Self::Permitted => None,
         }
     }
 

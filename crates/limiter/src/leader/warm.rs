@@ -20,6 +20,9 @@ impl Leader {
         if cost == 0 || bucket.limit.is_inline() || self.reshaping.is_some() || self.wanted.is_resetting(bucket) {
             return None;
         }
+        if self.wanted.withheld.contains(bucket) {
+            return None;
+        }
         let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
         };

@@ -80,8 +80,14 @@ impl DecisionContext<'_> {
         let bucket = self.ask.bucket;
         let slices = self.granted.slices(bucket.key);
         let right = self.wanted.unlowered(bucket, slice.start, units_granted(slices, slice.start));
-        let spent = used.units_in(slice.start).saturating_add(self.ask.cost);
-        let allowance = self.allowances.units(bucket.limit, self.now);
+        let Some(withheld) = self.withheld(Some(slice.start)).and_then(|units| u64::try_from(units).ok()) else {
+            return false;
+        };
+        let spent = used.units_in(slice.start).saturating_add(self.ask.cost).saturating_add(withheld);
+
+        // A withheld refund in any slice would free part of the allowance.
+        let allowance =
+            if self.wanted.withheld.contains(bucket) { 0 } else { self.allowances.units(bucket.limit, self.now) };
         if spent > right && allowance > 0 {
             let uncommitted = |(start, units): (_, u64)| {
                 i128::from(units.saturating_sub(self.wanted.unlowered(bucket, start, units_granted(slices, start))))
@@ -100,7 +106,8 @@ impl DecisionContext<'_> {
 
         // Request more units before this grant runs out, and the next slice before this one ends.
         let free = rule.quota().units().saturating_sub(used.units().saturating_add(self.ask.cost));
-        let reserve = units_a_grant(rule, used, self.options.commit_ns).min(free) / 2;
+        let max_spare = self.max_spare();
+        let reserve = units_a_grant(rule, used, self.options.commit_ns).min(free).min(max_spare) / 2;
         if spent > right {
             self.note_load();
             self.wanted.catch_up(bucket);
@@ -113,6 +120,7 @@ impl DecisionContext<'_> {
         let sliding = matches!(rule, WindowRule::Sliding(_));
         if sliding
             && late
+            && max_spare > 1
             && (allowance == 0 || reserve > allowance)
             && !used.is_empty()
             && units_granted(slices, slice.end) == 0
@@ -200,6 +208,48 @@ pub(super) fn slices_for(
 
     let present = more_in(present, if want.is_only_behind { 0 } else { want.units.max(1).saturating_add(chunk - 1) });
     past.chain(present).chain(coming.flatten()).collect()
+}
+
+/// Returns the changes that set a budget's grants to its usage, its demand and at most its headroom. Without a `want`, no
+/// grant rises.
+pub(super) fn tight_slices(
+    rule: WindowRule,
+    used: &WindowUse,
+    want: Option<Want>,
+    bucket: &Bucket<'_>,
+    commit_ns: i64,
+    now: ShardTime,
+) -> Vec<SliceGrant> {
+    let (present, granted, most) = (rule.slice(now), bucket.slices(), bucket.headroom.most);
+    let free = rule.quota().units().saturating_sub(used.units());
+    let decided_by = now.plus(commit_ns.saturating_mul(COMMITS_TO_DECIDE));
+
+    // A sliding window's next slice can have up to half of the headroom.
+    let has_next = want.is_some_and(|want| want.next_slice) || units_granted(granted, present.end) > 0;
+    let early = if has_next { units_by_rate(rule, commit_ns).min(most / 2) } else { 0 };
+    let spare = match want {
+        Some(want) if want.is_only_behind => 0,
+        Some(_) => (units_a_grant(rule, used, commit_ns) - 1).min(most - early),
+        None => most - early,
+    };
+
+    let mut changes = exact_slices(rule, used, granted);
+    let slices = std::iter::successors(Some(present), |slice| Some(rule.slice(slice.end))).take(MOST_SLICES);
+    for (Slice { start, end }, ahead) in slices.zip([spare, early].into_iter().chain(std::iter::repeat(0))) {
+        let demand = want.filter(|_| start <= decided_by).map_or(0, |want| want.units);
+        let more = demand.saturating_add(ahead).min(free);
+        if more == 0 && start != present.start {
+            break;
+        }
+        changes.retain(|other| other.start != start);
+        changes.push(SliceGrant { start, end, units: used.units_in(start).saturating_add(more) });
+    }
+
+    changes.retain(|slice| {
+        let before = units_granted(granted, slice.start);
+        slice.units < before || slice.units > before && want.is_some()
+    });
+    changes
 }
 
 /// Returns lower grants if a bucket's unspent units exceed `most_unused` plus one grant. Only the current slice keeps a

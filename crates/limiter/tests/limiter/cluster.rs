@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tollgate_limiter::{
     AcquireInput, Algorithm, Applied, BucketId, BucketStatus, Budget, ClockReading, Command, Consistency,
-    DEPOSED_SPENDS_NS, Decision, Key, Leader, LeaderOptions, LimitId, LimitSpec, Receipt, Settlement, SettlementId,
-    ShardTime, SpentAt, Stamp, State,
+    DEPOSED_SPENDS_NS, Decision, Key, Leader, LeaderOptions, LimitId, LimitSpec, Limits, Receipt, Settlement,
+    SettlementId, ShardTime, SpentAt, Stamp, State,
 };
 
 use crate::history::{Admission, Reset};
@@ -28,6 +28,8 @@ pub(crate) struct Cluster {
     /// Every reset, with how many admissions there were before.
     pub(crate) resets: Vec<(usize, Reset)>,
     pub(crate) now: ShardTime,
+    /// The definitions from which new leaders learn which limits are budgets.
+    pub(crate) budgets: Limits,
     /// A planted bug: a new leader does not commit a takeover first.
     pub(crate) skips_takeovers: bool,
     /// A planted bug: what comes back is given back twice.
@@ -103,6 +105,7 @@ impl Cluster {
             admitted: Vec::new(),
             resets: Vec::new(),
             now: ShardTime::from_nanos(start_ns),
+            budgets: Limits::default(),
             skips_takeovers: false,
             refunds_twice: false,
             spends_after_handover: false,
@@ -191,15 +194,20 @@ impl Cluster {
     /// The leader makes a bucket whole, unless a deposed one may still spend from it. By now the leases of nodes have run out that were deposed long enough ago.
     pub(crate) fn reset(&mut self, index: usize, limit: LimitId, bucket: u8) {
         let now = self.clock(index);
-        for other in 0..self.nodes.len() {
-            if self.nodes[other].deposed.is_some_and(|deposed| now.since(deposed) >= DEPOSED_SPENDS_NS) {
-                self.crash(other);
-            }
-        }
+        self.expire_leases(now);
         let node = &mut self.nodes[index];
         if let Some(leader) = node.leader.as_mut().filter(|_| !node.state.has_deposed(now)) {
             leader.reset(&node.state, BucketId::new(limit, key(bucket)), now);
             self.resets.push((self.admitted.len(), Reset { bucket: BucketId::new(limit, key(bucket)), at: now }));
+        }
+    }
+
+    /// Stops the leaders that were deposed more than a lease ago.
+    pub(crate) fn expire_leases(&mut self, now: ShardTime) {
+        for other in 0..self.nodes.len() {
+            if self.nodes[other].deposed.is_some_and(|deposed| now.since(deposed) >= DEPOSED_SPENDS_NS) {
+                self.crash(other);
+            }
         }
     }
 
@@ -304,7 +312,9 @@ impl Cluster {
             node.applied = self.log.len();
             node.leader = Some(Leader::new(leadership, options()));
         }
-        node.leader.as_mut().expect("it was made above").sync_with(&node.state);
+        let leader = node.leader.as_mut().expect("it was made above");
+        leader.sync_with(&node.state);
+        leader.follow_budgets(&self.budgets, true);
     }
 
     /// The leader hands over, if it has seen the whole log and has nothing in flight; at most `most` commands make it.

@@ -1,0 +1,84 @@
+//! Sets a budget's grants to its usage plus its demand, so that a crash loses at most `max_loss` beyond that.
+//!
+//! The entry that records a settlement also lowers the grant, which makes an acknowledged refund durable.
+
+use super::allowances::Headroom;
+use super::bucket::Bucket;
+use super::options::LeaderOptions;
+use super::pending_grants::{PendingGrants, Want};
+use super::spending::Spending;
+use super::{paced, windowed};
+use crate::gcra::Ticks;
+use crate::window::{SliceGrant, WindowRule, WindowUse};
+use crate::{Grants, Pace, ShardTime};
+
+/// The log entry that is being built.
+pub(super) struct TightGrants<'a> {
+    pub(super) grants: &'a mut Grants,
+    pub(super) wanted: &'a mut PendingGrants,
+    pub(super) options: &'a LeaderOptions,
+    /// The horizon once the entry has committed.
+    pub(super) covered: ShardTime,
+    pub(super) now: ShardTime,
+}
+
+impl TightGrants<'_> {
+    /// Raises or lowers a bucket's grants. Without a `want`, it only removes an excess.
+    pub(super) fn fit(&mut self, spending: &mut Spending, bucket: &Bucket<'_>, want: Option<Want>) {
+        // The bucket stays in memory, or its new grants would count as spent.
+        let key = bucket.id.key;
+        match spending {
+            Spending::Paced(algorithm, arrivals, _) => {
+                let Some(pace) = algorithm.pace() else { return };
+                let arrival = arrivals.get(pace, key).unwrap_or_else(|| pace.ticks(bucket.granted.start(key)));
+                arrivals.set(pace, key, arrival);
+                self.fit_ceiling(pace, arrival, bucket, want);
+            }
+            Spending::Windowed(algorithm, uses) => {
+                let Some(rule) = WindowRule::of(algorithm) else { return };
+                let used = uses.expand(rule, key, bucket.slices());
+                used.prune(self.now);
+                self.fit_slices(rule, used, bucket, want);
+            }
+            Spending::Permitted => {}
+        }
+    }
+
+    fn fit_ceiling(&mut self, pace: Pace, arrival: Ticks, bucket: &Bucket<'_>, want: Option<Want>) {
+        let headroom @ Headroom { most, .. } = bucket.headroom;
+        let present = bucket.ceiling().unwrap_or(ShardTime::MIN);
+        let ceiling = match want {
+            Some(want) if want.units > 0 || most > 0 && !want.is_only_behind => {
+                paced::with_headroom(pace, arrival, (want.units, want.usable_ns), headroom, self.options, self.now)
+            }
+            Some(_) => pace.at(arrival),
+            None => pace.at(pace.end(arrival, pace.ticks(self.now), most)).min(present),
+        };
+
+        // The horizon covers at most a burst, and a debt can exceed that.
+        if ceiling != present && (ceiling.max(present) > self.covered || want.is_some_and(|want| want.is_in_debt)) {
+            self.grants.ceilings.push((bucket.id, ceiling));
+            let spendable = pace.at(pace.ticks(ceiling) + self.deducted(bucket, None)).plus(-1).max(ceiling);
+            self.wanted.trimming(bucket.id, spendable);
+        }
+    }
+
+    fn fit_slices(&mut self, rule: WindowRule, used: &WindowUse, bucket: &Bucket<'_>, want: Option<Want>) {
+        let slices = windowed::tight_slices(rule, used, want, bucket, self.options.commit_ns, self.now);
+        if slices.is_empty() {
+            return;
+        }
+        self.grants.slices.extend(slices.iter().map(|slice| (bucket.id, *slice)));
+        let spendable = |slice: SliceGrant| {
+            let deducted = u64::try_from(self.deducted(bucket, Some(slice.start))).unwrap_or(0);
+            SliceGrant { units: slice.units.saturating_add(deducted), ..slice }
+        };
+        let spendable = slices.into_iter().map(spendable).collect();
+        self.wanted.lowering(bucket.id, spendable);
+    }
+
+    /// The refunds that the new grant already excludes. While it is in flight, decisions must not deduct them again.
+    fn deducted(&self, bucket: &Bucket<'_>, slice: Option<ShardTime>) -> i128 {
+        self.wanted.withheld.amount(bucket.id, bucket.granted.generation, slice).unwrap_or(0)
+    }
+}
