@@ -35,7 +35,8 @@ struct BuiltIn {
 }
 
 fn built_in() -> Vec<BuiltIn> {
-    let rules = Alerts::default().options().rules.into_iter();
+    // Metrics have no series per bucket, so only the nodes can evaluate budgets.
+    let rules = Alerts::default().options().rules.into_iter().filter(|rule| rule.name != "budget_used");
     rules
         .map(|rule| {
             let signal = rule.signal.name();

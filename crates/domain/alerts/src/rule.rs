@@ -40,6 +40,8 @@ pub struct Thresholds {
     pub redis_latency: f64,
     /// Denials of one limit, or of one key, per minute.
     pub breaches: f64,
+    /// The spent share of a budget, in percent.
+    pub budget: f64,
 }
 
 const SECOND_MS: i64 = 1_000;
@@ -110,6 +112,11 @@ impl Rule {
             rule("dead_letters", Signal::DeadLetters, 10.0, Warning, SLACK),
             after(MINUTE_MS, rule("workers_away", Signal::WorkersAway, 0.0, Error, SLACK)),
             rule("no_room", Signal::NoRoom, 0.0, Critical, BOTH),
+            // One reading can miss a reservation whose response is still in flight.
+            Self {
+                keep_firing_for_ms: 0,
+                ..after(2 * SECOND_MS, rule("budget_used", Signal::BudgetUsed, thresholds.budget, Warning, SLACK))
+            },
         ]
     }
 }

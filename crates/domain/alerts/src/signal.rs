@@ -76,6 +76,9 @@ pub enum Signal {
     WorkersAway,
     /// 1 if `max_buckets` or `max_memory` is reached, per node. This variant is an encoding extension.
     NoRoom,
+    /// Percentage of a budget that is spent, per bucket, without the reservations of calls in flight. This variant is
+    /// part of encoding extension 3.
+    BudgetUsed,
 }
 
 impl Signal {
@@ -83,7 +86,7 @@ impl Signal {
     pub const LABEL: &str = "signal";
 
     /// All signals.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::ErrorRate,
         Self::QueueFull,
         Self::CircuitTrips,
@@ -105,6 +108,7 @@ impl Signal {
         Self::DeadLetters,
         Self::WorkersAway,
         Self::NoRoom,
+        Self::BudgetUsed,
     ];
 
     /// Returns the signal's name in the configuration.
@@ -132,6 +136,7 @@ impl Signal {
             Self::DeadLetters => "dead_letters",
             Self::WorkersAway => "workers_away",
             Self::NoRoom => "no_room",
+            Self::BudgetUsed => "budget_used",
         }
     }
 
@@ -145,7 +150,7 @@ impl Signal {
     #[must_use]
     pub fn greatest(self) -> Option<f64> {
         match self {
-            Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull => Some(100.0),
+            Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull | Self::BudgetUsed => Some(100.0),
             // The last histogram bucket is unbounded, so it reports its lower bound.
             Self::ResponseTime => Some(1_000.0),
             Self::UsageSpike => Some(super::spike::CEILING),
@@ -167,7 +172,7 @@ impl Signal {
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
-            Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull => " %",
+            Self::ErrorRate | Self::QueueFull | Self::BatchFailures | Self::DiskFull | Self::BudgetUsed => " %",
             Self::CircuitTrips | Self::Breaches | Self::KeyDenials | Self::DeadLetters => " per minute",
             Self::ResponseTime | Self::RedisLatency => " ms",
             Self::Leaderless | Self::RedisUnavailable | Self::QueueStuck => " s",

@@ -35,6 +35,7 @@ impl Alerts {
             batch_failures: self.batch_failure_threshold,
             redis_latency: self.redis_latency_threshold as f64,
             breaches: self.breaches_threshold as f64,
+            budget: self.budget_threshold,
         }
     }
 

@@ -33,6 +33,8 @@ pub struct Alerts {
     /// Denials per minute above which `breaches` fires for a limit and `excessive_use` fires for a key, 1 to
     /// 1,000,000,000. Default: `100`.
     pub breaches_threshold: u64,
+    /// Spent percentage of an LLM budget above which the `budget_used` rule fires, from 0 to below 100. Default: `80`.
+    pub budget_threshold: f64,
     /// HTTP or HTTPS URL of your copy of the runbook, which notifications link to. If omitted, they show the runbook's
     /// path in the repository.
     pub runbook_url: Option<String>,
@@ -98,6 +100,7 @@ impl Default for Alerts {
             batch_failure_threshold: 10.0,
             redis_latency_threshold: 100,
             breaches_threshold: 100,
+            budget_threshold: 80.0,
             runbook_url: None,
             receivers: Receivers::default(),
             rules: BTreeMap::new(),
@@ -127,6 +130,10 @@ impl Alerts {
             ("batch_failure_threshold", self.batch_failure_threshold),
         ] {
             in_range(field, &percent, &(0.0..=100.0))?;
+        }
+
+        if !(0.0..100.0).contains(&self.budget_threshold) {
+            return Err(FieldError::new("budget_threshold", "must be a percentage from 0 to below 100"));
         }
 
         for (field, count) in [

@@ -11,12 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::FutureExt;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_alerts::{
-    AlertOptions, Applied as Ledgered, Content, Entry, Evaluator, InheritedAttempts, Message, Subject, Transition,
-    Watch, Window,
+    AlertOptions, Applied as Ledgered, Content, Entry, Evaluator, InheritedAttempts, Message, Signal, Subject,
+    Transition, Values, Watch, Window,
 };
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
@@ -25,8 +27,11 @@ use tollgate_peers::groups::MetaGroup;
 use tollgate_peers::peers::client::Peers;
 use tollgate_peers::peers::wire::Notice;
 use tollgate_raft::{LeaderId, NodeId};
+use tollgate_router::router::Router;
 
 use crate::alerts::attempts::Attempts;
+use crate::alerts::budget_holds::BudgetHolds;
+use crate::alerts::budget_survey::{BudgetSurvey, Surveyed};
 use crate::alerts::delivering::{ATTEMPT_ENDED_MS, Delivering};
 use crate::alerts::ledger::{LedgerClock, write};
 use crate::alerts::samples::{Samples, Taken};
@@ -60,6 +65,8 @@ pub(crate) struct AlertArgs {
     pub(crate) peers: Arc<Peers>,
     pub(crate) view: Arc<ArcSwap<View>>,
     pub(crate) samples: Arc<Samples>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) attempts: Attempts,
     pub(crate) options: watch::Receiver<AlertOptions>,
     pub(crate) environment: Environment,
@@ -91,6 +98,9 @@ struct Evaluation {
     advances: u64,
     /// Attempts of earlier leaders that may still arrive.
     inherited: InheritedAttempts,
+    /// The survey of budgets that is running, and the values of the last one until they are evaluated.
+    survey: Option<JoinHandle<Surveyed>>,
+    budgets: Option<Values>,
 }
 
 pub(crate) struct AlertActor;
@@ -136,6 +146,7 @@ impl AlertState {
     fn tick(&mut self) {
         self.follow_leadership();
         self.route_samples();
+        self.survey_budgets();
         self.evaluate();
         self.deliver();
     }
@@ -162,7 +173,7 @@ impl AlertState {
     }
 
     /// Starts an evaluation from the committed state, keeping the samples of `before`.
-    fn begin(&self, leadership: LeaderId, options: AlertOptions, before: Option<Evaluation>) -> Evaluation {
+    fn begin(&self, leadership: LeaderId, options: AlertOptions, mut before: Option<Evaluation>) -> Evaluation {
         let (latest_ms, advances, standing) = self.args.group.state().read(|state| {
             let standing = state.alerts().standing();
             let standing =
@@ -186,6 +197,8 @@ impl AlertState {
             leadership,
             options,
             clock,
+            survey: before.as_mut().and_then(|before| before.survey.take()),
+            budgets: None,
             window: before.map(|before| before.window).unwrap_or_default(),
             evaluator,
             changes: unknown.into(),
@@ -211,6 +224,48 @@ impl AlertState {
         if !leaders.is_empty() {
             let own = samples.take().into_iter().filter(|taken| taken.node == *me).map(notice);
             own.for_each(|notice| leaders.iter().for_each(|leader| peers.tell(*leader, &notice)));
+        }
+    }
+
+    /// Collects the last survey of budgets once it has ended, and starts the next one.
+    fn survey_budgets(&mut self) {
+        let is_idle = |evaluation: &&mut Evaluation| evaluation.survey.as_ref().is_none_or(JoinHandle::is_finished);
+        let Some(evaluation) = self.evaluation.as_mut().filter(is_idle) else { return };
+        let last = evaluation.survey.take().and_then(|survey| survey.now_or_never()?.ok());
+        let (values, buckets) = last.map(|Surveyed { values, next }| (values, next)).unzip();
+        evaluation.budgets = values;
+
+        let AlertArgs { group, census, router, peers, view, budget_holds, .. } = &self.args;
+        let rules = evaluation.options.rules.iter().filter(|rule| rule.signal == Signal::BudgetUsed);
+        let Some(threshold) = rules.map(|rule| rule.fire).reduce(f64::min) else { return };
+        let mut firing = BTreeMap::new();
+        let version = group.state().read(|state| {
+            for (subject, standing) in
+                state.alerts().standing().filter(|(_, standing)| standing.signal == Signal::BudgetUsed)
+            {
+                let mut labels = subject.labels.clone();
+                labels.remove(Signal::LABEL);
+                let highest = firing.entry(labels).or_insert(0.0);
+                *highest = standing.value.max(*highest);
+            }
+            state.limits().version()
+        });
+
+        // Stale limits, as at startup, would resolve the alerts of budgets that they lack.
+        let limits = router.limits();
+        let is_needed = !firing.is_empty() || limits.iter().any(|(_, limit)| limit.is_budget());
+        let is_current = buckets.is_some() || limits.version() >= version;
+        if is_needed && is_current && census.agreement().has_llm_extensions {
+            let survey = BudgetSurvey {
+                router: Arc::clone(router),
+                peers: Arc::clone(peers),
+                holds: Arc::clone(budget_holds),
+                nodes: view.load().nodes.keys().copied().collect(),
+                buckets: buckets.unwrap_or_default(),
+                firing,
+                threshold,
+            };
+            evaluation.survey = Some(tokio::spawn(survey.run()));
         }
     }
 
@@ -386,8 +441,9 @@ impl Evaluation {
     fn look(&mut self, census: &Census) -> u64 {
         let mut readings = self.window.read(self.clock.mono_ms(Instant::now()));
         if census.agreement().has_extensions {
-            readings.set_flags(tollgate_alerts::Signal::NoRoom, &census.full_nodes());
+            readings.set_flags(Signal::NoRoom, &census.full_nodes());
         }
+        readings.values.extend(self.budgets.take().map(|values| (Signal::BudgetUsed, values)));
         let before = self.evaluator.overlooked;
         self.changes.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
         self.evaluator.overlooked - before

@@ -27,6 +27,7 @@ use tollgate_storage::GroupId;
 
 use crate::alerts::actor::AlertArgs;
 use crate::alerts::attempts::Attempts;
+use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::actor::{LimitPublisher, MetaArgs};
@@ -48,6 +49,7 @@ pub(crate) struct Components {
     pub(crate) settings: BucketSettings,
     pub(crate) budget: Budget,
     pub(crate) samples: Arc<Samples>,
+    pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) attempts: Attempts,
     pub(crate) unreturned: Arc<Unreturned>,
     /// The job groups that this node leads.
@@ -87,6 +89,7 @@ impl Components {
             settings: BucketSettings { leader, deadline: options.deadline, nodes: Arc::new(AtomicU64::new(1)) },
             budget,
             samples: Arc::default(),
+            budget_holds: Arc::default(),
             attempts: Attempts::default(),
             unreturned: Arc::default(),
             jobs: Arc::default(),
@@ -128,6 +131,7 @@ impl Components {
         meta: &Arc<MetaGroup>,
         hosting: &GroupHost,
         options: &watch::Sender<AlertOptions>,
+        router: &Arc<Router>,
     ) -> AlertArgs {
         AlertArgs {
             me: hosting.me,
@@ -137,6 +141,8 @@ impl Components {
             view: Arc::clone(&self.publisher.view),
             samples: Arc::clone(&self.samples),
             attempts: self.attempts.clone(),
+            router: Arc::clone(router),
+            budget_holds: Arc::clone(&self.budget_holds),
             options: options.subscribe(),
             census: Arc::clone(&hosting.census),
             environment: hosting.environment.clone(),
@@ -173,6 +179,7 @@ impl Components {
             quorums: Arc::clone(&self.quorums),
             denials: Arc::clone(&self.publisher.denials),
             samples: Arc::clone(&self.samples),
+            budget_holds: Arc::clone(&self.budget_holds),
             unreturned: Arc::clone(&self.unreturned),
             jobs: Arc::clone(&self.jobs),
         }

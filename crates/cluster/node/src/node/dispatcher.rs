@@ -35,6 +35,7 @@ use tollgate_router::unreturned::Unreturned;
 use tollgate_shard::Answer;
 use tollgate_transport::Handler;
 
+use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
 use crate::meta::msg::MetaMsg;
@@ -76,6 +77,7 @@ pub(crate) struct LocalServices {
     pub(crate) quorums: Arc<QuorumWatch>,
     pub(crate) denials: Arc<DenialCache>,
     pub(crate) samples: Arc<Samples>,
+    pub(crate) budget_holds: Arc<BudgetHolds>,
     pub(crate) unreturned: Arc<Unreturned>,
     pub(crate) jobs: Arc<JobLeaders>,
 }
@@ -152,6 +154,9 @@ impl RpcDispatcher {
             }
             Request::Ping => ready(&Pong { formed: self.is_known || self.services.get().is_some() }),
             Request::OwedShards => ready(&self.census.owed_shards()),
+            Request::BudgetHolds => {
+                ready(&self.services.get().map(|services| services.budget_holds.report()).unwrap_or_default())
+            }
             Request::IsVoter => ready(&self.groups.replica(0).map(|meta| meta.voters().contains(&from))),
             Request::Leader => ask_actor(&self.meta, MetaMsg::Leader, || None::<(NodeId, String)>),
             Request::Lease { version } => self.lease(from, version),

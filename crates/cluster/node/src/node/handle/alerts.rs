@@ -1,17 +1,25 @@
 //! The node's alerting API: samples, configuration, receiver tests and silences.
 
+use std::sync::Arc;
+
 use tollgate_alerts::sample::Sample;
 use tollgate_alerts::{AlertOptions, Applied as Ledgered, Attempt, Ledger, Silence};
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::state::{Applied, Change};
 
 use super::Node;
+use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::receiver_tests::TestedAlready;
 
 impl Node {
     /// Submits the node's measurements of the last second for alert evaluation.
     pub fn observe(&self, sample: Sample) {
         self.samples.add(self.me, sample, 0);
+    }
+
+    /// The budget reservations of this node's calls, which budget alerts do not count as spent.
+    pub fn budget_holds(&self) -> &Arc<BudgetHolds> {
+        &self.budget_holds
     }
 
     /// Replaces the alert rules and notification policy.

@@ -1,0 +1,91 @@
+//! Tracks the budget buckets that this node's calls use, and the units that they have reserved but not settled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tollgate_alerts::Labels;
+use tollgate_limiter::{Key, Matched};
+use tollgate_router::request::Request;
+
+use super::budget_labels::labels_of;
+
+/// Beyond this many buckets, one is tracked only while it has calls in flight.
+const MAX_BUCKETS: usize = 4_096;
+
+/// An idle bucket stays in this many reports, so that its alert fires even if the evaluator changes meanwhile.
+const IDLE_REPORTS: u32 = 8;
+
+/// The open budget reservations of one node.
+#[derive(Debug, Default)]
+pub struct BudgetHolds(Mutex<BTreeMap<Key, Held>>);
+
+#[derive(Debug, Default)]
+struct Held {
+    labels: Labels,
+    /// Wide enough that no sum of reservations overflows.
+    units: u128,
+    /// The most units since the last report.
+    peak: u128,
+    /// Reports since the bucket was last used.
+    idle_reports: u32,
+}
+
+/// Counts one call's reserved units until it is dropped.
+#[derive(Debug)]
+pub struct BudgetHold {
+    units: Vec<(Key, u64)>,
+    all: Arc<BudgetHolds>,
+}
+
+impl BudgetHolds {
+    /// Submits a request's `budgets` for alerting. `reserved` returns its amount of a unit, which is 0 after a denial.
+    /// Keep the result until the reservation is settled.
+    pub fn add(
+        self: &Arc<Self>,
+        request: &Request<'_>,
+        budgets: &[Matched],
+        reserved: impl Fn(&str) -> u64,
+    ) -> BudgetHold {
+        let add = |Matched { bucket, limit, .. }: &Matched| {
+            let (labels, units) =
+                (labels_of(limit, request.prefix, |name| request.label(name)), reserved(limit.unit.as_str()));
+            let mut all = self.0.lock();
+            let held = all.entry(bucket.key).or_default();
+            let total = held.units + u128::from(units);
+            *held = Held { labels, units: total, peak: held.peak.max(total), idle_reports: 0 };
+            (bucket.key, units)
+        };
+        BudgetHold { units: budgets.iter().map(add).collect(), all: Arc::clone(self) }
+    }
+
+    /// The units that this node's calls hold in a bucket.
+    pub fn of(&self, key: Key) -> u64 {
+        self.0.lock().get(&key).map_or(0, |held| held.units.try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Returns the buckets used lately, each with the most units held since the last report.
+    pub(crate) fn report(&self) -> Vec<(Labels, u64)> {
+        let mut report = Vec::new();
+        self.0.lock().retain(|_, held| {
+            report.push((held.labels.clone(), held.peak.try_into().unwrap_or(u64::MAX)));
+            held.peak = held.units;
+            held.idle_reports += u32::from(held.units == 0);
+            held.idle_reports < IDLE_REPORTS
+        });
+        report
+    }
+}
+
+impl Drop for BudgetHold {
+    fn drop(&mut self) {
+        let mut all = self.all.0.lock();
+        for (key, units) in &self.units {
+            let Some(held) = all.get_mut(key) else { continue };
+            held.units -= u128::from(*units);
+            if held.units == 0 && all.len() > MAX_BUCKETS {
+                all.remove(key);
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Names a budget's bucket by alert labels. They suffice to find the bucket again, also after a restart.
+
+use std::sync::Arc;
+
+use tollgate_alerts::{Labels, Signal};
+use tollgate_limiter::{BucketId, Limit, Limits, Matched};
+
+const LIMIT: &str = "limit";
+const PREFIX: &str = "prefix";
+
+/// Alert labels with a meaning of their own. A request's label of such a name gets [`ESCAPE`] in front.
+const RESERVED: [&str; 7] = [LIMIT, PREFIX, Signal::LABEL, "node", "alertname", "severity", "cluster"];
+const ESCAPE: &str = "label_";
+
+/// Returns the limit's name, the prefix, the values of `by`, and the labels that must match a single value.
+pub(super) fn labels_of<'a>(limit: &Limit, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Labels {
+    let mut labels = Labels::from([(LIMIT.to_owned(), limit.name.to_string())]);
+    labels.extend((!limit.spans_prefixes).then(|| (PREFIX.to_owned(), prefix.to_owned())));
+    for selector in &limit.selectors {
+        let mut patterns = selector.any_of.iter();
+        if let (Some(only), None) = (patterns.next(), patterns.next())
+            && !only.as_str().contains('*')
+        {
+            labels.insert(escaped(&selector.label), only.as_str().to_owned());
+        }
+    }
+    labels.extend(limit.groupings().filter_map(|by| Some((escaped(by.label), by.value(&label)?.into_owned()))));
+    labels
+}
+
+/// Returns the bucket with these labels, or `None` if its budget was deleted or is keyed differently.
+pub(super) fn bucket_of(labels: &Labels, limits: &Limits) -> Option<Matched> {
+    let (id, limit) = limits.get(labels.get(LIMIT)?).filter(|(_, limit)| limit.is_budget() && !limit.is_ban)?;
+    let prefix = labels.get(PREFIX).map_or("", String::as_str);
+    let label = |name: &str| labels.get(&escaped(name)).map(String::as_str);
+    let bucket = BucketId::new(id, limit.key(prefix, label));
+    (labels_of(limit, prefix, label) == *labels).then(|| Matched { bucket, limit: Arc::clone(limit), cost: 0 })
+}
+
+fn escaped(name: &str) -> String {
+    if RESERVED.contains(&name) || name.starts_with(ESCAPE) { format!("{ESCAPE}{name}") } else { name.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_limiter::{Algorithm, LimitName, Pattern, Quota, Selector, Unit};
+
+    use super::*;
+
+    #[test]
+    fn labels_identify_a_bucket_until_its_limit_is_keyed_differently() {
+        let algorithm = Algorithm::SlidingWindow(Quota::new(10, 1_000).expect("a quota"));
+        let limit = Limit {
+            unit: Unit::new("tokens").expect("a unit"),
+            by: ["limit", "absent"].map(str::to_owned).into(),
+            selectors: vec![Selector {
+                label: "team".to_owned(),
+                any_of: [Pattern::new("search")].into_iter().collect(),
+            }],
+            ..Limit::new(LimitName::new("monthly").expect("a name"), algorithm)
+        };
+        let label = |name: &str| (name == "limit").then_some("high");
+        let labels = labels_of(&limit, "app", label);
+        assert_eq!(
+            format!("{labels:?}"),
+            r#"{"label_limit": "high", "limit": "monthly", "prefix": "app", "team": "search"}"#
+        );
+
+        let mut limits = Limits::default();
+        limits.put(limit.clone());
+        assert_eq!(bucket_of(&labels, &limits).map(|found| found.bucket.key), Some(limit.key("app", label)));
+        limits.put(Limit { by: Vec::new(), ..limit });
+        assert!(bucket_of(&labels, &limits).is_none());
+    }
+}

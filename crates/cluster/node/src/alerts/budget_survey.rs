@@ -1,0 +1,124 @@
+//! Measures the spent share of budgets for the alert evaluator.
+//!
+//! A bucket's usage includes open reservations, most of which will be refunded. A survey therefore reads the buckets,
+//! and then subtracts the most that each node's calls have held since the previous survey.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tollgate_alerts::{Labels, Values};
+use tollgate_limiter::BucketStatus;
+use tollgate_peers::peers::client::Peers;
+use tollgate_peers::peers::wire::Request;
+use tollgate_raft::NodeId;
+use tollgate_router::router::Router;
+
+use super::budget_holds::BudgetHolds;
+use super::budget_labels::bucket_of;
+
+/// Maximum concurrent bucket reads, which leaves the shards' queues to requests.
+const CONCURRENT_READS: usize = 64;
+
+/// Maximum number of idle buckets that stay in the survey without a firing alert.
+const MAX_PENDING: usize = 10_000;
+
+/// Timeout of a node's report.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One round of measurements.
+pub(super) struct BudgetSurvey {
+    pub(super) router: Arc<Router>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) holds: Arc<BudgetHolds>,
+    pub(super) nodes: Vec<NodeId>,
+    /// The buckets that the previous survey selected.
+    pub(super) buckets: BTreeSet<Labels>,
+    /// The buckets with a firing alert, and the highest percentage at which one fired.
+    pub(super) firing: BTreeMap<Labels, f64>,
+    /// The lowest percentage above which a rule fires.
+    pub(super) threshold: f64,
+}
+
+/// The result of a survey.
+#[derive(Debug, Default)]
+pub(super) struct Surveyed {
+    /// The spent percentage of each bucket.
+    pub(super) values: Values,
+    /// The buckets for the next survey: those in use, and those that may be above the threshold.
+    pub(super) next: BTreeSet<Labels>,
+}
+
+impl BudgetSurvey {
+    pub(super) async fn run(mut self) -> Surveyed {
+        self.buckets.extend(self.firing.keys().cloned());
+        let statuses = self.read_buckets().await;
+        let (held, is_complete) = self.collect_holds().await;
+
+        let mut surveyed = Surveyed::default();
+        for (labels, status) in statuses {
+            let (held, fired_at) =
+                (held.get(labels).copied().unwrap_or(0), self.firing.get(labels).copied().unwrap_or(0.0));
+            let value = status.filter(|_| is_complete).map(|status| spent_percent(status, held, fired_at));
+            if value.is_none_or(|value| value > self.threshold) && surveyed.next.len() < MAX_PENDING {
+                surveyed.next.insert(labels.clone());
+            }
+            surveyed.values.insert(labels.clone(), value);
+        }
+        surveyed.next.extend(held.into_keys());
+        surveyed
+    }
+
+    /// Reads the buckets whose budgets still exist. The status is `None` if the shard does not respond.
+    async fn read_buckets(&self) -> Vec<(&Labels, Option<BucketStatus>)> {
+        let limits = self.router.limits();
+        let buckets: Vec<_> =
+            self.buckets.iter().filter_map(|labels| Some((labels, bucket_of(labels, &limits)?))).collect();
+        let mut statuses = Vec::new();
+        for chunk in buckets.chunks(CONCURRENT_READS) {
+            let reads: Vec<_> = chunk.iter().map(|(_, matched)| self.router.peek(matched.clone())).collect();
+            let read = join_all(reads).await;
+            statuses.extend(chunk.iter().zip(read).map(|((labels, _), status)| (*labels, status.ok().flatten())));
+        }
+        statuses
+    }
+
+    /// Sums the holds of all live nodes, and returns whether each one responded. A dead node's reservations are spent.
+    async fn collect_holds(&self) -> (BTreeMap<Labels, u64>, bool) {
+        let request = Request::BudgetHolds;
+        let others = self.nodes.iter().filter(|node| **node != self.peers.me() && self.peers.is_alive(**node));
+        let calls: Vec<_> =
+            others.map(|node| self.peers.call::<Vec<(Labels, u64)>>(*node, &request, TIMEOUT)).collect();
+        let reports = join_all(calls).await;
+
+        let (mut held, is_complete) = (BTreeMap::<_, u64>::new(), reports.iter().all(Result::is_ok));
+        for (labels, units) in reports.into_iter().flatten().flatten().chain(self.holds.report()) {
+            let sum = held.entry(labels).or_default();
+            *sum = sum.saturating_add(units);
+        }
+        (held, is_complete)
+    }
+}
+
+/// The percentage that is spent for certain. Reservations neither fire an alert nor resolve one that `fired_at` a value.
+fn spent_percent(status: BucketStatus, held: u64, fired_at: f64) -> f64 {
+    let used = status.limit.saturating_sub(status.remaining);
+    let percent = |units: u64| units as f64 * 100.0 / status.limit.max(1) as f64;
+    fired_at.clamp(percent(used.saturating_sub(held)), percent(used))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reservations_neither_fire_nor_resolve_an_alert() {
+        for (remaining, held, fired_at, expected) in
+            [(5, 90, 0.0, 5.0), (5, 30, 81.0, 81.0), (5, 0, 81.0, 95.0), (60, 10, 81.0, 40.0)]
+        {
+            let status = BucketStatus { limit: 100, remaining, retry_after_ns: 0, reset_after_ns: 0 };
+            assert_eq!(spent_percent(status, held, fired_at), expected);
+        }
+    }
+}
