@@ -43,6 +43,17 @@ impl Form {
         if self == Self::Embeddings { 0 } else { output.len() as u64 }
     }
 
+    fn stop_reason(self, output: &[String], script: &Script) -> &'static str {
+        let (openai, anthropic) = if output.len() < script.tokens.unwrap_or(USUAL_TOKENS) {
+            ("length", "max_tokens")
+        } else if script.tool.is_some() {
+            ("tool_calls", "tool_use")
+        } else {
+            ("stop", "end_turn")
+        };
+        if self == Self::Messages { anthropic } else { openai }
+    }
+
     pub(crate) fn error(self, status: StatusCode, message: &str) -> Response {
         let error = match self {
             Self::Messages => json!({"type": "error", "error": {"type": "api_error", "message": message}}),
@@ -66,26 +77,34 @@ impl Form {
         let (input, written) = (told(question.input_tokens), told(self.output_tokens(output)));
         if question.is_streamed && self != Self::Embeddings {
             let events = match self {
-                Self::Messages => message_events(question, output, &input, &written),
-                Self::Chat | Self::Embeddings => chat_events(question, output, &input, &written),
+                Self::Messages => message_events(question, output, script, &input, &written),
+                Self::Chat | Self::Embeddings => chat_events(question, output, script, &input, &written),
             };
             return streamed(events, script);
         }
         let (text, total) = (output.concat(), question.input_tokens + self.output_tokens(output));
         let usage = json!({"prompt_tokens": input, "completion_tokens": written, "total_tokens": total});
+        let reason = self.stop_reason(output, script);
+        let mut message = json!({"role": "assistant", "content": text});
+        let mut blocks = vec![json!({"type": "text", "text": text})];
+        if let Some((name, arguments)) = &script.tool {
+            message["tool_calls"] = tool_calls(name, arguments);
+            blocks.push(tool_use(name, arguments));
+        }
+        let embedding = |index| json!({"object": "embedding", "index": index, "embedding": [0.25, -0.5, 0.75]});
         Json(match self {
             Self::Chat => json!({
                 "id": "chatcmpl-example", "object": "chat.completion", "created": 0, "model": question.model,
-                "choices": [{"index": 0, "message": {"role": "assistant", "content": text}, "finish_reason": "stop"}],
+                "choices": [{"index": 0, "message": message, "finish_reason": reason}],
                 "usage": usage,
             }),
             Self::Embeddings => json!({
                 "object": "list", "model": question.model, "usage": {"prompt_tokens": input, "total_tokens": input},
-                "data": [{"object": "embedding", "index": 0, "embedding": [0.25, -0.5, 0.75]}],
+                "data": (0..question.inputs).map(embedding).collect::<Value>(),
             }),
             Self::Messages => json!({
                 "id": "msg_example", "type": "message", "role": "assistant", "model": question.model,
-                "content": [{"type": "text", "text": text}], "stop_reason": "end_turn", "stop_sequence": null,
+                "content": blocks, "stop_reason": reason, "stop_sequence": null,
                 "usage": {"input_tokens": input, "output_tokens": written},
             }),
         })
@@ -93,7 +112,16 @@ impl Form {
     }
 }
 
-fn chat_events(question: &Question, output: &[String], input: &Value, written: &Value) -> Vec<String> {
+fn tool_calls(name: &str, arguments: &str) -> Value {
+    json!([{"index": 0, "id": "call_example", "type": "function", "function": {"name": name, "arguments": arguments}}])
+}
+
+fn tool_use(name: &str, arguments: &str) -> Value {
+    let input = serde_json::from_str(arguments).unwrap_or_else(|_| json!({}));
+    json!({"type": "tool_use", "id": "toolu_example", "name": name, "input": input})
+}
+
+fn chat_events(question: &Question, output: &[String], script: &Script, input: &Value, written: &Value) -> Vec<String> {
     let chunk = |delta: Value, reason: Option<&str>| {
         json!({
             "id": "chatcmpl-example", "object": "chat.completion.chunk", "created": 0, "model": question.model,
@@ -102,7 +130,10 @@ fn chat_events(question: &Question, output: &[String], input: &Value, written: &
     };
     let mut events = vec![chunk(json!({"role": "assistant", "content": ""}), None)];
     events.extend(output.iter().map(|word| chunk(json!({"content": word}), None)));
-    events.push(chunk(json!({}), Some("stop")));
+    if let Some((name, arguments)) = &script.tool {
+        events.push(chunk(json!({"tool_calls": tool_calls(name, arguments)}), None));
+    }
+    events.push(chunk(json!({}), Some(Form::Chat.stop_reason(output, script))));
     if question.wants_usage {
         let total = question.input_tokens + output.len() as u64;
         let usage = json!({"prompt_tokens": input, "completion_tokens": written, "total_tokens": total});
@@ -113,7 +144,13 @@ fn chat_events(question: &Question, output: &[String], input: &Value, written: &
     events.iter().map(|event| format!("data: {event}\n\n")).chain(["data: [DONE]\n\n".to_owned()]).collect()
 }
 
-fn message_events(question: &Question, output: &[String], input: &Value, written: &Value) -> Vec<String> {
+fn message_events(
+    question: &Question,
+    output: &[String],
+    script: &Script,
+    input: &Value,
+    written: &Value,
+) -> Vec<String> {
     let message = json!({
         "id": "msg_example", "type": "message", "role": "assistant", "model": question.model, "content": [],
         "stop_reason": null, "stop_sequence": null, "usage": {"input_tokens": input, "output_tokens": 1},
@@ -125,7 +162,13 @@ fn message_events(question: &Question, output: &[String], input: &Value, written
     let delta = |word| ("content_block_delta", json!({"index": 0, "delta": {"type": "text_delta", "text": word}}));
     events.extend(output.iter().map(delta));
     events.push(("content_block_stop", json!({"index": 0})));
-    let stop = json!({"stop_reason": "end_turn", "stop_sequence": null});
+    if let Some((name, arguments)) = &script.tool {
+        let delta = json!({"type": "input_json_delta", "partial_json": arguments});
+        events.push(("content_block_start", json!({"index": 1, "content_block": tool_use(name, "{}")})));
+        events.push(("content_block_delta", json!({"index": 1, "delta": delta})));
+        events.push(("content_block_stop", json!({"index": 1})));
+    }
+    let stop = json!({"stop_reason": Form::Messages.stop_reason(output, script), "stop_sequence": null});
     events.push(("message_delta", json!({"delta": stop, "usage": {"output_tokens": written}})));
     events.push(("message_stop", json!({})));
     let event = |(kind, mut data): (&str, Value)| {

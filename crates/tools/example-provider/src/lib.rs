@@ -47,6 +47,7 @@ To inject a fault, put one of these lines into a message:
   /fail 2 500     Return status 500 for the first 2 calls
   /delay 500      Delay the response by 500 ms
   /tokens 200     Generate 200 tokens
+  /tool NAME JSON Call a tool with these arguments
   /break 3        Abort the stream after 3 events
   /html           Return HTML instead of JSON
   /usage -1       Report -1 tokens of usage
@@ -104,9 +105,15 @@ async fn count_tokens(body: Json<Value>) -> Json<Value> {
     Json(json!({"input_tokens": Question::read(&body).input_tokens}))
 }
 
+/// Lists the models with the fields of both APIs.
 async fn models() -> Json<Value> {
-    let entry = |name| json!({"id": name, "object": "model", "created": 0, "owned_by": "example"});
-    Json(json!({"object": "list", "data": MODELS.map(entry)}))
+    let entry = |name| {
+        json!({
+            "id": name, "object": "model", "created": 0, "owned_by": "example",
+            "type": "model", "display_name": name, "created_at": "1970-01-01T00:00:00Z",
+        })
+    };
+    Json(json!({"object": "list", "has_more": false, "data": MODELS.map(entry)}))
 }
 
 async fn calls(State(provider): State<Arc<Provider>>) -> Json<Value> {

@@ -8,8 +8,10 @@ pub(crate) struct Question {
     pub(crate) model: String,
     /// Text of the latest message.
     pub(crate) text: String,
-    /// One token per four bytes of input text, rounded up.
+    /// One token per four bytes of input text, rounded up, plus the token ids.
     pub(crate) input_tokens: u64,
+    /// Number of inputs to embed.
+    pub(crate) inputs: usize,
     pub(crate) max_tokens: Option<usize>,
     pub(crate) is_streamed: bool,
     /// True if a stream should end with a usage event.
@@ -26,7 +28,8 @@ impl Question {
         Self {
             model: body["model"].as_str().unwrap_or_default().to_owned(),
             text: texts.into_iter().next_back().unwrap_or_default(),
-            input_tokens: bytes.div_ceil(4) as u64,
+            input_tokens: bytes.div_ceil(4) as u64 + token_ids(&body["input"]),
+            inputs: body["input"].as_array().filter(|_| !body["input"][0].is_number()).map_or(1, Vec::len),
             max_tokens: limits.into_iter().flatten().next().and_then(|most| usize::try_from(most).ok()),
             is_streamed: body["stream"].as_bool().unwrap_or(false),
             wants_usage: body["stream_options"]["include_usage"].as_bool().unwrap_or(false),
@@ -34,13 +37,17 @@ impl Question {
     }
 }
 
+/// Counts the token ids in an array, or in an array of arrays.
+fn token_ids(input: &Value) -> u64 {
+    input.as_array().map_or(u64::from(input.is_number()), |items| items.iter().map(token_ids).sum())
+}
+
 /// Returns the text of a string or of an array of content parts.
 fn text_of(content: &Value) -> String {
     match content {
         Value::String(text) => text.clone(),
         Value::Array(parts) => {
-            let text = |part: &Value| part.as_str().or(part["text"].as_str()).unwrap_or_default().to_owned();
-            parts.iter().map(text).collect::<Vec<_>>().join("\n")
+            parts.iter().filter_map(|part| part.as_str().or(part["text"].as_str())).collect::<Vec<_>>().join("\n")
         }
         _ => String::new(),
     }

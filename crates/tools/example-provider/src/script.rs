@@ -12,6 +12,7 @@ use std::time::Duration;
 /// | `/slow 1 500` | Like `/delay 500`, for the first call with this message |
 /// | `/pace 20` | Waits 20 ms between stream events |
 /// | `/tokens 200` | Generates 200 tokens |
+/// | `/tool weather {"city": "Oslo"}` | Calls the tool `weather` with these arguments |
 /// | `/break 3` | Aborts the stream after 3 events |
 /// | `/html` | Returns the response or error as HTML instead of JSON |
 /// | `/error` | Returns an error body with status 200 |
@@ -30,6 +31,8 @@ pub struct Script {
     pub(crate) slow: Option<(u64, Duration)>,
     pub(crate) pace: Duration,
     pub(crate) tokens: Option<usize>,
+    /// Name and JSON arguments of the tool to call.
+    pub(crate) tool: Option<(String, String)>,
     pub(crate) events: Option<usize>,
     pub(crate) is_html: bool,
     pub(crate) is_error: bool,
@@ -66,6 +69,7 @@ impl Script {
                 }
                 Some("pace") => script.pace = millis(),
                 Some("tokens") => script.tokens = count(),
+                Some("tool") => script.tool = words.get(1).map(|name| ((*name).to_owned(), words[2..].join(" "))),
                 Some("break") => script.events = count(),
                 Some("left") => script.left = number(1),
                 Some("holds") => script.holds = number(1),
