@@ -27,8 +27,8 @@ x-node: &node
     args: [SOURCE_COMMIT]
   depends_on:
     keys: {condition: service_completed_successfully}
-  # A node transfers its shard leadership and exits within 10 s.
-  stop_grace_period: 20s
+  # llm.drain_timeout (120 s) for LLM calls in flight, plus 20 s. A node without such calls exits within 10 s.
+  stop_grace_period: 140s
   read_only: true
   # No CPU limit: a throttled node misses heartbeats.
   mem_limit: 2g

@@ -15,8 +15,8 @@ x-node: &node
     args: [SOURCE_COMMIT]
   depends_on:
     keys: {condition: service_completed_successfully}
-  # A node transfers its shard leadership and exits within 10 s.
-  stop_grace_period: 20s
+  # llm.drain_timeout (120 s) for LLM calls in flight, plus 20 s. A node without such calls exits within 10 s.
+  stop_grace_period: 140s
   environment:
     TOLLGATE_CONFIG: /etc/tollgate/tollgate.yaml
     TOLLGATE_REDIS__URL: ${TOLLGATE_REDIS__URL:-}

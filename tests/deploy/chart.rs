@@ -58,6 +58,7 @@ fn wrong_values_are_refused_by_name() {
         (json!({"persistence": {"size": "10"}}), "size"),
         (json!({"replicas": 2}), "cluster.founders"),
         (json!({"cluster": {"founders": 1}}), "second cluster"),
+        (json!({"config": {"llm": {"drain_timeout": "soon"}}}), "drain_timeout"),
     ] {
         let Some(rendered) = helm(&["template"], &values) else { return };
         assert!(rendered.as_ref().is_err_and(|output| output.contains(name)), "{values}: {rendered:?}");
@@ -70,6 +71,14 @@ fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
     let Some(before) = pod(json!({})) else { return };
     assert_eq!(pod(json!({"replicas": 5, "cluster": {"founded": true}})).as_ref(), Some(&before));
     assert_ne!(pod(json!({"config": {"max_buckets": 5}})), Some(before));
+}
+
+#[test]
+fn the_grace_period_follows_the_drain_timeout() {
+    for (values, seconds) in [(json!({}), 155), (json!({"config": {"llm": {"drain_timeout": "10m"}}}), 635)] {
+        let Some(manifests) = Manifests::render(&values) else { return };
+        assert_eq!(manifests.pod_template()["spec"]["terminationGracePeriodSeconds"], seconds);
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ cluster:
 config:
   log: {format: json}
   # auth: {anonymous: []}
+  # llm: {drain_timeout: 10m}  # also extends the pods' termination grace period
   # limits:
   #   - {name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}
 

@@ -31,6 +31,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end }}
 
+{{/* config.llm.drain_timeout in seconds. */}}
+{{- define "tollgate.llmDrainSeconds" -}}
+{{- $timeout := dig "drain_timeout" "120s" (.Values.config.llm | default dict) | toString -}}
+{{- if not (regexMatch "^[0-9]+[smh]$" $timeout) -}}
+{{- fail "config.llm.drain_timeout must be whole seconds, minutes or hours, such as 90s or 10m" -}}
+{{- end -}}
+{{- mul (regexFind "[0-9]+" $timeout | atoi) (get (dict "s" 1 "m" 60 "h" 3600) (regexFind "[smh]" $timeout)) -}}
+{{- end }}
+
 {{/* The configuration file: `config`, with the chart's own settings on top. */}}
 {{- define "tollgate.config" -}}
 {{- $name := include "tollgate.name" . -}}

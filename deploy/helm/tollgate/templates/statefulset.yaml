@@ -37,8 +37,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # The handover, the drain time, and at most 10 s after SIGTERM.
-      terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
+      # The handover, the drain time, the LLM calls in flight, and the rest of the shutdown.
+      terminationGracePeriodSeconds: {{ add .Values.drainSeconds (include "tollgate.llmDrainSeconds" .) 30 }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       containers:

@@ -1,0 +1,101 @@
+//! Drains the HTTP requests and LLM calls of a node that is stopping.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tollgate_http::{Api, Listener};
+use tollgate_llm_proxy::LlmProxy;
+
+use crate::running::{Asked, Signals};
+use crate::service_manager;
+
+/// How long queued requests may keep waiting. Without LLM calls, the whole shutdown takes at most 10 s.
+const LAST_TURNS: Duration = Duration::from_secs(2);
+
+/// Time for writing the last responses, such as the errors of shed requests and cancelled streams.
+const LAST_WRITES: Duration = Duration::from_secs(2);
+
+/// Interval between checks of the calls in flight.
+const POLL: Duration = Duration::from_millis(20);
+
+/// The running HTTP server.
+pub(crate) struct Serving {
+    /// Ends when the port and all connections are closed.
+    task: JoinHandle<()>,
+    /// Dropping it closes the port.
+    stop: oneshot::Sender<()>,
+    drain_timeout: Duration,
+}
+
+impl Serving {
+    /// Starts accepting connections. At shutdown, LLM calls get `drain_timeout` to end.
+    pub(crate) fn start(listener: Listener, apis: watch::Receiver<Api>, drain_timeout: Duration) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        // `finish` applies the deadlines, because they depend on the calls in flight.
+        let task = tokio::spawn(listener.serve(apis, stopped.map(drop).boxed(), Duration::MAX));
+        Self { task, stop, drain_timeout }
+    }
+
+    /// Transfers leadership, closes the port, drains what is in flight and stops the proxy. `workers` stops the job
+    /// workers. The node must keep running, so that calls can settle.
+    pub(crate) async fn finish(self, llm: &LlmProxy, workers: impl Future<Output = ()>, signals: &mut Signals) {
+        let Self { task, stop, drain_timeout } = self;
+        let (node, closed) = (llm.gateway().node(), task.map(drop).shared());
+        let requests = async {
+            service_manager::stopping();
+            node.drain().await;
+            drop(stop);
+            if timeout(LAST_TURNS, closed.clone()).await.is_err() {
+                node.shed_waiting();
+                if llm.calls_in_flight() == 0 {
+                    timeout(LAST_WRITES, closed.clone()).await.ok();
+                    return llm.calls_in_flight() > 0;
+                }
+            }
+            true
+        };
+
+        // The timeout starts at the signal, like the grace period of a service manager.
+        let expired = sleep(drain_timeout);
+        let ((), has_responses_to_write) = tokio::join!(workers, requests);
+        drain_calls(llm, expired, signals).await;
+        llm.stop().await;
+
+        if has_responses_to_write {
+            timeout(LAST_WRITES, closed.clone()).await.ok();
+        }
+        if closed.now_or_never().is_none() {
+            tracing::warn!("shutdown grace period expired; aborting requests in flight");
+        }
+    }
+}
+
+/// Waits until no LLM call is in flight, the timeout expires or another stop signal arrives.
+async fn drain_calls(llm: &LlmProxy, expired: impl Future<Output = ()>, signals: &mut Signals) {
+    let calls = llm.calls_in_flight();
+    if calls == 0 {
+        return;
+    }
+    tracing::info!(calls, "waiting for LLM calls to end; send the signal again to cancel them");
+
+    let drained = async {
+        while llm.calls_in_flight() > 0 {
+            sleep(POLL).await;
+        }
+    };
+    let signalled = async {
+        while let Asked::Reload = signals.next().await {
+            tracing::warn!("ignoring SIGHUP: the node is stopping");
+        }
+    };
+    let reason = tokio::select! {
+        () = drained => return,
+        () = expired => "llm.drain_timeout expired",
+        () = signalled => "received a second signal",
+        () = llm.gateway().node().failed() => "a component failed",
+    };
+    tracing::warn!(calls = llm.calls_in_flight(), "cancelling LLM calls: {reason}");
+}

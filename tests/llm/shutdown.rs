@@ -1,0 +1,95 @@
+//! Tests that LLM calls in flight end and settle when their node stops.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use reqwest::Response;
+use rustix::process::Signal;
+use serde_json::json;
+use tollgate_test_support::cluster::{Cluster, READY};
+use tollgate_test_support::http::client;
+use tollgate_test_support::llm::nodes_with;
+use tollgate_test_support::wait::until;
+
+use crate::billing::{BillingProvider, add_budget, charged, reported};
+use crate::scripted::{CHAT, prompt};
+
+async fn call(url: &str, user: &str, is_streamed: bool) -> Response {
+    // The fast path does not serve a request with a query.
+    let query = if user.starts_with("hyper") { "?api-version=1" } else { "" };
+    let body = prompt("m", json!({"user": user, "stream": is_streamed, "max_tokens": 100}));
+    client().post(format!("{url}{CHAT}{query}")).json(&body).send().await.expect("a response")
+}
+
+async fn terminate(cluster: &Cluster) {
+    cluster.tell(1, Signal::TERM);
+    until("the node drains", READY, async || cluster.log(1).contains("waiting for LLM calls")).await;
+}
+
+async fn check_drain(nodes: usize) {
+    let (mut cluster, urls) = nodes_with(nodes, &[("TOLLGATE_CONNECTIONS__IDLE_TIMEOUT", "3s")]).await;
+    let provider = BillingProvider::start(&urls[0]).await;
+    add_budget(&urls[0], 1_000_000).await;
+    provider.held.send_replace(vec!["fast", "hyper", "abandoned"]);
+    drop(call(&urls[0], "abandoned", true).await);
+
+    let read = async |(user, is_streamed)| call(&urls[0], user, is_streamed).await.text().await.expect("a body");
+    let calls = join_all([("fast", true), ("fast", false), ("hyper", true), ("hyper", false)].map(read));
+    let stop = async {
+        until("all calls have arrived", READY, async || provider.bill.lock().values().flatten().count() == 5).await;
+        terminate(&cluster).await;
+        cluster.tell(1, Signal::HUP);
+        // The silence outlasts the idle timeout and the grace period of other requests.
+        tokio::time::sleep(Duration::from_millis(2_500)).await;
+        provider.held.send_replace(vec!["abandoned"]);
+    };
+    for body in tokio::join!(calls, stop).0 {
+        assert!(body.contains(r#""finish_reason":"stop""#) && !body.contains("error"), "{body}");
+    }
+
+    // The abandoned call has no connection, and still keeps the node running.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    provider.held.send_replace(Vec::new());
+    assert_eq!(cluster.ended(1, READY).await, Some(0));
+    if nodes == 1 {
+        cluster.start_all().await;
+    }
+    assert_eq!(reported(&cluster, nodes).await.values().sum::<u64>(), provider.total());
+    assert_eq!(charged(&cluster, nodes).await, provider.total());
+}
+
+#[tokio::test]
+async fn calls_end_and_settle_before_a_standalone_node_exits() {
+    check_drain(1).await;
+}
+
+#[tokio::test]
+async fn calls_end_and_settle_before_a_cluster_node_exits() {
+    check_drain(3).await;
+}
+
+async fn check_cancellation(drain_timeout: &str, second_signal: Option<Signal>) {
+    let (mut cluster, urls) = nodes_with(1, &[("TOLLGATE_LLM__DRAIN_TIMEOUT", drain_timeout)]).await;
+    let provider = BillingProvider::start(&urls[0]).await;
+    add_budget(&urls[0], 1_000_000).await;
+    provider.held.send_replace(vec!["fast", "hyper"]);
+    let streams = [call(&urls[0], "fast", true).await, call(&urls[0], "hyper", true).await];
+
+    terminate(&cluster).await;
+    second_signal.into_iter().for_each(|signal| cluster.tell(1, signal));
+    assert_eq!(cluster.ended(1, READY).await, Some(0));
+    for stream in streams {
+        let body = stream.text().await.expect("a complete body");
+        assert!(body.contains("shutting down"), "{body}");
+    }
+
+    cluster.start_all().await;
+    let charged = charged(&cluster, 1).await;
+    assert!(charged >= provider.total());
+    assert_eq!(reported(&cluster, 1).await.values().sum::<u64>(), charged);
+}
+
+#[tokio::test]
+async fn the_drain_timeout_or_a_second_signal_cancels_calls() {
+    tokio::join!(check_cancellation("1s", None), check_cancellation("1h", Some(Signal::INT)));
+}
