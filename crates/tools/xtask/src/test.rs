@@ -26,7 +26,8 @@ pub struct TestArgs {
     /// Run only the library tests and a few simulation seeds. Installs nothing and needs no root.
     #[arg(long)]
     fast: bool,
-    /// Add the slow suites: fuzzing, long sweeps, upgrades, a browser, LiteLLM, the image and the Debian package.
+    /// Add the slow suites: fuzzing, long sweeps, upgrades, a browser, LiteLLM, llama.cpp, the image and the Debian
+    /// package.
     #[arg(long)]
     all: bool,
     /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
@@ -88,6 +89,7 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     let runner = steps.must("install more tools", || {
         prepare::browser()?;
         prepare::litellm()?;
+        prepare::llama_cpp()?;
         prepare::distribution_tools()?;
         prepare::nextest()
     })?;
