@@ -105,6 +105,7 @@ async fn every_listed_model_is_callable_with_the_callers_key() {
     let (_cluster, urls) = nodes(1).await;
     let (url, first) = (&urls[0], Recording::add(&urls[0], "a").await);
     Recording::add(url, "b").await;
+    set(url, Method::PATCH, "/v1/providers/b", &json!({"models": {"own": {"name": "m"}}, "other_models": true})).await;
     let broken = json!({"id": "broken", "kind": "openai", "base_url": serve(Router::new()).await});
     set(url, Method::POST, "/v1/providers", &broken).await;
     let route = json!({"providers": [{"id": "a"}], "models": ["gpt-4o"], "translate": true});
@@ -112,7 +113,7 @@ async fn every_listed_model_is_callable_with_the_callers_key() {
     let keys = keys(url, &[json!({}), json!({"allowed_models": "gpt-*"})]).await;
 
     for (key, path, expected) in [
-        (&keys[0], "openai/v1/models", "a/only-a b/gpt-4o b/only-b chat gpt-4o"),
+        (&keys[0], "openai/v1/models", "a/only-a b/gpt-4o b/only-b chat gpt-4o own"),
         (&keys[1], "openai/v1/models", "b/gpt-4o chat gpt-4o"),
         (&keys[0], "anthropic/v1/models?limit=1", "chat"),
         (&keys[0], "anthropic/v1/models?after_id=chat", "gpt-4o"),

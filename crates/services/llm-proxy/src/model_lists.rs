@@ -48,11 +48,13 @@ impl ModelLists {
 }
 
 impl Caller {
-    /// Returns a provider's configured models, or else those that it last reported.
+    /// Returns a provider's configured models, and those that it last reported if it serves any model.
     pub(crate) async fn models_of(&self, host: &Host) -> Vec<String> {
+        let (configured, serves_any) = (host.provider.models.keys(), host.provider.model("").is_some());
+
         // Azure lists base models, but serves only deployments.
-        if !host.provider.models.is_empty() || host.provider.kind == ProviderKind::AzureOpenAi {
-            return host.provider.models.keys().cloned().collect();
+        if !serves_any || host.provider.kind == ProviderKind::AzureOpenAi {
+            return configured.cloned().collect();
         }
         let shared = self.model_lists.of(host);
         let mut list = shared.lock().await;
@@ -64,7 +66,7 @@ impl Caller {
                 list.fresh_until = Some(Instant::now() + RETRY_DELAY);
             }
         }
-        list.models.clone()
+        configured.chain(&list.models).cloned().collect()
     }
 
     async fn fetch_models(&self, host: &Host) -> Option<Vec<String>> {

@@ -33,6 +33,9 @@ impl LlmProxy {
             let catalog = self.caller.gateway.node().catalog();
             self.caller.model_lists.retain(&catalog);
             let Resolved { route, settings, model, candidates } = callable(&catalog, call, wanted)?;
+            if catalog.routes().contains_key(wanted) {
+                return Some(route);
+            }
             for candidate in candidates {
                 let host = Host { id: candidate.id, provider: candidate.provider };
                 if settings.models.contains(&model) || self.caller.models_of(&host).await.contains(&model) {
