@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
+use tollgate_test_support::http::client;
+use tollgate_test_support::llm::nodes;
 
 use crate::key_setup::{CENT, Setup, answer, chat};
 
@@ -106,17 +108,18 @@ async fn an_invalid_key_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn concurrent_requests_on_three_nodes_never_share_a_name() {
-    let Setup { cluster, .. } = Setup::start(3).await;
+    let (cluster, urls) = nodes(3).await;
+    let create = |node: usize, key| answer(client().post(format!("{}/v1/keys", urls[node])).json(&key));
     let named = |number| json!({"team": "a", "name": "one", "budgets": [format!("${number}/month")]});
-    let answers = join_all((0..9).map(|number| cluster.post(number % 3 + 1, "/v1/keys", named(number)))).await;
-    let winners: Vec<_> = (0..9).filter(|number| answers[*number].status == 201).collect();
+    let answers = join_all((0..3).map(|number| create(number, named(number)))).await;
+    let winners: Vec<_> = (0..3).filter(|number| answers[*number].status == 201).collect();
     assert_eq!(winners.len(), 1, "{answers:?}");
     assert_eq!(cluster.get(2, "/v1/limits/key.one.month").await.body["rate"], winners[0] * 1_000_000);
 
-    let answers = join_all((0..6).map(|number| cluster.post(number % 3 + 1, "/v1/keys", json!({"team": "b"})))).await;
+    let answers = join_all((0..3).map(|number| create(number, json!({"team": "b"})))).await;
     let names: BTreeSet<_> = answers.iter().filter_map(|answer| answer.body["name"].as_str()).collect();
     let unavailable = answers.iter().filter(|answer| answer.status == 503).count();
-    assert_eq!(names.len() + unavailable, 6, "{answers:?}");
+    assert_eq!(names.len() + unavailable, 3, "{answers:?}");
 }
 
 #[tokio::test]

@@ -20,6 +20,9 @@ const RECEIVER_MS: u64 = 20_000;
 /// Time allowed for a restore, in milliseconds. It commits up to about 20,000 changes sequentially.
 const RESTORE_MS: u64 = 3_600_000;
 
+/// Time allowed for changing a key, in milliseconds. Its commits queue behind those of concurrent changes.
+const KEY_CHANGE_MS: u64 = 100_000;
+
 /// An HTTP request and the rules for retrying it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
@@ -202,23 +205,29 @@ impl Call {
 
     /// Not retried, even after a 503: the first attempt may have created a key.
     pub(crate) fn create_key(key: &KeyRequest) -> Self {
-        Self { reports_unavailable: true, ..Self::post("keys", key) }
+        Self { reports_unavailable: true, wait_ms: KEY_CHANGE_MS, ..Self::post("keys", key) }
     }
 
     /// Not idempotent: a retry cannot remove a limit again.
     pub(crate) fn update_key(name: &str, change: &KeyChange) -> Self {
-        Self { method: Method::PATCH, body: Some(json(change)), is_idempotent: false, ..Self::key(name) }
+        Self {
+            method: Method::PATCH,
+            wait_ms: KEY_CHANGE_MS,
+            body: Some(json(change)),
+            is_idempotent: false,
+            ..Self::key(name)
+        }
     }
 
     /// Not idempotent: each attempt issues a secret.
     pub(crate) fn rotate_key(name: &str, rotation: &KeyRotation) -> Self {
         let call = Self::new(Method::POST, ["v1", "keys", name, "rotate"]);
-        Self { body: Some(json(rotation)), is_idempotent: false, ..call }
+        Self { wait_ms: KEY_CHANGE_MS, body: Some(json(rotation)), is_idempotent: false, ..call }
     }
 
     /// Not idempotent: a retry after a successful attempt returns 404.
     pub(crate) fn revoke_key(name: &str) -> Self {
-        Self { method: Method::DELETE, is_idempotent: false, ..Self::key(name) }
+        Self { wait_ms: KEY_CHANGE_MS, method: Method::DELETE, is_idempotent: false, ..Self::key(name) }
     }
 
     pub(crate) fn budget(user: Option<&str>, model: Option<&str>) -> Self {

@@ -1,6 +1,7 @@
 //! Commits changes to keys, in an order that never leaves a token or its batch jobs without their limits.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
 
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
@@ -17,7 +18,10 @@ use super::lock::KeyLock;
 use crate::respond::{change_problem, problem};
 
 /// Default names to try. Each failure means that a concurrent request took the name.
-const NAME_ATTEMPTS: usize = 256;
+const NAME_ATTEMPTS: usize = 8;
+
+/// After a collision, a request skips up to this many numbers, so that the losers do not collide again.
+const NAME_SPREAD: u64 = 1_000;
 
 /// A token's secret, ID and stored form.
 pub(super) type Issued = (String, String, Token);
@@ -36,6 +40,7 @@ pub(super) async fn create(gateway: &Gateway, request: &KeyRequest) -> Result<Is
     let mut number = 0;
     for _ in 0..NAME_ATTEMPTS {
         let name = next_free_name(&current(gateway)?, &request.team, &mut number);
+        number += RandomState::new().hash_one(&name) % NAME_SPREAD;
         let Some(lock) = KeyLock::take(gateway.node(), &name).await? else { continue };
         let created = Box::pin(create_named(gateway, &name, request)).await;
         lock.release().await;
@@ -47,7 +52,7 @@ pub(super) async fn create(gateway: &Gateway, request: &KeyRequest) -> Result<Is
 }
 
 /// Advances `number` to the next of `team`, `team-2`, `team-3`, … that has neither a token nor limits.
-fn next_free_name(present: &Definitions, team: &str, number: &mut u32) -> String {
+fn next_free_name(present: &Definitions, team: &str, number: &mut u64) -> String {
     let taken: BTreeSet<_> = present.tokens.iter().map(|(_, token)| &token.name).collect();
     loop {
         *number += 1;
