@@ -1,8 +1,11 @@
 //! Calls reserve their worst case from a money budget, whose leader is then cut off, crashes or restarts. Their
 //! settlements are retried at the next leader, and the budget must show exactly their cost.
 
+use std::sync::Arc;
+
+use futures::FutureExt;
 use tollgate_limiter::{Algorithm, CalendarUnit, Costs, Limit, Quota, Unit};
-use tollgate_node::{NodeId, Request, Reservation, ReserveOptions, Verdict};
+use tollgate_node::{Node, NodeId, Request, Reservation, ReserveOptions, Verdict};
 
 use super::stage::{Stage, at_most, exactly, request};
 use crate::oracles::Violation;
@@ -24,7 +27,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
 
     let (mut billed, first_fault) = (0, random.within(0..=2));
     for round in 0..3 {
-        let calls: Vec<Call> = (0..random.within(2..=6))
+        let calls: Vec<Call> = (0..random.within(4..=6))
             .filter_map(|_| Some((reserve(stage, random.within(1..=3))?, random.within(0..=WORST / 50))))
             .collect();
         billed += calls.iter().map(|(_, cost)| cost).sum::<u64>();
@@ -37,11 +40,12 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
             0 => stage.restart(leader)?,
             1 => stage.reboot(leader),
             _ => {
-                // The deposed leader cannot commit this settlement. Whatever it admits afterwards is spent in full.
+                // The deposed leader cannot commit these settlements. Whatever it admits afterwards is spent in full.
                 links = stage.isolate(leader);
-                calls.last().inspect(|call| {
-                    settle(stage, leader, call);
-                });
+                for call in &calls {
+                    stage.world.machines[&leader].spawn(|node| settle(node, call.clone()).map(drop));
+                    stage.pass(10);
+                }
                 billed += acquire(stage, leader, WORST / 2).filter(|verdict| verdict.allowed).map_or(0, |_| WORST / 2);
             }
         }
@@ -82,12 +86,13 @@ fn peek(stage: &mut Stage, id: NodeId) -> Result<Verdict, Violation> {
 }
 
 /// Returns whether the settlement was acknowledged.
-fn settle(stage: &mut Stage, id: NodeId, call: &Call) -> bool {
-    let (reservation, costs) = (call.0.clone(), [(UNIT.into(), call.1)]);
-    stage.call(id, async move |node| node.router().settle_own(&reservation, Costs::new(None, &costs)).await)
-        == Some(Ok(()))
+async fn settle(node: Arc<Node>, (reservation, cost): Call) -> bool {
+    let costs = [(UNIT.into(), cost)];
+    node.router().settle_own(&reservation, Costs::new(None, &costs)).await.is_ok()
 }
 
 fn settle_all(stage: &mut Stage, id: NodeId, calls: &[Call]) -> Result<(), Violation> {
-    calls.iter().try_for_each(|call| stage.until("the call is settled", |stage| settle(stage, id, call)))
+    calls.iter().try_for_each(|call| {
+        stage.until("the call is settled", |stage| stage.call(id, |node| settle(node, call.clone())) == Some(true))
+    })
 }
