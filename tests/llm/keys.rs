@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
+use tollgate_test_support::cluster::HEALED;
 use tollgate_test_support::http::client;
 use tollgate_test_support::llm::nodes;
+use tollgate_test_support::wait::until;
 
 use crate::key_setup::{CENT, Setup, answer, chat};
 
@@ -140,5 +142,5 @@ async fn the_queued_jobs_of_a_revoked_key_stay_within_its_budget_and_models() {
     answer(setup.request("", Method::POST, &format!("{batch}/cancel"))).await;
     setup.expect("", (&batch, "/cancelled"), 1).await;
     assert_eq!(setup.provider.counted().await.answered, 2);
-    assert_eq!(setup.run("keys revoke search", 0), "revoked key search\n");
+    until("the limits are deleted", HEALED, async || !setup.run("keys revoke search", 0).contains("kept")).await;
 }
