@@ -1,18 +1,47 @@
 //! Tests routes that fail over between the OpenAI and Anthropic formats.
 
+use std::sync::Arc;
+
+use axum::http::{StatusCode, Uri};
+use axum::{Json, Router};
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::llm::set;
 use tollgate_test_support::node::Node;
-use tollgate_test_support::scripted::{Answer, Scripted, answer};
+use tollgate_test_support::scripted::serve;
 
 const CHAT: &str = "/openai/v1/chat/completions";
 const MESSAGES: &str = "/anthropic/v1/messages";
 
+type Answer = (StatusCode, [(&'static str, &'static str); 1], String);
+
+/// A provider that records its requests, and is overloaded once its script ends.
+struct Provider {
+    url: String,
+    seen: Arc<Mutex<Vec<(Uri, Value)>>>,
+}
+
+async fn provider(script: Vec<Answer>) -> Provider {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let requests = Arc::clone(&seen);
+    let respond = move |uri: Uri, Json(body): Json<Value>| async move {
+        let mut requests = requests.lock();
+        let next = script.get(requests.len()).cloned();
+        requests.push((uri, body));
+        next.unwrap_or_else(|| answer(503, &json!({"error": {"message": "overloaded"}})))
+    };
+    Provider { url: serve(Router::new().fallback(respond)).await, seen }
+}
+
+fn answer(status: u16, body: &Value) -> Answer {
+    (StatusCode::from_u16(status).expect("a status"), [("content-type", "application/json")], body.to_string())
+}
+
 /// Starts a node whose route `chat` tries an overloaded provider, and then one that follows `script`.
-async fn failover(kinds: [&str; 2], script: Vec<Answer>) -> (Node, Scripted) {
-    let overloaded = Scripted::start(vec![answer(503, &json!({"error": {"message": "overloaded"}})); 20]).await;
-    let (node, backup) = (Node::start(), Scripted::start(script).await);
+async fn failover(kinds: [&str; 2], script: Vec<Answer>) -> (Node, Provider) {
+    let overloaded = provider(Vec::new()).await;
+    let (node, backup) = (Node::start(), provider(script).await);
     for (id, kind, url) in [("main", kinds[0], &overloaded.url), ("backup", kinds[1], &backup.url)] {
         set(&node.url, Method::POST, "/v1/providers", &json!({"id": id, "kind": kind, "base_url": url})).await;
     }
@@ -29,7 +58,7 @@ fn request(mut fields: Value) -> Value {
 
 fn events(events: &[Value]) -> Answer {
     let body = events.iter().map(|event| format!("data: {event}\n\n")).collect::<Vec<_>>().concat();
-    Answer::text(200, &body).with_header("content-type", "text/event-stream")
+    (StatusCode::OK, [("content-type", "text/event-stream")], body)
 }
 
 /// Returns the data of each event of a streaming call.
@@ -41,9 +70,10 @@ async fn stream(node: &Node, path: &str, fields: Value) -> Vec<Value> {
 }
 
 /// Returns the body of a request that the provider received at `path`.
-fn received(provider: &Scripted, number: usize, path: &str) -> Value {
-    let seen = &provider.seen()[number];
-    seen.strip_prefix(&format!("POST {path} ")).expect(seen).parse().expect("JSON")
+fn received(provider: &Provider, number: usize, path: &str) -> Value {
+    let (uri, body) = provider.seen.lock()[number].clone();
+    assert_eq!(uri.path(), path);
+    body
 }
 
 #[tokio::test]
@@ -86,7 +116,7 @@ async fn an_openai_client_fails_over_to_anthropic() {
 
     let rejected = node.post(CHAT, request(json!({"model": "only", "logprobs": true}))).await;
     assert!(rejected.status == 400 && rejected.body["error"]["param"] == "logprobs", "{rejected:?}");
-    assert_eq!(backup.seen().len(), 3);
+    assert_eq!(backup.seen.lock().len(), 3);
 }
 
 #[tokio::test]
