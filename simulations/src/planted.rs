@@ -1,6 +1,7 @@
-//! Lists the planted bugs of the limiter, the cluster, the Raft groups, the batch service and clients with slices.
+//! Lists the planted bugs of the limiter, the cluster, the Raft groups, batch jobs, the ledger and clients with slices.
 
 use tollgate_jobs as jobs;
+use tollgate_ledger as ledger;
 use tollgate_limiter::Planted;
 use tollgate_raft as raft;
 use tollgate_slices as slices;
@@ -11,6 +12,7 @@ pub(crate) enum Mistake {
     Cluster(Planted),
     Raft(raft::Planted),
     Jobs(jobs::Planted),
+    Ledger(ledger::Planted),
     Slices(slices::Planted),
 }
 
@@ -22,9 +24,11 @@ impl Mistake {
     pub(crate) fn all() -> impl Iterator<Item = (Self, &'static str)> {
         let of_raft = raft::Planted::ALL.iter().map(|(planted, name)| (Self::Raft(*planted), *name));
         let of_jobs = jobs::Planted::ALL.iter().map(|(planted, name)| (Self::Jobs(*planted), *name));
+        let of_ledger = ledger::Planted::ALL.iter().map(|(planted, name)| (Self::Ledger(*planted), *name));
         let of_slices = slices::Planted::ALL.iter().map(|(planted, name)| (Self::Slices(*planted), *name));
         of_raft
             .chain(of_jobs)
+            .chain(of_ledger)
             .chain(of_slices)
             .chain(Planted::ALL.iter().map(|(planted, name)| (Self::Cluster(*planted), *name)))
     }
@@ -44,6 +48,7 @@ impl Mistake {
             Self::Cluster(planted) => planted.plant(),
             Self::Raft(planted) => planted.plant(),
             Self::Jobs(planted) => planted.plant(),
+            Self::Ledger(planted) => planted.plant(),
             Self::Slices(planted) => planted.plant(),
         }
     }

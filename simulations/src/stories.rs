@@ -1,11 +1,13 @@
 //! Stories: scripted runs for sequences of events that random faults rarely produce. The seed varies their details.
 
+mod budget_failover;
 mod busy_inline;
 mod busy_quota;
 mod clean_restarts;
 mod lasting_holds;
 mod mixed_limits;
 mod replaced_node;
+mod spend_ledger;
 mod stage;
 mod total_partition;
 mod two_tenants;
@@ -30,6 +32,8 @@ pub(crate) enum Story {
     BusyQuota,
     BusyInline,
     LastingHolds,
+    BudgetFailover,
+    SpendLedger,
 }
 
 impl Story {
@@ -43,6 +47,8 @@ impl Story {
             28 => Some(Self::CleanRestarts),
             29 | 39 => Some(Self::BusyQuota),
             38 => Some(Self::BusyInline),
+            41 => Some(Self::SpendLedger),
+            48 if seed / INTERVAL % 2 == 1 => Some(Self::BudgetFailover),
             48 => Some(Self::LastingHolds),
             _ => None,
         }
@@ -59,6 +65,8 @@ impl Story {
             Self::BusyQuota => (3, busy_quota::run),
             Self::BusyInline => (3, busy_inline::run),
             Self::LastingHolds => (3, lasting_holds::run),
+            Self::BudgetFailover => (3, budget_failover::run),
+            Self::SpendLedger => (3, spend_ledger::run),
         };
         let max_buckets = if matches!(self, Self::TwoTenants) { two_tenants::MAX_BUCKETS } else { 1_000_000 };
         let mut stage = Stage::new(seed, founders, max_buckets, trace);

@@ -7,6 +7,7 @@ mod scene;
 mod alertmanager;
 mod batches;
 mod breaches;
+mod budgets;
 mod crashes;
 mod disks;
 mod floods;

@@ -11,6 +11,7 @@ mod encoding_3;
 mod fixture;
 mod metrics;
 mod openapi;
+mod provider_encoding;
 mod rust_api;
 mod shape;
 mod stored_data;

@@ -48,8 +48,11 @@ examples! {
     adaptive_batching: "docs/guides/adaptive-batching.md", after [NODE], prints [r#""granted":3"#], errors [];
     batch_jobs: "docs/guides/batch-jobs.md", after [NODE, PROVIDER], prints ["row-2", "succeeded"], errors [];
     budgets: "docs/guides/budgets.md", after [NODE, PROVIDER], prints ["chat.completion", "/100000"], errors [];
+    prices: "docs/guides/prices.md", after [NODE, PROVIDER], prints ["gpt-4o", "removed prices"], errors [];
     gateways: "docs/guides/gateways.md", after [NODE], prints [r#""name":"basic""#], errors [];
+    keys_and_spend: "docs/guides/keys-and-spend.md", after [NODE, PROVIDER], prints ["$800.00/month", "TOTAL"], errors [];
     limits: "docs/guides/limits.md", after [], prints ["settled", "request/daily"], errors [];
+    llm_failover: "docs/guides/llm-failover.md", after [NODE, PROVIDER], prints ["chat.completion"], errors [];
     llm_proxy: "docs/guides/llm-proxy.md", after [NODE], prints ["chat.completion", r#""private":true"#], errors [];
     migration: "docs/guides/migration.md", after [], prints ["[1, 2, 3]"], errors [];
     optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];

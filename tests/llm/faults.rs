@@ -99,7 +99,7 @@ async fn a_stream_that_breaks_off_ends_in_an_error_and_bodies_that_are_no_calls_
             "openai/v1/chat/completions",
             r#"{"model": "example", "n": 1e400}"#,
             400,
-            "`example` rejected the request (400)",
+            "`n` must be a non-negative integer",
         ),
         ("anthropic/v1/messages", r#"{"model": "m"}"#, 400, "support only the OpenAI API"),
         ("openai/v1/nothing", "{}", 404, "no such route: /openai/v1/nothing"),

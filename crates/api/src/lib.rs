@@ -35,6 +35,7 @@ mod job_answers;
 mod jobs;
 mod join_token;
 mod json_text;
+mod keys;
 mod label_patterns;
 mod labels;
 mod limit_document;
@@ -45,6 +46,7 @@ mod mode;
 mod object;
 mod outcomes;
 mod period;
+mod price;
 mod problem;
 mod provider;
 mod quota_exceeded;
@@ -56,6 +58,7 @@ mod secret;
 mod settle;
 mod sizes;
 mod slices;
+mod spend;
 mod stats;
 mod tier_document;
 mod token;
@@ -92,6 +95,7 @@ pub use jobs::{
     QueueChange, QueueQuota, RedriveRequest, WorkerCount,
 };
 pub use join_token::JoinTokenAnswer;
+pub use keys::{BudgetAnswer, KeyAnswer, KeyChange, KeyLimit, KeyList, KeyRequest, KeyRevocation, KeyRotation};
 pub use label_patterns::LabelPatterns;
 pub use labels::{Label, Labels};
 pub use limit_document::{Algorithm, Calendar, Consistency, LimitDocument, LimitList, LimitSource, OnUnavailable};
@@ -103,6 +107,7 @@ pub use llm_stats::{LlmCleanupAnswer, LlmModelStats, LlmStatsAnswer};
 pub use mode::{GuardEvent, GuardSubject, ModeAnswer, ModeRequest, SizingRequest, json_name};
 pub use outcomes::{MAX_OUTCOMES, OutcomesAnswer, OutcomesRequest};
 pub use period::{Period, PeriodError, PeriodUnit};
+pub use price::{BuiltInPrice, PriceDocument, PriceList, ProviderPrice};
 pub use problem::Problem;
 pub use provider::{
     ModelDocument, ProviderAnswer, ProviderDocument, ProviderKind, ProviderLimitsDocument, ProviderList,
@@ -116,6 +121,7 @@ pub use secret::Secret;
 pub use settle::{MAX_RESERVATION_BYTES, SettleAnswer, SettleRequest, SettledUnits};
 pub use sizes::{MAX_LABEL_VALUE_BYTES, MAX_LABELS, validate_endpoint, validate_labels, validate_prefix};
 pub use slices::{Share, SliceAnswer, SlicesDocument};
+pub use spend::{SpendAnswer, SpendGroup, SpendRequest};
 pub use stats::{
     BatchStats, BreakerState, BreakerStats, KeyDenials, LaneStats, LatencyStats, LimitDenials, NodeMode, QueueStats,
     StatsAnswer, StatsWindows, WindowStats,

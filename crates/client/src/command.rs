@@ -10,11 +10,14 @@ mod examples;
 mod explain;
 mod failure;
 mod job_arguments;
+mod keys;
 mod limit_file;
 mod operations;
 mod outcome;
+mod prices;
 mod provider_arguments;
 mod rendering;
+mod spend;
 mod staleness;
 mod subcommands;
 mod submission;
@@ -35,11 +38,14 @@ pub use job_arguments::{
     BatchesArguments, BatchesCommand, CreateQueueArguments, QueuesArguments, QueuesCommand, SubmitArguments,
     WorkersArguments,
 };
+pub use keys::{BudgetArguments, KeysArguments};
 pub use outcome::{Outcome, Verdict};
+pub use prices::PricesArguments;
 pub use provider_arguments::{
-    AddProviderArguments, ProvidersArguments, ProvidersCommand, PutRouteArguments, RoutesArguments, RoutesCommand,
-    SecretsCommand,
+    AddProviderArguments, ModelPrice, ProvidersArguments, ProvidersCommand, PutRouteArguments, RoutesArguments,
+    RoutesCommand, SecretsCommand,
 };
+pub use spend::SpendArguments;
 pub use subcommands::Command;
 
 use crate::call::Call;
@@ -58,6 +64,26 @@ pub async fn run(command: Command, connection: &Connection) -> ExitCode {
 /// Runs `tollgate analytics`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_analytics(arguments: &AnalyticsArguments, connection: &Connection) -> ExitCode {
     print(analytics::execute(arguments, connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate prices`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_prices(arguments: &PricesArguments, connection: &Connection) -> ExitCode {
+    print(prices::execute(arguments, connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate keys`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_keys(arguments: &KeysArguments, connection: &Connection) -> ExitCode {
+    print(arguments.execute(connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate budget`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_budget(arguments: &BudgetArguments, connection: &Connection) -> ExitCode {
+    print(arguments.execute(connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate spend`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_spend(arguments: &SpendArguments, connection: &Connection) -> ExitCode {
+    print(arguments.execute(connection, io::stdout().is_terminal()).await)
 }
 
 /// Like [`run`], but a command that makes a decision also prints why each limit did or did not match.

@@ -133,6 +133,10 @@ tollgate_planted_bugs::planted! {
     AllowanceCarriedOver = "allowance-carried-over",
     /// A takeover ignores the horizon of an inline limit.
     InlineHorizonForgotten = "inline-horizon-forgotten",
+    /// A budget's refund is spent before its settlement commits, so a retry at the next leader frees it again.
+    RefundSpentBeforeCommit = "refund-spent-before-commit",
+    /// A budget's reservations get no refund after a leader crash.
+    CrashVoidsBudgetRefunds = "crash-voids-budget-refunds",
     /// Every request is admitted. The simulation plants this only for seeds divisible by 100.
     Canary = "canary",
 }

@@ -64,8 +64,16 @@ pub(crate) enum Task {
     /// Check a configuration file
     #[command(subcommand, after_help = "Examples:\n  tollgate config check tollgate.yaml")]
     Config(ConfigTask),
+    /// Manage LLM keys and their budgets
+    Keys(command::KeysArguments),
+    /// Show the budgets and rate limits of your own key
+    Budget(command::BudgetArguments),
+    /// Report the cluster's LLM spend
+    Spend(command::SpendArguments),
     /// Show or export the cluster's usage history
     Analytics(AnalyticsArguments),
+    /// List or override the prices of LLM models
+    Prices(command::PricesArguments),
     #[command(flatten)]
     Client(command::Command),
 }

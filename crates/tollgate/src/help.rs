@@ -10,7 +10,7 @@ const TOPICS: [(&str, &[&str]); 9] = [
     ("Node commands", &["serve", "config", "health", "drain"]),
     ("Decision commands", &["acquire", "peek", "reserve", "settle"]),
     ("Limit commands", &["limits", "buckets", "replay", "redis"]),
-    ("LLM proxy commands", &["providers", "routes", "example-provider"]),
+    ("LLM proxy commands", &["providers", "routes", "prices", "keys", "budget", "spend", "example-provider"]),
     ("Batch job commands", &["queues", "batches", "workers"]),
     ("Cluster commands", &["cluster", "backup", "restore", "mode", "sizing"]),
     ("Monitoring commands", &["stats", "analytics", "alerts"]),

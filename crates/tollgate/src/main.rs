@@ -25,6 +25,10 @@ async fn main() -> ExitCode {
         Some(Task::Client(task)) if cli.explain => return command::run_explained(task, &cli.connection).await,
         Some(Task::Client(task)) => return command::run(task, &cli.connection).await,
         Some(Task::Analytics(arguments)) => return command::run_analytics(&arguments, &cli.connection).await,
+        Some(Task::Prices(arguments)) => return command::run_prices(&arguments, &cli.connection).await,
+        Some(Task::Keys(arguments)) => return command::run_keys(&arguments, &cli.connection).await,
+        Some(Task::Budget(arguments)) => return command::run_budget(&arguments, &cli.connection).await,
+        Some(Task::Spend(arguments)) => return command::run_spend(&arguments, &cli.connection).await,
         Some(Task::Completions { shell }) => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut parser(), "tollgate", &mut script);

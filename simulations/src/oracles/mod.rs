@@ -23,6 +23,7 @@ mod restores;
 mod retries;
 mod settlements;
 mod slices;
+pub(crate) mod spend;
 
 use std::fmt;
 

@@ -73,6 +73,7 @@ Examples:
   tollgate providers list
   tollgate providers add openai --api-key-file openai.key --rpm 500 --tpm 90000
   tollgate providers add local --base-url http://10.0.0.9:8000/v1 --model llama=meta-llama/Llama-3.3-70B
+  tollgate providers add gemini --api-key-file gemini.key --proxy http://10.0.0.2:3128 --price 'gemma-*=0,0'
   tollgate providers remove local
 
 Exit code: 0 success, 2 error";
@@ -81,6 +82,7 @@ pub(super) const ROUTES_EXAMPLES: &str = "\
 Examples:
   tollgate routes list
   tollgate routes put chat --provider openai --provider azure:1 --on-limit fallback
+  tollgate routes put smart --provider openai/gpt-5 --provider anthropic/claude-sonnet-4-5:1 --translate
   tollgate routes remove chat
 
 Exit code: 0 success, 2 error";

@@ -3,12 +3,14 @@
 mod alerts;
 mod cells;
 mod jobs;
+pub(super) mod keys;
 mod llm_stats;
 mod mode;
 mod operations;
 mod providers;
 mod redis;
 mod rendered;
+pub(super) mod spend;
 mod stats;
 mod tokens;
 

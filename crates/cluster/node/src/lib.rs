@@ -6,12 +6,16 @@
 
 mod alerts;
 mod jobs;
+mod ledger;
 mod meta;
 mod node;
 mod peers;
 
+pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
 pub use alerts::receiver_tests::TestedAlready;
 pub use jobs::client::JobError;
+pub use ledger::client::LedgerError;
+pub use ledger::writer::LedgerWriter;
 pub use node::author::acting_for;
 pub use node::dispatcher::PeerService;
 pub use node::handle::{Definitions, Node, Slice};
@@ -20,8 +24,9 @@ pub use node::migration::is_unmigrated_cluster;
 pub use node::options::{Bootstrap, Link, MAX_JOB_GROUPS, NodeOptions, NotReady, StartError};
 pub use node::peer_calls::{PeerCalls, PeerMessage};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
+pub use tollgate_ledger::LedgerBatch;
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketName};
-pub use tollgate_metadata::change::ChangeError;
+pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };

@@ -100,12 +100,15 @@ pub(crate) fn rank(limit: &Limit, key: Key) -> (&str, i64, Key) {
 }
 
 /// Options of a reservation.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ReserveOptions {
     /// Time to live; `None` for the shortest that its limits allow.
     pub ttl: Option<Duration>,
     /// Maximum time within which the units may be used; zero if they are used immediately.
     pub usable: Duration,
+    /// Selects the configured limits to reserve from, so that limits of one unit can get different costs. `None`
+    /// selects all that match.
+    pub only: Option<fn(&Limit) -> bool>,
 }
 
 /// Lifetime of a reservation that matches no limit, in nanoseconds. It equals the default `ttl` of a limit.
@@ -121,8 +124,11 @@ impl<'a> Request<'a> {
 
     /// Visits the bucket of each limit that it matches.
     pub(crate) fn resolve<'b>(&'b self, limits: &'b Limits, mut visit: impl FnMut(Resolved<'b>)) {
+        let only = self.reserve.and_then(|reserve| reserve.only);
         for (bucket, limit, cost) in limits.matching_refs(self.prefix, self.costs, |name| self.label(name)) {
-            visit(Resolved { bucket, limit, cost, base: None });
+            if only.is_none_or(|selects| selects(limit)) {
+                visit(Resolved { bucket, limit, cost, base: None });
+            }
         }
         self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }

@@ -132,7 +132,7 @@ mod tests {
         assert!(!estimator.knows("m"));
         for call in 0..100 {
             let output = if call % 20 == 0 { 4_000 } else { 200 };
-            estimator.learn("m", 4_000, Usage { input: 1_000, cached_input: 0, output });
+            estimator.learn("m", 4_000, Usage { input: 1_000, output, ..Usage::default() });
         }
         let Estimate { input, output } = estimator.estimate("m", 4_000, Some(8_000));
         assert!((1_000..1_010).contains(&input), "{input}");
@@ -150,7 +150,7 @@ mod tests {
             // Eight tokens of each call are no text.
             let text_bytes = if call % 10 == 0 { 4_000 } else { 12 };
             let input = 8 + text_bytes / 4;
-            estimator.learn("m", text_bytes as usize, Usage { input, cached_input: 0, output: 1 });
+            estimator.learn("m", text_bytes as usize, Usage { input, output: 1, ..Usage::default() });
         }
         let input = estimator.estimate("m", 8_000, None).input;
         assert!((2_000..2_400).contains(&input), "{input}");
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn a_provider_that_counts_nonsense_spoils_no_estimate() {
         let mut estimator = Estimator::default();
-        (0..100).for_each(|_| estimator.learn("m", 10, Usage { input: 90_000_000, cached_input: 0, output: 0 }));
+        (0..100).for_each(|_| estimator.learn("m", 10, Usage { input: 90_000_000, output: 0, ..Usage::default() }));
         assert!(estimator.estimate("m", 1_000, None).input <= 2_000);
     }
 }

@@ -1,12 +1,14 @@
 //! Splits and meters streaming responses (Server-Sent Events, WHATWG HTML, 9.2).
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::usage::PartialUsage;
-use crate::{Estimator, Operation, Usage};
+use crate::{Estimator, Operation, ProviderError, Usage};
 
 /// Maximum size of a buffered event. Longer events are forwarded in parts.
 const MAX_EVENT_BYTES: usize = 8 << 20;
@@ -55,6 +57,20 @@ fn is_blank_line(text: &[u8]) -> bool {
     text.ends_with(b"\n\n") || text.ends_with(b"\n\r\n")
 }
 
+/// The fields of events that hold generated text.
+const OUTPUT_FIELDS: [&[u8]; 10] = [
+    b"arguments",
+    b"content",
+    b"delta",
+    b"name",
+    b"partial_json",
+    b"reasoning",
+    b"reasoning_content",
+    b"refusal",
+    b"text",
+    b"thinking",
+];
+
 /// Tracks the token usage and completion of a streaming response.
 #[derive(Debug)]
 pub struct EventMeter {
@@ -64,130 +80,197 @@ pub struct EventMeter {
     choices: u64,
     complete: BTreeSet<u64>,
     usage: PartialUsage,
-    has_ended: bool,
-    has_failed: bool,
-    events: usize,
-    data_bytes: usize,
-    /// Length of the shortest event, used as the per-event overhead.
-    shortest: usize,
+    /// Whether the usage arrived after the last generated text.
+    is_usage_current: bool,
+    phase: StreamPhase,
+    error: Option<ProviderError>,
+    /// Number of events with generated text, and the length of that text.
+    text_events: u64,
+    text_bytes: usize,
+}
+
+/// The progress of a stream.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum StreamPhase {
+    /// No data event has arrived. Comments do not count.
+    Waiting,
+    /// The provider has acknowledged the call, but may still reject it.
+    Acknowledged,
+    /// Output is arriving.
+    Generating,
+    /// The output is complete. Its usage may follow.
+    Finished,
+    /// The final event or an error has arrived.
+    Closed,
+}
+
+/// The fields of an event that the meter needs.
+#[derive(Deserialize)]
+struct Event<'a> {
+    #[serde(borrow)]
+    r#type: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    object: Option<Cow<'a, str>>,
+    error: Option<IgnoredAny>,
+    usage: Option<IgnoredAny>,
+    choices: Option<Vec<Choice>>,
+}
+
+#[derive(Deserialize)]
+struct Choice {
+    index: Option<u64>,
+    finish_reason: Option<String>,
 }
 
 impl EventMeter {
     /// Creates a meter for a stream with `choices` choices. `hides_usage` drops the usage-only event, for clients that
     /// did not request it.
     pub fn new(operation: Operation, choices: u64, hides_usage: bool) -> Self {
-        let (usage, shortest, complete) = (PartialUsage::default(), usize::MAX, BTreeSet::new());
-        let (has_ended, has_failed, events, data_bytes) = (false, false, 0, 0);
-        Self { operation, hides_usage, choices, complete, usage, has_ended, has_failed, events, data_bytes, shortest }
+        Self {
+            operation,
+            hides_usage,
+            choices,
+            complete: BTreeSet::new(),
+            usage: PartialUsage::default(),
+            is_usage_current: false,
+            phase: StreamPhase::Waiting,
+            error: None,
+            text_events: 0,
+            text_bytes: 0,
+        }
     }
 
     /// Processes an event. Returns whether to forward it to the client.
-    pub fn read(&mut self, event: &[u8]) -> bool {
-        let Some(data) = data_of(event) else { return true };
-        if data == b"[DONE]" {
-            self.has_ended = true;
+    pub fn read(&mut self, raw: &[u8]) -> bool {
+        // llama.cpp can send an error in a field of its own.
+        if let Some(error) = raw.strip_prefix(b"error:") {
+            self.fail(error.trim_ascii());
+        }
+        let Some(data) = event_data(raw) else { return true };
+        if *data == *b"[DONE]" {
+            self.phase = StreamPhase::Closed;
             return true;
         }
-
-        self.events += 1;
-        self.data_bytes += data.len();
-        self.shortest = self.shortest.min(data.len());
-
-        // Quotes in model output are escaped, so the output cannot match these markers.
-        let text = str::from_utf8(data).unwrap_or_default();
-        let (last, errors) = self.marks();
-        let has = |marks: &[&str]| marks.iter().any(|mark| text.contains(mark));
-        self.has_failed |= has(errors) || text.starts_with("{\"error\"") || text.starts_with("{ \"error\"");
-        self.has_ended |= self.has_failed || (has(last) && self.is_last(data));
-        if !text.contains("\"usage\":{") && !text.contains("\"usage\": {") {
+        let Ok(event) = serde_json::from_slice::<Event<'_>>(&data) else {
+            self.count_text(&data);
+            self.phase = self.phase.max(StreamPhase::Generating);
             return true;
+        };
+
+        let kind = event.r#type.as_deref().or(event.object.as_deref()).unwrap_or_default();
+        if event.error.is_some() || matches!(kind, "error" | "response.failed") || raw.starts_with(b"event: error") {
+            self.fail(&data);
+        } else if self.operation != Operation::Responses || kind.ends_with(".delta") {
+            // The other events of the Responses API repeat the text.
+            self.count_text(&data);
         }
-        self.usage.update(data);
-        let is_usage_alone = text.contains("\"choices\":[]") || text.contains("\"choices\": []");
-        !(self.hides_usage && is_usage_alone)
+        let phase = self.phase_of(kind, event.choices.as_deref());
+        self.phase = self.phase.max(phase);
+
+        // The first and last events can nest their usage in a field of the provider's choice.
+        if event.usage.is_some() || phase != StreamPhase::Generating || self.error.is_some() {
+            let before = self.usage.complete();
+            self.usage.update(&data);
+            self.is_usage_current |= event.usage.is_some() || self.usage.complete() != before;
+        }
+        let is_usage_alone = event.usage.is_some() && event.choices.is_some_and(|choices| choices.is_empty());
+        !(self.hides_usage && is_usage_alone && self.error.is_none())
     }
 
-    /// Given an event with an end marker, returns whether it is valid JSON and all choices have finished.
-    fn is_last(&mut self, data: &[u8]) -> bool {
-        #[derive(Deserialize)]
-        struct Event {
-            #[serde(default)]
-            choices: Vec<Choice>,
+    fn fail(&mut self, data: &[u8]) {
+        // Of several error events, keep the first that has a message.
+        if self.error.as_ref().is_none_or(|error| error.message.is_empty()) {
+            self.error = Some(ProviderError::of_event(data));
         }
-        #[derive(Deserialize)]
-        struct Choice {
-            #[serde(default)]
-            index: u64,
-            finish_reason: Option<String>,
-        }
-        let Ok(event) = serde_json::from_slice::<Event>(data) else { return false };
-        if !matches!(self.operation, Operation::ChatCompletions | Operation::Completions) {
-            return true;
-        }
-        let has_reason = |choice: &Choice| choice.finish_reason.as_ref().is_some_and(|reason| !reason.is_empty());
-        let complete = event.choices.iter().filter(|choice| has_reason(choice) && choice.index < self.choices);
-        self.complete.extend(complete.map(|choice| choice.index));
-        self.complete.len() as u64 == self.choices
+        self.phase = StreamPhase::Closed;
     }
 
-    /// The markers of a normal end of stream, and those of a failure.
-    fn marks(&self) -> (&'static [&'static str], &'static [&'static str]) {
-        const ERROR: [&str; 2] = [r#""type":"error""#, r#""type": "error""#];
-        const FAILED: [&str; 4] = [ERROR[0], ERROR[1], r#""type":"response.failed""#, r#""type": "response.failed""#];
-        match self.operation {
-            Operation::Messages | Operation::CountTokens => {
-                (&[r#""type":"message_stop""#, r#""type": "message_stop""#], &ERROR)
+    fn count_text(&mut self, data: &[u8]) {
+        let bytes = output_bytes(data);
+        self.text_bytes += bytes;
+        self.text_events += u64::from(bytes > 0);
+        self.is_usage_current &= bytes == 0;
+    }
+
+    /// Returns the phase that an event indicates.
+    fn phase_of(&mut self, kind: &str, choices: Option<&[Choice]>) -> StreamPhase {
+        let has_reason = |choice: &&Choice| choice.finish_reason.as_ref().is_some_and(|reason| !reason.is_empty());
+        let finished = choices.unwrap_or_default().iter().filter(has_reason).map(|choice| choice.index.unwrap_or(0));
+        self.complete.extend(finished.filter(|index| *index < self.choices));
+        let is_media_end = !self.operation.produces_text() && (kind.ends_with(".completed") || kind.ends_with(".done"));
+        match kind {
+            "message_stop" | "response.completed" | "response.incomplete" | "response.cancelled" => StreamPhase::Closed,
+            "message_start" | "ping" | "keepalive" | "response.created" | "response.queued" | "response.in_progress" => {
+                StreamPhase::Acknowledged
             }
-            Operation::Responses => (
-                &[
-                    r#""type":"response.completed""#,
-                    r#""type": "response.completed""#,
-                    r#""type":"response.incomplete""#,
-                    r#""type": "response.incomplete""#,
-                ],
-                &FAILED,
-            ),
             // Not every server sends `[DONE]`.
-            Operation::ChatCompletions | Operation::Completions | Operation::Embeddings => {
-                (&[r#""finish_reason":""#, r#""finish_reason": ""#], &[])
-            }
+            _ if is_media_end || self.complete.len() as u64 == self.choices => StreamPhase::Finished,
+            _ if choices.is_some_and(<[Choice]>::is_empty) => StreamPhase::Acknowledged,
+            _ => StreamPhase::Generating,
         }
     }
 
-    /// Returns whether the stream contained an error event.
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
+    /// The progress of the stream.
+    pub fn phase(&self) -> StreamPhase {
+        self.phase
     }
 
-    /// Returns whether a data event has arrived. Comments do not count.
-    pub fn has_begun(&self) -> bool {
-        self.events > 0
+    /// The error that the stream reported, if any.
+    pub fn error(&self) -> Option<&ProviderError> {
+        self.error.as_ref()
     }
 
-    /// Returns whether the stream has signalled completion or failure.
-    pub fn has_ended(&self) -> bool {
-        self.has_ended
-    }
-
-    /// The reported usage, if any. Until the stream completes, the output is at least the estimate from received
-    /// events.
+    /// The usage that the provider has reported so far, if any.
     pub fn usage(&self) -> Option<Usage> {
-        let told = self.usage.complete()?;
-        let output = if self.has_ended && !self.has_failed { told.output } else { told.output.max(self.produced()) };
-        Some(Usage { output, ..told })
+        self.usage.complete()
     }
 
-    /// Estimates the output tokens of a stream that was interrupted before its usage event: at least one per event.
+    /// The reported usage, if it covers the entire response.
+    pub fn final_usage(&self) -> Option<Usage> {
+        self.usage().filter(|_| self.phase >= StreamPhase::Finished && self.is_usage_current)
+    }
+
+    /// Estimates the output tokens so far: at least one per event with text.
     pub fn produced(&self) -> u64 {
-        let text_bytes = self.data_bytes.saturating_sub(self.events.saturating_mul(self.shortest));
-        Estimator::tokens_of(text_bytes).max(self.events as u64)
+        Estimator::tokens_of(self.text_bytes).max(self.text_events)
+    }
+
+    /// An upper bound of the visible output tokens so far: one per byte.
+    pub fn produced_at_most(&self) -> u64 {
+        self.text_bytes as u64
     }
 }
 
-/// Returns the event's first `data:` line. Providers send only one per event.
-fn data_of(event: &[u8]) -> Option<&[u8]> {
-    let data = event.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"data:"))?;
-    Some(data.trim_ascii())
+/// Returns the usage in a body that also reports an error.
+pub fn usage_of_failure(body: &[u8]) -> Option<Usage> {
+    let mut usage = PartialUsage::default();
+    usage.update(body);
+    usage.complete()
+}
+
+/// Sums the lengths of the strings in [`OUTPUT_FIELDS`], at any depth.
+fn output_bytes(json: &[u8]) -> usize {
+    let is_escaped = |at: usize| json[..at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
+    let mut quotes = memchr::memchr_iter(b'"', json).filter(|at| !is_escaped(*at));
+    let (mut previous, mut previous_end, mut bytes) = (&json[..0], 0, 0);
+    while let Some((open, close)) = quotes.next().zip(quotes.next()) {
+        if json[previous_end..open].trim_ascii() == b":" && OUTPUT_FIELDS.contains(&previous) {
+            bytes += close - open - 1;
+        }
+        (previous, previous_end) = (&json[open + 1..close], close + 1);
+    }
+    bytes
+}
+
+/// Returns an event's `data` lines, joined.
+pub fn event_data(event: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let mut lines = event.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
+    let mut data = Cow::Borrowed(lines.next()?.trim_ascii());
+    for line in lines {
+        data.to_mut().push(b'\n');
+        data.to_mut().extend_from_slice(line.trim_ascii());
+    }
+    Some(data)
 }
 
 #[cfg(test)]
@@ -243,8 +326,7 @@ mod tests {
             let events = events(stream, 100);
             let shown_events = events.iter().filter(|event| meter.read(event)).count();
             assert_eq!(shown_events, shown, "{operation:?}");
-            assert!(meter.has_ended());
-            assert_eq!(meter.usage(), Some(Usage { input: 9, cached_input: 0, output }));
+            assert_eq!(meter.final_usage().map(|usage| (usage.input, usage.output)), Some((9, output)));
         }
     }
 
@@ -253,9 +335,10 @@ mod tests {
         let mut meter = EventMeter::new(Operation::Messages, 1, false);
         let events = events(MESSAGES, 100);
         assert!(events[..2].iter().all(|event| meter.read(event)));
-        assert!(meter.usage().is_some_and(|usage| usage.output >= 2), "a token an event");
+        assert_eq!((meter.produced(), meter.produced_at_most()), (2, 5));
         let error = "event: error\ndata: {\"type\":\"error\",\"error\":{\"type\":\"overloaded_error\"}}\n\n";
-        assert!(meter.read(error.as_bytes()) && meter.has_ended() && meter.has_failed());
+        assert!(meter.read(error.as_bytes()) && meter.error().is_some());
+assert_eq!((meter.phase(), meter.final_usage()), (StreamPhase::Closed, None));
     }
 
     #[test]
@@ -278,7 +361,7 @@ mod tests {
         ] {
             let mut meter = EventMeter::new(Operation::ChatCompletions, choices, false);
             events.iter().for_each(|event| assert!(meter.read(event.as_bytes())));
-            assert_eq!(meter.has_ended(), expected, "{claim}");
+            assert_eq!(meter.phase() >= StreamPhase::Finished, expected, "{claim}");
         }
     }
 
@@ -289,7 +372,22 @@ mod tests {
         for text in ["a", "b", long.as_str()] {
             assert!(meter.read(format!("data: {{\"choices\":[{{\"delta\":\"{text}\"}}]}}\n\n").as_bytes()));
         }
-        assert!(!meter.has_ended() && meter.usage().is_none());
-        assert_eq!(meter.produced(), 100);
+        assert!(meter.phase() == StreamPhase::Generating && meter.usage().is_none());
+        assert_eq!(meter.produced(), 101);
+    }
+
+    #[test]
+    fn only_the_fields_of_the_event_itself_report_an_error() {
+        for (event, expected) in [
+            (r#"data: {"id":"1","choices":[],"error":{"code":429,"message":"busy"}}"#, true),
+            ("data: {\ndata: \"type\" : \"error\"}", true),
+            (r#"error: {"code":400,"message":"full"}"#, true),
+            (r#"data: {"error":null,"choices":[{"delta":{}}]}"#, false),
+            (r#"data: {"type":"response.created","response":{"metadata":{"type":"error"}}}"#, false),
+        ] {
+            let mut meter = EventMeter::new(Operation::Responses, 1, true);
+            assert!(meter.read(event.as_bytes()));
+            assert_eq!(meter.error().is_some(), expected, "{event}");
+        }
     }
 }

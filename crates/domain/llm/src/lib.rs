@@ -7,37 +7,65 @@
 #![warn(missing_docs)]
 
 mod allowance;
+mod allowed_models;
+mod audio;
 mod backoff;
+mod bounds;
+mod budget;
 mod call_body;
 mod catalog;
+mod cost_fields;
 mod epochs;
+mod error_cause;
 mod estimate;
 mod events;
 mod failure;
+mod form_data;
 mod function_history;
+mod images;
+mod model_spec;
 mod operation;
+mod price_override;
+mod price_table;
 mod provider;
+mod provider_error;
+mod rate_headers;
 mod record;
 mod retry_budget;
 mod route;
 mod sharing;
+mod tariff;
+mod span_attributes;
+mod translate;
 mod usage;
 
 pub use allowance::{Allowance, allowances};
+pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model};
 pub use backoff::{Backoff, Jitter, RetryRules};
+pub use bounds::{input_bound, output_bound};
+pub use budget::{COST_UNIT, Charge, MIN_OUTPUT_CAP,  may_queue, output_cap};
 pub use call_body::{CallBody, CallBodyError};
 pub use catalog::{Catalog, CatalogFull, Configured, MAX_PROVIDERS, MAX_ROUTES, ResolveError, Resolved};
 pub use epochs::{CacheEpochs, CacheScope};
 pub use estimate::{Estimate, Estimator};
-pub use events::{EventMeter, EventSplitter};
-pub use failure::{Failure, exceeds_context, retry_after, retry_delay};
+pub use events::{EventMeter, EventSplitter, StreamPhase, event_data, usage_of_failure};
+pub use failure::{Failure, retry_after};
 pub use function_history::FunctionHistory;
+pub use model_spec::ModelSpec;
 pub use operation::{Operation, WireForm};
+pub use price_override::PriceOverride;
+pub use price_table::{PRICES_DATE, built_in_prices};
 pub use provider::{
-    MODEL_LABEL, Model, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL, StoredKey,
+    MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL, StoredKey,
 };
+pub use provider_error::ProviderError;
+pub use rate_headers::rate_headers;
 pub use record::{AnswerSource, CallFailure, CallRecord, CallStats, LatencyTrend, ModelStats};
 pub use retry_budget::RetryBudget;
 pub use route::{Candidate, OnLimit, Route, RouteProvider, Strategy, order};
-pub use sharing::{CacheControl, CacheControlError, Sharers, call_identity};
-pub use usage::{Fault, Usage, usage_of_answer};
+pub use sharing::{CacheControl, CacheControlError, Sharers, call_identity, is_stateful};
+pub use span_attributes::{SpanAttributes, SpanValue};
+pub use translate::{StreamTranslator, Untranslatable, translate_request, translate_response};
+pub use tollgate_ledger::{ResponsePin, SpendAmount, SpendDimension, SpendLabels, SpendQuery, SpendRow};
+pub use tariff::Tariff;
+pub use usage::{DelegatedUsage, Fault, ServiceTier, Usage, usage_of_answer};

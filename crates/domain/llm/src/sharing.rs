@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{CallBody, Operation};
@@ -12,11 +13,14 @@ const USUAL_TTL: Duration = Duration::from_secs(3_600);
 /// Maximum TTL of a cached response.
 const MAX_TTL: Duration = Duration::from_secs(86_400);
 
-/// Responses above this temperature are meant to vary, so they are cached only on request.
+/// Responses above this temperature are meant to vary, so they are shared only on request.
 const MAX_TEMPERATURE: f64 = 0.3;
 
 /// Fields that identify the caller. They are not part of the cache key.
 const OF_CALLER: [&str; 4] = ["metadata", "prompt_cache_key", "safety_identifier", "user"];
+
+/// Fields that refer to state at the provider or beyond it.
+const STATEFUL: [&str; 5] = ["container", "conversation", "mcp_servers", "previous_response_id", "web_search_options"];
 
 /// The cache directives of a request.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -62,13 +66,39 @@ impl CacheControl {
         Ok(control)
     }
 
-    /// Returns the TTL of this call's response, or `None` if only concurrent calls may share it.
-    pub fn keeps(&self, body: &CallBody, operation: Operation) -> Option<Duration> {
-        // Providers default to temperature 1.
-        let is_steady = !operation.produces_text() || body.temperature().is_some_and(|heat| heat <= MAX_TEMPERATURE);
-        let ttl = self.ttl.or(is_steady.then_some(USUAL_TTL)).map(|ttl| ttl.min(MAX_TTL));
-        ttl.filter(|ttl| !self.no_store && !ttl.is_zero())
+    /// Returns whether identical calls may share this call's response. Sampled and stateful calls need a `ttl`.
+    pub fn shares(&self, body: &CallBody, operation: Operation) -> bool {
+        operation.returns_json() && (self.ttl.is_some() || !is_sampled(body, operation) && !is_stateful(body, operation))
     }
+
+    /// Returns the TTL of this call's response, or `None` if it must not be cached.
+    pub fn keeps(&self, body: &CallBody, operation: Operation) -> Option<Duration> {
+        let ttl = self.ttl.unwrap_or(USUAL_TTL).min(MAX_TTL);
+        (!self.no_store && !ttl.is_zero() && self.shares(body, operation)).then_some(ttl)
+    }
+}
+
+/// Returns whether the responses to identical calls are meant to vary.
+fn is_sampled(body: &CallBody, operation: Operation) -> bool {
+    let is_computed = operation.is_free() || matches!(operation, Operation::Embeddings | Operation::Rerank);
+
+    // Providers default to temperature 1.
+    !is_computed && body.temperature().is_none_or(|temperature| temperature > MAX_TEMPERATURE)
+}
+
+/// Returns whether a call reads or changes state outside its request.
+pub fn is_stateful(body: &CallBody, operation: Operation) -> bool {
+    #[derive(Deserialize)]
+    struct Tool {
+        r#type: Option<String>,
+    }
+    let runs_at_provider = |tool: &Tool| !matches!(tool.r#type.as_deref(), None | Some("function" | "custom"));
+    let is_response = operation == Operation::Responses;
+    body.field("store").unwrap_or(is_response)
+        || body.is_background()
+        || is_response && body.has_field("prompt")
+        || STATEFUL.iter().any(|name| body.has_field(name))
+        || body.field::<Vec<Tool>>("tools").is_some_and(|tools| tools.iter().any(runs_at_provider))
 }
 
 /// The parts of a cache key that do not come from the request body.
@@ -107,6 +137,7 @@ pub fn call_identity(sharers: Sharers<'_>, control: &CacheControl, operation: Op
         write_canonical(&value, &mut text);
         add(str::from_utf8(&text).expect("JSON is valid UTF-8"));
     }
+    body.files().for_each(|file| add(&blake3::hash(file).to_hex()));
     u128::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
@@ -179,6 +210,10 @@ mod tests {
             ("", r#","temperature":0"#, hour),
             ("", r#","temperature":0.9"#, None),
             ("", "", None),
+            ("", r#","temperature":0,"store":true"#, None),
+            ("", r#","temperature":0,"conversation":"c""#, None),
+            ("", r#","temperature":0,"conversation":null,"tools":[{"type":"function"}]"#, hour),
+            ("", r#","temperature":0,"tools":[{"type":"web_search"}]"#, None),
             ("ttl=60", "", Some(Duration::from_secs(60))),
             ("ttl=0", r#","temperature":0"#, None),
             ("ttl=999999999", "", Some(Duration::from_secs(86_400))),

@@ -24,6 +24,8 @@ pub struct Agreement {
     pub has_extensions: bool,
     /// All nodes would count an allowance at a takeover, and read `max_loss`.
     pub has_allowances: bool,
+    /// All nodes read encoding extension 3, which includes the spend ledger.
+    pub has_llm_extensions: bool,
     /// Offset of the majority's wall clocks from this node's monotonic clock, in nanoseconds; `None` while they
     /// disagree.
     pub wall_lead_ns: Option<i64>,

@@ -366,6 +366,7 @@ impl Runner for Script {
                 self.agreement = Agreement {
                     has_extensions: true,
                     has_allowances: true,
+                    has_llm_extensions: true,
                     wall_lead_ns: Some(START_NS + nanos(arguments.next_pos())?),
                 };
                 Ok(String::new())

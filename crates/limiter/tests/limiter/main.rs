@@ -1,6 +1,7 @@
 //! Integration tests of the limiter: golden scripts, reference models, and histories with several leaders.
 
 mod allowances;
+mod budgets;
 mod changes;
 mod cluster;
 mod extremes;

@@ -36,6 +36,8 @@ mod node;
 mod older_names;
 mod optimiser_names;
 mod penalty;
+mod outbound_proxy;
+mod prices;
 mod providers;
 mod proxies;
 mod queue;
@@ -46,6 +48,7 @@ mod sources;
 mod text_file;
 mod tier;
 mod tls;
+mod tracing;
 mod webhooks;
 mod yaml;
 
@@ -70,9 +73,11 @@ pub use log::{Log, LogFormat};
 pub use metrics::Metrics;
 pub use modes::{ModeBounds, Modes};
 pub use penalty::Penalty;
+pub use outbound_proxy::proxy_credentials;
+pub use prices::document_from_price;
 pub use providers::{
-    ConfiguredCatalog, ConfiguredProvider, document_from_provider, document_from_route, provider_from_document,
-    route_from_document,
+    ConfiguredCatalog, ConfiguredProvider, check_route_models, document_from_provider, document_from_route,
+    document_kind, provider_from_document, route_from_document,
 };
 pub use proxies::AddressRange;
 pub use queue::Queue;
@@ -80,6 +85,7 @@ pub use redis::{Redis, RedisMirror, RedisTls};
 pub use secrets::Secrets;
 pub use tls::HttpTls;
 pub use tollgate_limit_spec::{document_from_limit, limit_from_document, limit_from_tier};
+pub use tracing::Tracing;
 pub use webhooks::Webhooks;
 
 use sources::Sources;
@@ -143,6 +149,8 @@ pub struct Config {
     pub alerts: Alerts,
     /// Metrics and usage history settings.
     pub metrics: Metrics,
+    /// Export of OpenTelemetry spans, if enabled.
+    pub tracing: Option<Tracing>,
     /// Logging settings.
     pub log: Log,
     /// Warnings about settings that have no effect. The caller logs them at startup and after each reload.
@@ -197,6 +205,7 @@ impl Config {
             ("load", self.load != new.load),
             ("penalty", self.penalty != new.penalty),
             ("metrics", self.metrics != new.metrics),
+            ("tracing", self.tracing != new.tracing),
             ("log", self.log != new.log),
         ];
         let changed = changed.into_iter().filter(|(_, is_changed)| *is_changed).map(|(key, _)| key);

@@ -16,6 +16,7 @@ mod provisioning;
 mod running;
 mod serve;
 mod service_manager;
+mod shutdown;
 mod trust;
 mod unrecorded_alerts;
 

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::credentials::CredentialError;
 use clap::Args;
@@ -13,16 +12,14 @@ use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, setrlimit, umask};
-use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_auth::AnonymousAccess;
 use tollgate_config::{Auth, Config, ConfigError, ConfiguredProvider, Flags};
 use tollgate_gateway::{AccessControl, Gateway, SecretError, SecretStore};
 use tollgate_http::{AdminSocket, Api, Listener, Pages, Tls, TrustedProxies};
 use tollgate_job_service::{JobDesk, start_workers};
-use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions};
+use tollgate_llm_proxy::{LlmProxy, ProxyOptions, RecordOptions, SpanOptions, Spans};
 use tollgate_node::{Clock, Entropy, Environment, Link, Node, NodeOptions, SNAPSHOT_LOG_BYTES, StartError};
 use tollgate_notify::BatchNotifier;
 use tollgate_notify::ReceiversError;
@@ -40,19 +37,14 @@ use crate::greeting::{greet, tell_what_is_open};
 use crate::invitations::{Gate, Invitations};
 use crate::peering::{self, Peering, PeeringError};
 use crate::running::{Asked, Running, Signals};
+use crate::shutdown::Serving;
 use crate::{audit_file, https, master_keys, memory, provisioning, running, service_manager};
-
-/// Deadline for in-flight requests after SIGTERM. Including leadership transfer, shutdown takes at most 10 s.
-const DRAIN: Duration = Duration::from_secs(4);
 
 /// Name of the admin socket in the data directory.
 const ADMIN_SOCKET: &str = "admin.sock";
 
 /// Subdirectory of the data directory for LLM call records.
 const CALLS: &str = "llm-calls";
-
-/// The part of `DRAIN` in which queued requests may keep waiting. The rest is for sending them a retry response.
-const LAST_TURNS: Duration = Duration::from_secs(2);
 
 /// Runs a node.
 #[derive(Args, Debug, Default)]
@@ -166,8 +158,7 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     };
 
     let (api, apis) = watch::channel(Api::starting());
-    let (stop, stopped) = oneshot::channel::<()>();
-    let serving = tokio::spawn(listener.serve(apis, Box::pin(wait_for(stopped)), DRAIN));
+    let serving = Serving::start(listener, apis, config.llm.drain_timeout);
     let Some((node, peering)) = start_node(&config, environment, address, &mut signals).await? else { return Ok(()) };
     peering.transport.set_gatekeeper(Gate(Arc::downgrade(&node)));
     telemetry.know(&node.limits());
@@ -199,13 +190,12 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     running.until_told(&mut signals, config, credentials).await?;
 
     // Other nodes take over this node's job messages and leaderships. It keeps serving requests in the meantime.
-    tokio::join!(workers.stop(), finish_requests(serving, stop, &node));
-    llm.stop().await;
+    serving.finish(&llm, workers.stop(), &mut signals).await;
     analytics.write().await;
     if let Some(redis) = redis {
         redis.stop().await;
     }
-    node.stop().await;
+    tokio::join!(node.stop(), llm.flush_spans());
     tracing::info!("stopped");
     Ok(())
 }
@@ -213,7 +203,7 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
 /// The keys of AI providers, with the master key that the configuration names.
 pub(crate) fn secret_store(config: &Config) -> Result<Arc<SecretStore>, ServeError> {
     let master_keys = master_keys::read(&config.secrets).map_err(ServeError::MasterKey)?;
-    let has_key = |provider: &ConfiguredProvider| provider.api_key.is_some();
+    let has_key = |provider: &ConfiguredProvider| provider.api_key.is_some() || provider.proxy_credentials.is_some();
     if master_keys.is_none() && config.catalog.providers.iter().any(has_key) {
         return Err(ServeError::NoMasterKey(SecretError::NoMasterKey));
     }
@@ -241,7 +231,8 @@ fn answers(
         Some(redis) => gateway.observed_by(redis.observer()).sharing(redis.shared_limits()).importing(redis.importer()),
         None => gateway,
     };
-    let llm = LlmProxy::new(Arc::new(gateway), Arc::clone(clock), Arc::new(OsEntropy), proxy_options(config))?;
+    let options = proxy_options(config, spans(config, clock)?);
+    let llm = LlmProxy::new(Arc::new(gateway), Arc::clone(clock), Arc::new(OsEntropy), options)?;
     let llm = Arc::new(llm);
     let jobs = JobDesk::new(Arc::clone(llm.gateway()), batch_notifier(config)?, &config.data);
     Ok((Api::new(Arc::clone(&llm), jobs, pages(config), trusted_proxies(config)), llm))
@@ -251,12 +242,26 @@ fn batch_notifier(config: &Config) -> Result<BatchNotifier, ServeError> {
     Ok(BatchNotifier::new(config.webhooks.allow_private)?)
 }
 
-fn proxy_options(config: &Config) -> ProxyOptions {
+/// Starts the span exporter, if one is configured.
+fn spans(config: &Config, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Spans>>, ServeError> {
+    let Some(tollgate_config::Tracing { endpoint, headers, service_name, sample_ratio }) = config.tracing.clone() else {
+        return Ok(None);
+    };
+    let options = SpanOptions { endpoint, headers, service_name, sample_ratio };
+    Ok(Some(Spans::new(&options, Arc::clone(clock), Arc::new(OsEntropy))?))
+}
+
+fn proxy_options(config: &Config, spans: Option<Arc<Spans>>) -> ProxyOptions {
     let llm = &config.llm;
     ProxyOptions {
         cache: llm.cache.then_some((llm.cache_mb << 20, llm.cache_entries)),
         deduplication: llm.deduplication.then_some(llm.deduplication_window),
         retries: llm.retries,
+        cap_output: llm.cap_output,
+        default_max_tokens: llm.default_max_tokens,
+        finish_abandoned_calls: llm.finish_abandoned_calls,
+        stream_idle_timeout: llm.stream_idle_timeout,
+        spans,
         records: RecordOptions { folder: config.data.join(CALLS), retention: llm.retention },
     }
 }
@@ -266,17 +271,6 @@ fn welcome(config: &Config, url: &str, address: SocketAddr, node: &Node) {
     greet(url);
     if config.auth == Auth::ByAddress && !address.ip().is_loopback() && !node.tokens().is_closed() {
         tell_what_is_open(url, &config.data.join(ADMIN_SOCKET));
-    }
-}
-
-/// Transfers leadership, stops accepting requests and drains those in flight. Sheds requests that stay queued.
-async fn finish_requests(mut serving: JoinHandle<()>, stop: oneshot::Sender<()>, node: &Node) {
-    service_manager::stopping();
-    node.drain().await;
-    drop(stop);
-    if timeout(LAST_TURNS, &mut serving).await.is_err() {
-        node.shed_waiting();
-        serving.await.ok();
     }
 }
 
@@ -382,11 +376,6 @@ fn reachable(http: SocketAddr, advertised: &str) -> String {
 /// Returns the URL that notifications link to, or `None` for a wildcard or loopback address.
 fn alerts_url(http: SocketAddr, url: &str) -> Option<String> {
     (!http.ip().is_unspecified() && !http.ip().is_loopback()).then(|| format!("{url}/v1/alerts"))
-}
-
-async fn wait_for(stopped: oneshot::Receiver<()>) {
-    // A dropped sender means stop, too.
-    stopped.await.ok();
 }
 
 async fn bind(config: &Config, tls: Option<Tls>) -> Result<Listener, ServeError> {

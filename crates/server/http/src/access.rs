@@ -80,16 +80,18 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
         (&Method::POST, "/v1/llm/programs" | "/v1/llm/programs/check")
         | (&Method::DELETE, "/v1/llm/programs/cache") => Some(Scope::Acquire),
         _ if calls::is_call(path) => Some(Scope::Llm),
+        (&Method::GET | &Method::HEAD, "/v1/budget") => Some(Scope::Llm),
         // These routes expose identities or secrets.
+        _ if path == "/v1/keys" || path.starts_with("/v1/keys/") => Some(Scope::Admin),
         (_, "/v1/tokens" | "/v1/audit" | "/v1/backup" | "/v1/webhooks/secret") => Some(Scope::Admin),
         (&Method::GET | &Method::HEAD, _) => Some(Scope::Read),
         _ => Some(Scope::Admin),
     }
 }
 
-/// True for the routes of limit definitions and program statistics, whose handlers filter by the token.
+/// True for the routes of limit definitions, program statistics and spend, whose handlers filter by the token.
 fn filters_by_token(path: &str) -> bool {
-    path == "/v1/limits" || path.starts_with("/v1/limits/") || path == "/v1/llm/programs"
+    path == "/v1/limits" || path.starts_with("/v1/limits/") || path == "/v1/llm/programs" || path == "/v1/spend"
 }
 
 /// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work
@@ -133,6 +135,13 @@ async fn answer(
     // Authorize from the head, so that the body of an unauthorized request is never read.
     let is_filtered = scope == Scope::Read && filters_by_token(request.uri().path());
     let (grant, scope) = match gateway.authorize(caller, scope) {
+        // A token that can spend can read its own budget and spend.
+        Err(error @ AccessError::Scope(Scope::Read | Scope::Llm))
+            if matches!(request.uri().path(), "/v1/budget" | "/v1/spend") =>
+        {
+            let authorize = |scope| Some((gateway.authorize(caller, scope).ok()?, scope));
+            [Scope::Llm, Scope::Jobs].into_iter().find_map(authorize).ok_or(error)?
+        }
         // A client needs the limits for its local fallback, and can read the statistics that it reported.
         Err(error @ AccessError::Scope(_)) if is_filtered => {
             (gateway.authorize(caller, Scope::Acquire).map_err(|_| error)?, Scope::Acquire)

@@ -31,7 +31,7 @@ use tollgate_llm_proxy::LlmProxy;
 
 use admin::observe;
 use conn::protocol;
-use llm::calls;
+use llm::{call_errors, calls};
 use respond::ProblemResponse;
 
 pub use admin::audit::audit_entry;
@@ -67,7 +67,7 @@ impl Api {
         let router = stale_reads::guard(router, Arc::clone(&gateway));
         let router = access::guard(router, Arc::clone(&gateway), Arc::clone(&proxies));
         let router = pages::guard(router, Arc::clone(&pages), gateway);
-        let router = calls::with_errors_of_providers(protocol::guard(router));
+        let router = call_errors::with_errors_of_providers(protocol::guard(router));
         Self { router, llm: Some(llm), pages, proxies }
     }
 

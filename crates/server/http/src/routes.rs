@@ -17,7 +17,7 @@ use tollgate_gateway::Gateway;
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
 use crate::erased::documented;
 use crate::limits::{acquire, batches, buckets, definitions, explain, mode, pipeline, settle, stats};
-use crate::llm::{calls, programs, providers, stats as llm_stats};
+use crate::llm::{neutral_call, prices, programs, providers, budget, keys, spend, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{jobs, legacy};
 
@@ -37,7 +37,7 @@ documented! {
         post "/v1/reserve" => settle::reserve,
         post "/v1/renew" => settle::renew,
         post "/v1/settle" => settle::settle,
-        post "/v1/llm/call" => calls::call_neutrally,
+        post "/v1/llm/call" => neutral_call::call_neutrally,
     }
 }
 
@@ -64,11 +64,20 @@ documented! {
         post "/v1/tokens" => tokens::create,
         get "/v1/tokens" => tokens::list,
         delete "/v1/tokens/{id}" => tokens::revoke,
+        post "/v1/keys" => keys::create,
+        get "/v1/keys" => keys::list,
+        get "/v1/keys/{name}" => keys::get,
+        patch "/v1/keys/{name}" => keys::update,
+        delete "/v1/keys/{name}" => keys::revoke,
+        post "/v1/keys/{name}/rotate" => keys::rotate,
+        get "/v1/budget" => budget::get,
+        get "/v1/spend" => spend::get,
         post "/v1/providers" => providers::add,
         get "/v1/providers" => providers::list,
         get "/v1/providers/{id}" => providers::get,
         patch "/v1/providers/{id}" => providers::change,
         delete "/v1/providers/{id}" => providers::delete,
+        get "/v1/prices" => prices::list,
         get "/v1/routes" => providers::list_routes,
         get "/v1/routes/{name}" => providers::get_route,
         put "/v1/routes/{name}" => providers::put_route,

@@ -17,7 +17,7 @@ const STALE: &str = "tollgate-stale";
 
 /// The resources under `/v1` whose stale reads are rejected. All others are marked, because clients and operators need
 /// them during an outage, or because the metadata group does not hold them.
-const REJECTED: [&str; 7] = ["alerts", "audit", "mode", "providers", "routes", "silences", "tokens"];
+const REJECTED: [&str; 8] = ["alerts", "audit", "mode", "prices", "providers", "routes", "silences", "tokens"];
 
 /// Routes that describe only the node itself.
 const ALWAYS_CURRENT: [&str; 4] = ["/health", "/ready", "/metrics", "/openapi.json"];

@@ -45,7 +45,7 @@ pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
 pub use lists::Outcome;
 pub use observer::{Decided, DecisionObserver};
-pub use providers::ProviderError;
+pub use providers::{ProviderError, ProviderSecrets};
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
 
@@ -202,20 +202,26 @@ impl Gateway {
     }
 
     /// Like [`Gateway::acquire`], on behalf of a tenant whose token is not available. It checks no breaker or
-    /// penalty, because the LLM proxy has a breaker for each provider and model.
+    /// penalty, because the LLM proxy has a breaker for each provider and model. The metrics omit a denial for which
+    /// `will_retry` returns `true`.
     ///
     /// # Errors
     /// As for [`Gateway::acquire`].
     pub async fn acquire_for(
         &self,
         tenant: Option<TenantId>,
-        grant: &Grant,
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
+        will_retry: impl FnOnce(&Verdict) -> bool,
     ) -> Result<Verdict, NotDecided> {
         self.check(request.validate())?;
-        let inline = self.inline_limits(grant, request, reserve)?;
-        self.decide_and_count(&to_decide(tenant, request, &inline, reserve)).await
+        debug_assert!(request.limit.is_none() && request.limits.is_empty(), "inline limits need a token");
+        let (request, started) = (to_decide(tenant, request, &[], reserve), Instant::now());
+        let decided = self.decide(&request).await;
+        if decided.0.as_ref().is_ok_and(|verdict| !verdict.allowed && will_retry(verdict)) {
+            return Ok(decided.0?);
+        }
+        self.count(&request, decided, started.elapsed())
     }
 
     async fn decide_and_count(&self, request: &Request<'_>) -> Result<Verdict, NotDecided> {

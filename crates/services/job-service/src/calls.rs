@@ -10,8 +10,8 @@ use tollgate_api::{DEFAULT_PREFIX, JobMessage, Labels};
 use tollgate_gateway::{NotDecided, TOKEN_LABEL};
 use tollgate_job_workers::Task;
 use tollgate_jobs::{CallResult, CallSummary, OnLimit, tenant_prefix};
-use tollgate_llm::{CacheControl, Failure, RetryRules, usage_of_answer};
-use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy};
+use tollgate_llm::{CacheControl, Failure, ProviderError, RetryRules, usage_of_answer};
+use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy, response_owner};
 use tollgate_node::{AcquireError, Clock, Entropy, Node};
 use tollgate_telemetry::JobOutcome;
 
@@ -92,13 +92,15 @@ impl MessageCalls {
         let call = Call {
             operation: request.operation,
             body: body.as_bytes(),
+content_type: "application/json", model: None, cap_output: None, traceparent: None,
             among: (!settings.providers.is_empty()).then_some((queue.as_str(), &settings.providers)),
             headers: Vec::new(),
             prefix: prefix.to_owned(),
             labels,
             tenant: format!("{prefix}/jobs"),
             owner: serde_json::json!(found.labels).to_string(),
-            context: queue.to_string(),
+            response_owner: response_owner(prefix, &found.labels),
+context: queue.to_string(),
             tags: Vec::new(),
             cache: CacheControl::default(),
             is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
@@ -124,8 +126,7 @@ impl MessageCalls {
     }
 
     fn answered(&self, answer: Answer, mut call: CallSummary, (attempt, postponements): (u32, u32)) -> CallResult {
-        let provider = answer.headers.iter().find(|(name, _)| *name == "x-tollgate-provider");
-        call.provider = provider.map(|(_, provider)| provider.clone()).unwrap_or_default();
+        call.provider = answer.header("x-tollgate-provider").unwrap_or_default().to_owned();
         call.status = answer.status;
         call.usage.cost_micros = answer.cost_micros;
         let AnswerBody::Whole(body) = answer.body else {
@@ -141,13 +142,13 @@ impl MessageCalls {
 
         let asked = answer.headers.iter().find(|(name, _)| *name == "retry-after");
         let asked = asked.and_then(|(_, seconds)| seconds.parse().ok()).map(Duration::from_secs);
-        let failure = Failure::of_answer(answer.status, &body);
-        if failure == Some(Failure::Limited) {
+        let failure = ProviderError::of_response(answer.status, &body).failure();
+        if failure == Failure::Limited {
             let pause = || Duration::from_millis(self.pause_ms(true, postponements + 1).max(0).cast_unsigned());
             return postponed(asked.unwrap_or_else(pause), false);
         }
 
-        let may_pass = matches!(answer.status, 408 | 409 | 425 | 429 | 500..) && failure != Some(Failure::Request);
+        let may_pass = matches!(answer.status, 408 | 409 | 425 | 429 | 500..) && !matches!(failure, Failure::Request | Failure::Unfit);
         call.class = if answer.status == 429 {
             "rate_limit"
         } else if may_pass {
@@ -165,27 +166,27 @@ impl MessageCalls {
 
     fn failed(&self, error: &CallError, mut call: CallSummary, attempt: u32) -> CallResult {
         let (class, retry_in_ms) = match error {
-            CallError::Denied(verdict) => {
+            CallError::Denied(verdict) | CallError::OverBudget(verdict, _) => {
                 return postponed(verdict.wait(), true);
             }
             CallError::Paused(_, left) | CallError::Open(_, left) => return postponed(*left, false),
             CallError::Mode => return postponed(MODE_PAUSE, false),
             CallError::Stopping => return CallResult::Postponed { wait_ms: 0, is_limited: false },
             CallError::NotDecided(NotDecided::Refused(AcquireError::NeverFits { .. })) => ("invalid", None),
-            CallError::NotDecided(NotDecided::Refused(_) | NotDecided::TooManyLimits) => {
+            CallError::NotDecided(NotDecided::Refused(_) | NotDecided::TooManyLimits) | CallError::Rejected { status: 503, .. } => {
                 return postponed(BUSY_PAUSE, false);
             }
 
             CallError::Timeout(_) => ("timeout", Some(self.pause_ms(false, attempt))),
-            CallError::Unreachable(_) | CallError::Failing(_) => ("provider", Some(self.pause_ms(false, attempt))),
+            CallError::Unreachable(..) => ("provider", Some(self.pause_ms(false, attempt))),
             // The provider processed the request, and a retry would return the same.
-            CallError::Garbled(_) => ("provider", None),
-            CallError::KeyRefused(_) | CallError::NeedsReconfiguration(_) | CallError::Redirected(_) => {
+            CallError::Garbled(..) => ("provider", None),
+            CallError::KeyRefused(..) | CallError::Unpriced { .. } | CallError::NeedsReconfiguration(_) | CallError::Redirected(_) => {
                 ("configuration", None)
             }
             CallError::Body(_)
             | CallError::Model(_)
-            | CallError::Form(_)
+            | CallError::Form(_) | CallError::Untranslatable(..) | CallError::Rejected { .. }
             | CallError::NotDecided(NotDecided::Invalid(_)) => ("invalid", None),
         };
         (call.class, call.error) = (class.to_owned(), error.to_string());

@@ -21,6 +21,6 @@ pub use desk::files::FileUpload;
 pub use desk::{JobDesk, Submitted};
 pub use documents::{outcome, time as rfc3339};
 pub use error::JobRequestError;
-pub use export::{MessageEncoder, ResultFormat, ResultStream};
+pub use export::{MessageEncoder, ResultFormat, ResultStream, csv_row, csv_text};
 pub use services::start_workers;
 pub use upload::{SkippedLines, Upload, UploadLine};

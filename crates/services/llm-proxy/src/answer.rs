@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use tollgate_llm::exceeds_context;
+use tollgate_llm::ProviderError;
 
 /// A response to a client.
 pub struct Answer {
@@ -16,13 +16,39 @@ pub struct Answer {
     pub cost_micros: u64,
     /// The body.
     pub body: AnswerBody,
+    /// The provider's error, if the body reports one.
+    pub error: Option<Box<ProviderError>>,
 }
 
 impl Answer {
-    /// Returns whether the provider reported that the call exceeds the model's context window.
-    pub(crate) fn exceeds_context(&self) -> bool {
-        matches!(&self.body, AnswerBody::Whole(body) if exceeds_context(self.status, body))
+    pub(crate) fn json(status: u16, headers: Vec<(&'static str, String)>, body: Bytes) -> Self {
+        let body = AnswerBody::Whole(body);
+        Self { status, content_type: "application/json", headers, cost_micros: 0, body, error: None }
     }
+
+    pub(crate) fn events(
+        headers: Vec<(&'static str, String)>,
+        events: BoxStream<'static, Result<Bytes, Bytes>>,
+    ) -> Self {
+        let body = AnswerBody::Events(events);
+        Self { status: 200, content_type: "text/event-stream", headers, cost_micros: 0, body, error: None }
+    }
+
+    /// Looks up a header by its lowercase name.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(other, _)| *other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Sets the cost and its headers.
+    pub(crate) fn set_cost(&mut self, micros: u64) {
+        self.cost_micros = micros;
+        self.headers.extend([("x-tollgate-cost", dollars(micros)), ("x-tollgate-cost-micros", micros.to_string())]);
+    }
+}
+
+/// Formats millionths of a dollar as an exact decimal.
+pub fn dollars(micros: u64) -> String {
+    format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000)
 }
 
 /// A response body.

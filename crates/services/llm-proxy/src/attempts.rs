@@ -1,6 +1,7 @@
-//! Retries, fallback and hedging: tries a call's providers until one responds, or attempts or time run out.
+//! The retry stage, with failover and hedging: tries a call's providers until one responds.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{Either, select};
@@ -8,24 +9,25 @@ use tokio::time::{Instant, sleep_until};
 use tollgate_llm::{Backoff, Candidate, Failure, OnLimit};
 
 use crate::answer::Answer;
-use crate::attempt::{Failed, Plan};
-use crate::call::CallError;
+use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::plan::Plan;
+use crate::rejection::Failed;
 
 impl Caller {
     /// Retries until an attempt succeeds or no retry is allowed. Returns the response and the provider's ID.
-    pub(crate) async fn until_answered(
-        &self,
+    pub(crate) async fn retry(
+        self: &Arc<Self>,
         plan: &Plan<'_>,
         mut candidates: Vec<Candidate>,
         mut backoff: Backoff,
     ) -> Result<(Answer, String), CallError> {
-        let (mut place, mut made) = (0, 0_u32);
+        let (mut place, mut made, mut is_retryable) = (0, 0_u32, false);
         // Prefer a provider's response to a later limit denial, because the call was actually sent.
         let mut answered = None;
         // The error of the skipped provider that becomes available first.
         let mut soonest: Option<CallError> = None;
-        self.budgets.begin(&plan.call.entitled(), &candidates[0].id);
+        self.retry_budgets.begin(&plan.call.entitled(), &candidates[0].id);
         loop {
             made += 1;
             // Do not wait for a limit if another provider may have capacity.
@@ -40,7 +42,7 @@ impl Caller {
                 None => self.attempt(plan, &candidates[place]).await,
             };
             let id = candidates[place].id.clone();
-            let Failed { failure, asked, told } = match attempted {
+            let Failed { failure, asked, is_final, told } = match attempted {
                 Ok(answer) => {
                     plan.trace.provider(&id);
                     return Ok((with_origin(answer, &id, made), id));
@@ -50,23 +52,24 @@ impl Caller {
             let told = told.map(|answer| (with_origin(answer, &id, made), id));
 
             // Any wait for a Tollgate limit has already happened.
-            let is_denied = matches!(told, Err(CallError::Denied(_)));
+            let is_denied = matches!(&told, Err(error) if error.verdict().is_some());
             let told = told.map_err(|error| sooner(error, soonest.take()));
-            let stays = failure == Failure::Limited && plan.on_limit != OnLimit::Fallback;
+            let stays = failure == Failure::Limited && plan.on_limit != OnLimit::Fallback && !is_final;
             let ends = stays && (is_denied || plan.on_limit == OnLimit::Fail);
             let is_asked = !matches!(&told, Err(error) if error.is_before_call());
             if ends || !backoff.may_retry(failure, asked) {
                 return if is_asked { told } else { answered.unwrap_or(told) };
             }
 
-            // Fall back immediately. Do not retry a provider with an account error or an open breaker.
-            if matches!(failure, Failure::Account | Failure::LeftAlone) {
+            // Fall back immediately. Do not retry a provider that would fail in the same way.
+            if is_final || matches!(failure, Failure::Account | Failure::LeftAlone | Failure::Unfit) {
                 candidates.remove(place);
             } else if !stays {
                 place += 1;
             }
             let has_next = !stays && place < candidates.len();
-            let is_over = candidates.is_empty() || (is_denied && place == candidates.len());
+            is_retryable |= !is_denied && !is_final && matches!(failure, Failure::Passing | Failure::Limited);
+            let is_over = candidates.is_empty() || (!has_next && (is_denied || !is_retryable));
             if is_over || (plan.call.is_single() && !has_next) {
                 return if is_asked { told } else { answered.unwrap_or(told) };
             }
@@ -80,26 +83,26 @@ impl Caller {
 
             // No fallback remains, so retry after a backoff, within the retry budget. An undecided call was never sent
             // and uses no budget.
-            let again = if stays { place } else { 0 };
-            let is_made = !matches!(told, Err(CallError::NotDecided(_)));
-            if failure == Failure::Passing
-                && is_made
-                && !self.budgets.retry(&plan.call.entitled(), &candidates[again].id)
-            {
-                tracing::debug!(provider = %candidates[again].id, "not retrying: retry budget exhausted");
-                return told;
-            }
-            let left = plan.deadline.saturating_duration_since(Instant::now());
-            let Some(pause) = backoff.pause(failure, asked, left, self.entropy.chance()) else { return told };
-            tokio::time::sleep(pause).await;
             place %= candidates.len();
+            let uses_budget = failure != Failure::Limited && !matches!(told, Err(CallError::NotDecided(_)));
+            let left = plan.deadline.saturating_duration_since(Instant::now());
+            let pause = backoff.pause(failure, asked, left, self.entropy.chance());
+            match pause
+                .filter(|_| !uses_budget || self.retry_budgets.retry(&plan.call.entitled(), &candidates[place].id))
+            {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => return if is_asked { told } else { answered.unwrap_or(told) },
+            }
+            if is_asked {
+                answered = Some(told);
+            }
         }
     }
 
     /// Makes the first attempt, and sends a hedged request if no response starts within `patience` of sending. The
-    /// first response wins. The other call is cancelled and settled. Returns the winning candidate's index.
+    /// first response wins. The other call is abandoned. Returns the winning candidate's index.
     async fn attempt_twice(
-        &self,
+        self: &Arc<Self>,
         plan: &Plan<'_>,
         candidates: &[Candidate],
         patience: Duration,
@@ -114,7 +117,7 @@ impl Caller {
         if let Either::Left((attempted, _)) = select(first.as_mut(), pin!(is_slow)).await {
             return (0, attempted);
         }
-        if !self.budgets.hedge(&plan.call.entitled(), &candidates[0].id) {
+        if !self.retry_budgets.hedge(&plan.call.entitled(), &candidates[0].id) {
             return (0, first.await);
         }
         let other = usize::from(candidates.len() > 1);
@@ -134,8 +137,10 @@ impl Caller {
 
 /// Picks the error to return. If both providers were skipped, prefers the one that becomes available first.
 fn sooner(later: CallError, earlier: Option<CallError>) -> CallError {
+    let wait = later.retry_after().unwrap_or(Duration::MAX);
+    let is_sooner = |earlier: &CallError| later.is_before_call() && earlier.retry_after().is_some_and(|own| own < wait);
     match earlier {
-        Some(earlier) if earlier.left().zip(later.left()).is_some_and(|(earlier, later)| earlier < later) => earlier,
+        Some(earlier) if is_sooner(&earlier) => earlier,
         _ => later,
     }
 }

@@ -1,12 +1,17 @@
-//! A client's LLM call and the errors that it can return.
+//! A client's LLM call .
 
+use std::borrow::Cow;
 use std::time::Duration;
 
-use tollgate_api::Labels;
-use tollgate_gateway::NotDecided;
+use tollgate_api::{Labels, MAX_LABEL_VALUE_BYTES, MAX_LABELS};
 use tollgate_limiter::TenantId;
-use tollgate_llm::{CacheControl, CallBodyError, CallFailure, Operation, ResolveError};
-use tollgate_node::Verdict;
+use tollgate_llm::{ALLOWED_MODELS_LABEL, CacheControl, CallBody, Operation, allows_model};
+
+/// The label that identifies the caller's end user.
+pub(crate) const USER_LABEL: &str = "user";
+
+/// Number of labels that the proxy adds for a call's provider, route and model.
+const DESTINATION_LABELS: usize = 3;
 
 /// A client's LLM call.
 #[derive(Debug)]
@@ -15,6 +20,14 @@ pub struct Call<'a> {
     pub operation: Operation,
     /// The request body.
     pub body: &'a [u8],
+    /// The media type of the body.
+    pub content_type: &'a str,
+    /// The model, if the request's path names it instead of its body.
+    pub model: Option<&'a str>,
+    /// Whether a call without `max_tokens` may be capped to fit its budgets, or `None` for the node's setting.
+    pub cap_output: Option<bool>,
+    /// The caller's W3C trace context.
+    pub traceparent: Option<&'a str>,
     /// A route name for limits to match, and the provider IDs to try in order. If `None`, the model selects the route.
     pub among: Option<(&'a str, &'a [String])>,
     /// Headers to forward to the provider.
@@ -27,6 +40,8 @@ pub struct Call<'a> {
     pub tenant: String,
     /// Distinguishes callers of one `tenant` that must not share responses, such as two tokens with the same name.
     pub owner: String,
+    /// The owner of the responses and conversations that the call stores or uses. See [`crate::response_owner`].
+    pub response_owner: String,
     /// The call's context, such as the calling function. May be empty.
     pub context: String,
     /// Tags for invalidating the cached response.
@@ -54,6 +69,24 @@ impl Call<'_> {
         self.is_bound.then(|| TenantId::of((&self.tenant, &self.owner)))
     }
 
+    /// Returns whether the caller's key allows a model.
+    pub fn may_use(&self, model: &str) -> bool {
+        self.labels.get(ALLOWED_MODELS_LABEL).is_none_or(|patterns| allows_model(patterns, model))
+    }
+
+    /// The call's labels with the `user` of its body. A `user` from the token or a header takes precedence.
+    pub(crate) fn labels_with_user(&self, body: &CallBody) -> Cow<'_, Labels<'static>> {
+        let mut labels = Cow::Borrowed(&self.labels);
+        if labels.get(USER_LABEL).is_none()
+            && labels.len() + DESTINATION_LABELS < MAX_LABELS
+            && let Some(user) = body.user().filter(|user| !user.is_empty())
+        {
+            let is_valid = user.len() <= MAX_LABEL_VALUE_BYTES && !user.chars().any(char::is_control);
+            labels.to_mut().set(USER_LABEL, &if is_valid { user } else { blake3::hash(user.as_bytes()).to_string() });
+        }
+        labels
+    }
+
     /// Returns whether the caller handles retries itself.
     pub(crate) fn is_single(&self) -> bool {
         matches!(self.attempts, Attempts::Single { .. })
@@ -70,98 +103,4 @@ pub enum Attempts {
         /// Maximum wait for a limit when no fallback provider remains.
         limit_wait: Duration,
     },
-}
-
-/// Why a call has no provider response. Messages contain provider IDs, but never keys or URLs.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The request body is invalid.
-    #[error(transparent)]
-    Body(#[from] CallBodyError),
-    /// The model could not be resolved to a provider.
-    #[error(transparent)]
-    Model(#[from] ResolveError),
-    /// No provider of the route supports the client's API format.
-    #[error("the providers of `{0}` support only the OpenAI API; use /openai/v1")]
-    Form(String),
-    /// A limit denied the call.
-    #[error("denied by a limit")]
-    Denied(Box<Verdict>),
-    /// The limits could not be checked.
-    #[error(transparent)]
-    NotDecided(#[from] NotDecided),
-    /// This node cannot decrypt the provider's key.
-    #[error(
-        "the provider `{0}` needs reconfiguration: this node's master key (`secrets.master_key_file`) \
-         cannot decrypt its API key"
-    )]
-    NeedsReconfiguration(String),
-    /// The provider rejected the stored key.
-    #[error("the provider `{0}` rejected the stored API key")]
-    KeyRefused(String),
-    /// The provider was unreachable or closed the connection.
-    #[error("the provider `{0}` is unreachable or closed the connection")]
-    Unreachable(String),
-    /// The cluster's mode rejects calls of this priority.
-    #[error("the cluster's current mode rejects calls of this priority; see `tollgate mode`")]
-    Mode,
-    /// The node is shutting down.
-    #[error("the node is shutting down; retry on another node")]
-    Stopping,
-    /// The provider's `Retry-After` delay has not elapsed.
-    #[error("the provider `{0}` is rate limiting requests; retry in {seconds} s", seconds = .1.as_secs() + 1)]
-    Paused(String, Duration),
-    /// The provider's circuit breaker is open.
-    #[error("the circuit breaker of provider `{0}` is open; retry in {seconds} s", seconds = .1.as_secs() + 1)]
-    Open(String, Duration),
-    /// The provider returned an error in a 2xx response, or a transient error that is not JSON.
-    #[error("the provider `{0}` returned an error")]
-    Failing(String),
-    /// The provider timed out.
-    #[error("the provider `{0}` timed out")]
-    Timeout(String),
-    /// The provider's response is not JSON.
-    #[error("the provider `{0}` returned a response that is not JSON; check its `base_url`")]
-    Garbled(String),
-    /// The provider returned a redirect. Following it could leak the key.
-    #[error("the provider `{0}` returned a redirect, which is not followed; set its `base_url` to the target")]
-    Redirected(String),
-}
-
-impl CallError {
-    /// Returns whether the call was rejected before it was sent to a provider.
-    pub(crate) fn is_before_call(&self) -> bool {
-        matches!(self, Self::Denied(_) | Self::NotDecided(_) | Self::Paused(..) | Self::Open(..) | Self::Mode)
-    }
-
-    /// Time until a skipped provider becomes available, or `None` for other errors.
-    pub(crate) fn left(&self) -> Option<Duration> {
-        match self {
-            Self::Denied(verdict) => Some(verdict.wait()),
-            Self::Paused(_, left) | Self::Open(_, left) => Some(*left),
-            _ => None,
-        }
-    }
-
-    /// Returns the error class for call records.
-    pub(crate) fn class(&self) -> CallFailure {
-        match self {
-            Self::Body(_) | Self::Model(_) | Self::Form(_) | Self::NotDecided(NotDecided::Invalid(_)) => {
-                CallFailure::Invalid
-            }
-            Self::Denied(_)
-            | Self::Mode
-            | Self::Paused(..)
-            | Self::NotDecided(NotDecided::Refused(_) | NotDecided::TooManyLimits) => CallFailure::Limited,
-            Self::Timeout(_) => CallFailure::Timeout,
-            Self::Stopping
-            | Self::NeedsReconfiguration(_)
-            | Self::KeyRefused(_)
-            | Self::Unreachable(_)
-            | Self::Failing(_)
-            | Self::Open(..)
-            | Self::Garbled(_)
-            | Self::Redirected(_) => CallFailure::Provider,
-        }
-    }
 }

@@ -1,30 +1,51 @@
 //! State shared by all provider calls: the HTTP client, token estimates and retry budgets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tollgate_gateway::Gateway;
-use tollgate_llm::Estimator;
+use tollgate_llm::{Estimator, Provider};
 use tollgate_node::{Clock, Entropy};
 
-use crate::budgets::Budgets;
+use crate::call_error::CallError;
+use crate::detached::MAX_DETACHED;
 use crate::feedback::Feedback;
 use crate::histories::Histories;
+use crate::model_lists::ModelLists;
+use crate::ledger::Ledger;
 use crate::options::ProxyOptions;
 use crate::provider_client;
+use crate::recent::Recent;
+use crate::redaction::CallKey;
+use crate::retry_budgets::RetryBudgets;
 use crate::sharing::Sharing;
 use crate::tracker::Tracker;
 use crate::under_way::UnderWay;
+
+/// How long a failed request, and a server's rejection of a field, are remembered.
+const MEMORY: Duration = Duration::from_secs(900);
 
 /// Calls providers.
 pub(crate) struct Caller {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) client: provider_client::Client,
-    pub(crate) estimator: Arc<Mutex<Estimator>>,
+    pub(crate) estimator: Mutex<Estimator>,
     pub(crate) under_way: UnderWay,
     pub(crate) sharing: Arc<Sharing>,
-    pub(crate) budgets: Budgets,
+    pub(crate) options: ProxyOptions,
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) model_lists: ModelLists,
+    pub(crate) retry_budgets: RetryBudgets,
+    /// The requests whose failure a circuit breaker has counted.
+    pub(crate) failed_requests: Recent,
+    /// The fields that Tollgate added and a server rejected for a model.
+    pub(crate) rejected_fields: Recent,
+    /// The slots for calls that no client waits for.
+    pub(crate) detached: Arc<Semaphore>,
+    /// Cloned by each call until it ends.
+    pub(crate) in_flight: Arc<()>,
     pub(crate) histories: Histories,
     pub(crate) feedback: Feedback,
     pub(crate) tracker: Arc<Tracker>,
@@ -41,28 +62,39 @@ impl Caller {
         gateway: Arc<Gateway>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
-        options: &ProxyOptions,
+        options: ProxyOptions,
     ) -> Result<Self, std::io::Error> {
-        let client = provider_client::client().map_err(std::io::Error::other)?;
-        let sharing = Sharing::start(Arc::clone(gateway.node()), &*entropy, options);
-        let (estimator, under_way, budgets) = (Arc::default(), UnderWay::default(), Budgets::default());
-        let tracker = Tracker::start(Arc::clone(&gateway), Arc::clone(&clock), options.records.clone());
-        let (histories, feedback) = (Histories::default(), Feedback::new(Arc::clone(gateway.node())));
-        let (stopping, unsettled) = (watch::Sender::new(false), Arc::new(()));
+        let node = || Arc::clone(gateway.node());
         Ok(Self {
+            client: provider_client::client(Arc::clone(&gateway)).map_err(std::io::Error::other)?,
+            estimator: Mutex::default(),
+            under_way: UnderWay::default(),
+            sharing: Sharing::start(node(), &*entropy, &options),
+            ledger: Ledger::start(node(), Arc::clone(&clock), &*entropy, options.records.folder.clone()),
+            model_lists: ModelLists::default(),
+            retry_budgets: RetryBudgets::default(),
+            failed_requests: Recent::new(MEMORY),
+            rejected_fields: Recent::new(MEMORY),
+            detached: Arc::new(Semaphore::new(MAX_DETACHED)),
+            in_flight: Arc::default(),
+            histories: Histories::default(),
+            feedback: Feedback::new(node()),
+            tracker: Tracker::start(Arc::clone(&gateway), Arc::clone(&clock), options.records.clone()),
+            stopping: watch::Sender::new(false),
+            unsettled: Arc::default(),
             gateway,
-            client,
-            estimator,
-            under_way,
-            sharing,
-            budgets,
-            histories,
-            feedback,
-            tracker,
-            stopping,
-            unsettled,
+            options,
             clock,
             entropy,
+        })
+    }
+
+    /// Decrypts a provider's API key.
+    pub(crate) fn open_key(&self, id: &str, provider: &Provider) -> Result<CallKey, CallError> {
+        let key = provider.api_key.as_ref().map(|key| self.gateway.secrets().open(key)).transpose();
+        key.map(CallKey).map_err(|error| {
+            tracing::error!(provider = %id, %error, "failed to decrypt provider API key");
+            CallError::NeedsReconfiguration(id.to_owned())
         })
     }
 

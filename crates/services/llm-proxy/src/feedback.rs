@@ -66,7 +66,7 @@ impl Feedback {
             // A smaller reported capacity is either per model, or the cluster's limit is about to shrink to it. Units
             // removed before the resize would be missing from the smaller bucket.
             let is_smaller = allowance.whole.is_some_and(|whole| whole < limit.algorithm.capacity());
-            let is_less = !is_smaller && allowance.remaining < *left;
+            let is_less = !is_smaller && allowance.remaining < left;
             if self.is_newest(name.as_str(), sent, is_less) && is_less {
                 let lowered = Lowered { limit: Arc::clone(limit), remaining: allowance.remaining, sent };
                 let feedback = self.clone();
@@ -80,7 +80,12 @@ impl Feedback {
     }
 
     /// Resizes a provider's limits to the capacities in its response headers.
-    fn resize(&self, Candidate { id, provider: asked, .. }: &Candidate, told: &[Allowance], sent: Instant) {
+    fn resize(&self, Candidate { id, provider: asked, model, .. }: &Candidate, told: &[Allowance], sent: Instant) {
+        // Capacities are per model, so those of an unlisted model do not apply.
+        if asked.models.values().all(|listed| listed.name != model.name) {
+            return;
+        }
+
         // The provider may have been replaced since the call.
         let catalog = self.node.catalog();
         let is_it = |provider: &&Provider| (&provider.base_url, &provider.models) == (&asked.base_url, &asked.models);

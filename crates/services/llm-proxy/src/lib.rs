@@ -1,7 +1,7 @@
 //! Calls LLM providers on behalf of clients.
 //!
-//! A call reserves its estimated cost from all matching client and provider limits in one request. Its actual cost is
-//! settled however the call ends (see the `reserved` module). `tollgate_llm` holds the routing and retry logic.
+//! A call reserves its worst case from its budgets, and an estimate from all other matching limits. Its actual cost is
+//! settled however the call ends (see the `bill` module). `tollgate_llm` holds the routing, pricing and retry logic.
 
 #![warn(missing_docs)]
 
@@ -9,16 +9,37 @@ mod answer;
 mod answer_desk;
 mod attempt;
 mod attempts;
-mod budgets;
+mod bill;
+mod budgeting;
+mod cache_stage;
+mod call_error;
+mod detached;
+mod exchange;
+mod fallback_stage;
+mod plan;
+mod prepared;
+mod recent;
+mod rejection;
+mod response;
+mod retry_budgets;
 mod call;
 mod caller;
 mod client_stream;
 mod fair_cache;
+mod connector;
 mod feedback;
+mod follower;
 mod histories;
+mod ledger;
+mod ledger_file;
 mod live_stream;
 mod live_streams;
+mod model_lists;
+mod models;
 mod options;
+mod pinning;
+mod relay;
+mod stored;
 mod pauses;
 mod permitted;
 mod program_epochs;
@@ -30,20 +51,28 @@ mod redaction;
 mod reserved;
 mod reserving;
 mod shared_answer;
+mod send_error;
 mod sharing;
+mod spans;
 mod streamed;
 mod tokenizer;
 mod trace;
 mod tracker;
 mod under_way;
 
-pub use answer::{Answer, AnswerBody};
-pub use call::{Attempts, Call, CallError};
+pub use answer::{Answer, AnswerBody, dollars};
+pub use call::{Attempts, Call};
+pub use call_error::CallError;
+pub use ledger::{Ledger, LedgerError};
 pub use options::{ProxyOptions, RecordOptions};
 pub use program_epochs::ProgramTenant;
 pub use program_table::ProgramFilter;
 pub use programs::{InvalidationError, Programs};
+pub use pinning::response_owner;
 pub use proxy::LlmProxy;
+pub use stored::StoredRequest;
+use spans::CallSpan;
+pub use spans::{SpanOptions, Spans};
 
 /// Converts a duration to whole milliseconds, for records and peer messages.
 fn millis(span: std::time::Duration) -> i64 {

@@ -12,7 +12,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 use tollgate_llm::{AnswerSource, CallFailure, Usage, WireForm};
 
-use crate::answer::{Answer, AnswerBody};
+use crate::answer::Answer;
 use crate::answer_desk::Progress;
 use crate::millis;
 use crate::shared_answer::{MAX_SHARED_BYTES, Origin, SharedAnswer};
@@ -47,7 +47,7 @@ pub(crate) enum Read {
 /// An event stream with one source and many readers, each at its own offset.
 ///
 /// Events are buffered. The reader at the end of the buffer polls the source, so readers do not wait for slower ones.
-/// Dropping the last reader drops the source, which cancels the provider call.
+/// Dropping the last reader drops the source, which abandons the provider call.
 pub(crate) struct LiveStream {
     written: Mutex<Written>,
     source: AsyncMutex<Source>,
@@ -131,12 +131,11 @@ impl LiveStream {
         trace.end(Some(CallFailure::Abandoned));
         let on_end = move |end: &Read| match end {
             &Read::End(input, output) => {
-                trace.answered_by(AnswerSource::Shared, &provider, Usage { input, cached_input: 0, output });
+                trace.answered_by(AnswerSource::Shared, &provider, Usage { input, output, ..Usage::default() });
             }
             _ => trace.end(Some(CallFailure::BrokenOff)),
         };
-        let body = AnswerBody::Events(self.to_body(form, on_end));
-        Answer { status: 200, content_type: "text/event-stream", headers, cost_micros: 0, body }
+        Answer::events(headers, self.to_body(form, on_end))
     }
 
     /// Returns one client's stream, with errors in its API format. Calls `on_end` unless the client disconnects.

@@ -1,10 +1,13 @@
 //! Configuration of the LLM proxy.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::Spans;
+
 /// Configuration of the LLM proxy. With all features disabled, it only enforces limits.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ProxyOptions {
     /// Maximum bytes and number of cached responses per node, or `None` to disable the cache.
     pub cache: Option<(u64, u64)>,
@@ -12,6 +15,16 @@ pub struct ProxyOptions {
     pub deduplication: Option<Duration>,
     /// Whether failed calls are retried.
     pub retries: bool,
+    /// Whether a call without `max_tokens` is capped to fit its budgets.
+    pub cap_output: bool,
+    /// The cap for a model whose maximum output is unknown.
+    pub default_max_tokens: u64,
+    /// Whether a call under a budget is read to its end after its client leaves.
+    pub finish_abandoned_calls: bool,
+    /// Maximum silence in a stream, or `None` for the provider's timeout.
+    pub stream_idle_timeout: Option<Duration>,
+    /// The exporter of OpenTelemetry spans, if enabled.
+    pub spans: Option<Arc<Spans>>,
     /// Storage settings for call records.
     pub records: RecordOptions,
 }

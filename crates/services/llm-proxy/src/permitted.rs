@@ -37,6 +37,11 @@ impl Permitted {
         tokio::spawn(asking).await.unwrap_or(Err(Duration::ZERO))
     }
 
+    /// Returns whether the call probes a half-open breaker.
+    pub(crate) fn is_probe(&self) -> bool {
+        self.kind != CallKind::Usual
+    }
+
     /// Reports the call's outcome to the lane's leader.
     pub(crate) fn end(mut self, report: CallReport) {
         self.report = Some(report);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use zeroize::Zeroizing;
 
-const IN_ITS_PLACE: &[u8] = b"(secret)";
+const IN_ITS_PLACE: &str = "(secret)";
 
 /// Minimum length of a redacted key, in bytes. Self-hosted servers often accept a dummy key such as `none`, which can
 /// also occur in normal output.
@@ -19,13 +19,19 @@ impl CallKey {
         self.0.as_ref().map(|key| key.as_str())
     }
 
+    /// Redacts an authentication error, which may quote a short key or a partly masked one.
+    pub(crate) fn redact_words(&self, message: &str) -> String {
+        let quotes_key = |word: &str| word.contains("***") || self.as_str().is_some_and(|key| word.contains(key));
+        message.split(' ').map(|word| if quotes_key(word) { IN_ITS_PLACE } else { word }).collect::<Vec<_>>().join(" ")
+    }
+
     /// Redacts the key from a response chunk.
     pub(crate) fn redact(&self, text: Bytes) -> Bytes {
         let Some(key) = self.as_str().map(str::as_bytes).filter(|key| key.len() >= SHORTEST_KEY) else { return text };
         let (mut redacted, mut copied) = (Vec::new(), 0);
         for place in memmem::find_iter(&text, key) {
             redacted.extend_from_slice(&text[copied..place]);
-            redacted.extend_from_slice(IN_ITS_PLACE);
+            redacted.extend_from_slice(IN_ITS_PLACE.as_bytes());
             copied = place + key.len();
         }
         if copied == 0 {

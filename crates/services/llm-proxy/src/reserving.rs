@@ -1,37 +1,67 @@
-//! Estimates a call's cost and reserves it from all matching limits.
+//! Reserves a call's cost: the worst case from budgets, and an estimate from all other limits.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_api::{MAX_TTL_MS, MIN_TTL_MS};
-use tollgate_gateway::{Grant, NotDecided, costs_of};
-use tollgate_llm::{Candidate, Estimate, Failure, Operation, PROVIDER_LABEL, ProviderKind, Usage};
-use tollgate_node::{AcquireError, ReserveOptions};
+use tollgate_api::{AcquireRequest, MAX_TTL_MS};
+use tollgate_gateway::NotDecided;
+use tollgate_llm::{Candidate, Charge, Estimate, Failure, PROVIDER_LABEL, ProviderKind,  may_queue};
+use tollgate_node::{AcquireError, ReserveOptions, Verdict};
 
-use crate::attempt::{Failed, Plan};
-use crate::call::CallError;
+use crate::bill::{BACKGROUND_TIMEOUT, Bill};
+use crate::call_error::CallError;
 use crate::caller::Caller;
-use crate::reserved::{Reserved, costs};
+use crate::plan::Plan;
+use crate::prepared::Prepared;
+use crate::rejection::Failed;
+use crate::reserved::Reserved;
 use crate::tokenizer::count_tokens;
 
-/// How long a reservation outlives its call's deadline, so that a slow shard can still settle it.
+/// How long a reservation outlives its call, so that a slow shard can still settle it.
 const SETTLE_GRACE: Duration = Duration::from_secs(60);
 
 /// Extra input tokens to reserve. A refund is free, but exceeding the reservation requires another grant.
 const MARGIN: u64 = 8;
 
 impl Caller {
+    /// Reserves from all matching limits. If one denies the call, the others are refunded.
+    pub(crate) async fn reserve(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        candidate: &Candidate,
+        prepared: &mut Prepared<'_>,
+    ) -> Result<Bill, Failed> {
+        let mut request = plan.request();
+        request.labels.set(PROVIDER_LABEL, &candidate.id);
+        self.gateway.check(request.validate()).map_err(|error| undecided(error.into()))?;
+
+        let background = if prepared.body.is_background() { BACKGROUND_TIMEOUT } else { Duration::ZERO };
+        let ttl = candidate.provider.timeout + background + SETTLE_GRACE;
+        let left = plan.deadline.saturating_duration_since(Instant::now());
+        let with_wait = (ttl + left.min(plan.limit_wait)).min(Duration::from_millis(MAX_TTL_MS));
+
+        let mut estimate = self.estimate(candidate, prepared).await;
+        let budgets = self.reserve_budgets(plan, candidate, prepared, &request, with_wait).await?;
+        if let Some(budgets) = &budgets {
+            estimate.output = estimate.output.min(budgets.amount.output);
+        }
+        let rates = self.reserve_rates(plan, prepared, request, estimate, ttl).await?;
+        Ok(Bill::new(self, plan, candidate, prepared, (budgets, rates)))
+    }
+
     /// Estimates a call's token usage.
-    pub(crate) async fn estimate(&self, plan: &Plan<'_>, Candidate { provider, model, .. }: &Candidate) -> Estimate {
-        let Plan { body, call, .. } = plan;
-        if call.operation == Operation::CountTokens {
-            // Token counting is free.
+    async fn estimate(&self, Candidate { provider, model, .. }: &Candidate, prepared: &Prepared<'_>) -> Estimate {
+        let Prepared { body, operation, .. } = prepared;
+        if operation.is_free() {
             return Estimate::default();
         }
         let (mut estimate, is_known) = {
             let estimator = self.estimator.lock();
-            (estimator.estimate(&model.name, body.text_bytes(), body.max_output()), estimator.knows(&model.name))
+            (
+                estimator.estimate(&model.name, body.text_bytes(), body.max_output(*operation)),
+                estimator.knows(&model.name),
+            )
         };
 
         // Once a model has history, its reported usage is more accurate and cheaper than a tokenizer.
@@ -41,82 +71,62 @@ impl Caller {
         {
             estimate.input = input;
         }
-        estimate.input = estimate.input.saturating_add(MARGIN);
-        if call.operation == Operation::Embeddings {
-            estimate.output = 0;
+        estimate.input = estimate.input.saturating_add(body.token_ids()).saturating_add(MARGIN);
+        if !operation.produces_text() {
+            estimate.output = estimate.output.min(prepared.output_bound().unwrap_or(0));
         }
         estimate
     }
 
-    /// Returns a callback that feeds the call's usage to the estimator.
-    pub(crate) fn learn_from(&self, plan: &Plan<'_>, candidate: &Candidate) -> impl FnOnce(Usage) + Send + use<> {
-        let (estimator, model) = (Arc::clone(&self.estimator), candidate.model.name.clone());
-        let text_bytes = plan.body.text_bytes();
-        move |usage| estimator.lock().learn(&model, text_bytes, usage)
-    }
-
-    /// Reserves the estimated cost from all matching limits. Also returns the estimate, reduced if needed to fit a
-    /// limit.
-    pub(crate) async fn reserve(
+    /// Reserves the estimate from the limits that are not budgets. Reduces its output if a limit is too small for it.
+    async fn reserve_rates(
         &self,
         plan: &Plan<'_>,
-        candidate: &Candidate,
+        prepared: &Prepared<'_>,
+        mut request: AcquireRequest<'_>,
         mut estimate: Estimate,
-    ) -> Result<(Reserved, Estimate), Failed> {
-        let Candidate { id, model, .. } = candidate;
-        let mut request = plan.request();
-        request.labels.set(PROVIDER_LABEL, id);
+        ttl: Duration,
+    ) -> Result<Reserved, Failed> {
+        
+        let options = ReserveOptions { ttl: Some(ttl), only: Some(|limit| !limit.is_budget()), ..ReserveOptions::default() };
 
-        let left = plan.deadline.saturating_duration_since(Instant::now());
-        request.wait_ms = plan.limit_wait_ms();
-        let ttl = (left + SETTLE_GRACE).clamp(Duration::from_millis(MIN_TTL_MS), Duration::from_millis(MAX_TTL_MS));
-        let mut unit_costs;
-        let verdict = loop {
-            let usage = Usage { input: estimate.input, cached_input: 0, output: estimate.output };
-            unit_costs = costs(usage, model.prices);
-            request.costs = unit_costs.iter().cloned().collect();
-            let error = match self
-                .gateway
-                .acquire_for(
-                    plan.call.tenant_id(),
-                    &Grant::default(),
-                    &request,
-                    Some(ReserveOptions { ttl: Some(ttl), ..ReserveOptions::default() }),
-                )
-                .await
-            {
-                Ok(verdict) => break verdict,
-                Err(error) => error,
+        // A client's first request does not wait, because the limit that denies it decides whether it may.
+        let wait_ms = plan.limit_wait_ms();
+        request.wait_ms = if plan.call.is_single() { wait_ms } else { 0 };
+        loop {
+            let amount = Charge::at_most(estimate.input, estimate.output, prepared.tariff.as_ref());
+            request.costs = amount.reserved_costs().into_iter().collect();
+            let can_wait = request.wait_ms < wait_ms;
+            let will_queue = |verdict: &Verdict| {
+                can_wait
+                    && verdict.denying().all(|denied| {
+                        may_queue(&denied.limit, Duration::from_nanos(denied.status.retry_after_ns.unsigned_abs()))
+                    })
             };
-            let smaller = match &error {
-                NotDecided::Refused(AcquireError::NeverFits { capacity, unit, .. }) => {
-                    estimate.within(unit.as_str(), *capacity)
+            match self.gateway.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
+                Ok(verdict) if verdict.allowed => return Ok(Reserved::new(self, verdict, amount)),
+                Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
+                Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),
+                Err(error) => {
+                    let smaller = match &error {
+                        NotDecided::Refused(AcquireError::NeverFits { capacity, unit, .. }) => {
+                            estimate.within(unit.as_str(), *capacity)
+                        }
+                        _ => None,
+                    };
+                    estimate = smaller.ok_or_else(|| undecided(error))?;
                 }
-                _ => None,
-            };
-            estimate = smaller.ok_or_else(|| undecided(error))?;
-        };
-        if !verdict.allowed {
-            return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict))));
+            }
         }
-
-        let node = self.gateway.node();
-        let reservation =
-            (!verdict.limits.is_empty()).then(|| verdict.reservation(self.entropy.bits(), costs_of(&request)));
-        let of_provider = verdict.limits.iter().filter(|decided| decided.limit.name.provider().is_some());
-        let left = of_provider.map(|decided| (Arc::clone(&decided.limit), decided.status.remaining)).collect();
-        let unsettled = Arc::clone(&self.unsettled);
-        let mut reserved = Reserved::new(Arc::clone(node), (reservation, unit_costs), left, model.prices, unsettled);
-        if let Some(ttl) = verdict.permit_ttl() {
-            reserved.keep_permits(ttl);
-        }
-        Ok((reserved, estimate))
     }
 }
 
 /// Classifies a failed limit check. After overload or an election, a retry is safe because no provider was called.
-fn undecided(error: NotDecided) -> Failed {
-    let is_at_fault = matches!(error, NotDecided::Invalid(_) | NotDecided::Refused(AcquireError::NeverFits { .. }));
-    let failure = if is_at_fault { Failure::Request } else { Failure::Passing };
+pub(crate) fn undecided(error: NotDecided) -> Failed {
+    let failure = match error {
+        NotDecided::Invalid(_) => Failure::Request,
+        NotDecided::Refused(AcquireError::NeverFits { .. }) => Failure::Unfit,
+        _ => Failure::Passing,
+    };
     Failed::new(failure, CallError::NotDecided(error))
 }

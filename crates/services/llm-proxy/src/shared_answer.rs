@@ -5,7 +5,7 @@ use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use tollgate_llm::{AnswerSource, Usage};
 
-use crate::answer::{Answer, AnswerBody};
+use crate::answer::Answer;
 
 /// Maximum size of a shared response, in bytes. It must fit in one peer message.
 pub(crate) const MAX_SHARED_BYTES: usize = 1 << 20;
@@ -64,18 +64,15 @@ impl Origin {
 impl SharedAnswer {
     /// Returns the token usage of the original call.
     pub(crate) fn usage(&self) -> Usage {
-        Usage { input: self.tokens.0, cached_input: 0, output: self.tokens.1 }
+        Usage { input: self.tokens.0, output: self.tokens.1, ..Usage::default() }
     }
 
     /// Builds a client response from the stored one.
     pub(crate) fn to_answer(&self, origin: Origin) -> Answer {
-        let body = self.body.clone();
-        let (content_type, body) = if self.is_stream {
-            ("text/event-stream", AnswerBody::Events(futures::stream::once(async { Ok(body) }).boxed()))
-        } else {
-            ("application/json", AnswerBody::Whole(body))
-        };
-        let headers = origin.headers(&self.provider);
-        Answer { status: self.status, content_type, headers, cost_micros: 0, body }
+        let (headers, body) = (origin.headers(&self.provider), self.body.clone());
+        if self.is_stream {
+            return Answer::events(headers, futures::stream::once(async { Ok(body) }).boxed());
+        }
+        Answer::json(self.status, headers, body)
     }
 }

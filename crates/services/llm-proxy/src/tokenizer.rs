@@ -1,10 +1,21 @@
 //! Counts input tokens with OpenAI's tokenizers.
 
+use std::cell::Cell;
+
 use tiktoken_rs::bpe_for_model;
-use tollgate_llm::CallBody;
+use tollgate_llm::{CallBody, input_bound};
+
+use crate::prepared::Prepared;
 
 /// Maximum bytes to tokenize. The count for longer input is extrapolated.
 const MAX_COUNTED_BYTES: usize = 32 << 10;
+
+/// Maximum bytes to tokenize for an upper bound. Each further byte counts as a token.
+const MAX_BOUNDED_BYTES: usize = 1 << 20;
+
+/// Text is tokenized in pieces, because a long word takes quadratic time. A cut can change the count slightly.
+const PIECE_BYTES: usize = 4 << 10;
+const TOKENS_PER_CUT: usize = 4;
 
 /// Counts the input tokens, or returns `None` if the model has no known tokenizer. Takes milliseconds, and longer on
 /// first use, which loads the vocabulary.
@@ -16,6 +27,29 @@ pub(crate) async fn count_tokens(model: &str, body: &CallBody) -> Option<u64> {
         (counted * all_bytes).checked_div(text.len())
     });
     counting.await.ok().flatten().map(|tokens| tokens as u64)
+}
+
+/// Bounds the input with the model's tokenizer, which is several times tighter than one token per byte. Returns `None`
+/// if the model has no known tokenizer.
+#[expect(clippy::disallowed_methods, reason = "a long text must not hold up other calls")]
+pub(crate) async fn tokenized_bound(model: &str, prepared: &Prepared<'_>, history: Option<u64>) -> Option<u64> {
+    let (model, body) = (model.to_owned(), CallBody::clone(&prepared.body));
+    let (operation, spec) = (prepared.operation, prepared.spec);
+    let counting = tokio::task::spawn_blocking(move || {
+        let (tokenizer, left) = (bpe_for_model(&model).ok()?, Cell::new(MAX_BOUNDED_BYTES));
+        let count = |mut text: &str| {
+            let mut tokens = 0;
+            while !text.is_empty() && left.get() > 0 {
+                let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
+                tokens += tokenizer.encode_ordinary(piece).len() + if rest.is_empty() { 0 } else { TOKENS_PER_CUT };
+                left.set(left.get().saturating_sub(piece.len()));
+                text = rest;
+            }
+            (tokens + text.len()) as u64
+        };
+        Some(input_bound(operation, &body, &spec, history, &count))
+    });
+    counting.await.ok().flatten()
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Prices, Usage};
+use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Candidate, Charge, Usage};
 
-use crate::reserved::price;
+use crate::CallSpan;
+use crate::caller::Caller;
 use crate::tracker::Tracker;
 
 /// A call record in progress. It is stored when the last clone is dropped.
@@ -19,13 +20,35 @@ struct Inner {
     /// When the latest attempt was sent.
     sent: Mutex<Option<Instant>>,
     record: Mutex<CallRecord>,
+    span: Mutex<Option<CallSpan>>,
+    #[expect(dead_code, reason = "counts the call as in flight until dropped")]
+    in_flight: Arc<()>,
 }
 
 impl Trace {
     /// Starts a record. The call counts as abandoned until another outcome is set.
-    pub(crate) fn new(tracker: Arc<Tracker>, record: CallRecord) -> Self {
+    pub(crate) fn new(caller: &Caller, record: CallRecord) -> Self {
         let record = CallRecord { error: Some(CallFailure::Abandoned), ..record };
-        Self(Arc::new(Inner { tracker, started: Instant::now(), sent: Mutex::default(), record: Mutex::new(record) }))
+        Self(Arc::new(Inner {
+            tracker: Arc::clone(&caller.tracker),
+            in_flight: Arc::clone(&caller.in_flight),
+            span: Mutex::default(),
+            started: Instant::now(),
+            sent: Mutex::default(),
+            record: Mutex::new(record),
+        }))
+    }
+
+    /// Attaches a span, which ends with the record.
+    pub(crate) fn set_span(&self, span: CallSpan) {
+        *self.0.span.lock() = Some(span);
+    }
+
+    /// Shows a response, or the data of an event, to the span.
+    pub(crate) fn response(&self, json: &[u8]) {
+        if let Some(span) = &mut *self.0.span.lock() {
+            span.response(json);
+        }
     }
 
     /// Sets the model.
@@ -34,10 +57,13 @@ impl Trace {
     }
 
     /// Counts an attempt at a provider.
-    pub(crate) fn attempt(&self, provider: &str) {
+    pub(crate) fn attempt(&self, candidate: &Candidate) {
         self.0.record.lock().attempts += 1;
         *self.0.sent.lock() = Some(Instant::now());
-        self.provider(provider);
+        self.provider(&candidate.id);
+        if let Some(span) = &mut *self.0.span.lock() {
+            span.attempt(candidate);
+        }
     }
 
     /// Returns when the latest attempt was sent, or `None` before the first.
@@ -50,11 +76,12 @@ impl Trace {
         provider.clone_into(&mut self.0.record.lock().provider);
     }
 
-    /// Sets the usage and cost so far.
-    pub(crate) fn cost(&self, usage: Usage, prices: Option<Prices>) {
+    /// Adds the charge of an attempt.
+    pub(crate) fn charge(&self, charge: &Charge) {
         let mut record = self.0.record.lock();
-        (record.input_tokens, record.output_tokens) = (usage.input, usage.output);
-        record.cost_micros = price(usage, prices.unwrap_or_default());
+        record.input_tokens = record.input_tokens.saturating_add(charge.input);
+        record.output_tokens = record.output_tokens.saturating_add(charge.output);
+        record.cost_micros = record.cost_micros.saturating_add(charge.cost_micros);
     }
 
     /// Records that a cached or shared response was served.
@@ -73,7 +100,7 @@ impl Trace {
     /// Returns the token usage so far.
     pub(crate) fn usage(&self) -> Usage {
         let record = self.0.record.lock();
-        Usage { input: record.input_tokens, cached_input: 0, output: record.output_tokens }
+        Usage { input: record.input_tokens, output: record.output_tokens, ..Usage::default() }
     }
 }
 
@@ -81,6 +108,9 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let mut record = std::mem::take(&mut *self.record.lock());
         record.latency_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        if let Some(span) = self.span.get_mut().take() {
+            span.end(&record);
+        }
         self.tracker.note(record);
     }
 }

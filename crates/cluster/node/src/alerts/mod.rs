@@ -2,6 +2,9 @@
 
 pub(crate) mod actor;
 pub(crate) mod attempts;
+pub(crate) mod budget_holds;
+mod budget_labels;
+mod budget_survey;
 pub(crate) mod delivering;
 pub(crate) mod ledger;
 pub(crate) mod receiver_tests;

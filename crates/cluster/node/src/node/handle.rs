@@ -2,6 +2,7 @@
 
 mod alerts;
 mod buckets;
+mod census;
 mod definitions;
 mod ending;
 mod first_file;
@@ -54,6 +55,7 @@ pub use definitions::Definitions;
 pub use slices::Slice;
 
 use crate::alerts::attempts::Attempts;
+use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::receiver_tests::ReceiverTests;
 use crate::alerts::samples::Samples;
 use crate::jobs::leader::JobLeaders;
@@ -106,6 +108,7 @@ pub struct Node {
     census: Arc<Census>,
     inboxes: Arc<[Arc<Inbox>]>,
     samples: Arc<Samples>,
+    budget_holds: Arc<BudgetHolds>,
     attempts: Attempts,
     alerts: watch::Sender<AlertOptions>,
     receiver_tests: ReceiverTests,
@@ -173,7 +176,7 @@ impl Node {
         dispatcher.open_services(parts.services(me));
 
         let alerts = watch::Sender::new(options.alerts.clone());
-        let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts);
+        let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts, &router);
         let reporter = parts.reporter(&meta, &hosting, &open);
         let leaderships = parts.leaderships(&hosting, &open);
         let quorums = Arc::clone(&parts.quorums);
@@ -223,6 +226,7 @@ impl Node {
             census,
             inboxes,
             samples,
+            budget_holds: parts.budget_holds,
             attempts,
             alerts,
             receiver_tests: ReceiverTests::default(),

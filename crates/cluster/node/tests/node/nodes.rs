@@ -9,5 +9,6 @@ mod contention;
 mod deciding;
 mod departures;
 mod jobs;
+mod ledger;
 mod membership;
 mod settlements;

@@ -8,7 +8,7 @@ const TOPICS: [(&str, &[&str]); 8] = [
     ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline"]),
     ("Limits and buckets", &["limits", "buckets", "reset", "redis"]),
     ("Adaptive batching", &["acquire_batch", "report", "outcomes", "mode", "sizing"]),
-    ("LLM proxy", &["llm", "providers", "routes"]),
+    ("LLM proxy", &["llm", "providers", "prices", "routes", "keys", "budget", "spend"]),
     ("Batch jobs", &["queues", "batches", "messages", "workers", "webhooks"]),
     ("Cluster", &["cluster", "drain", "backup", "restore"]),
     ("Security", &["tokens", "secrets", "audit"]),

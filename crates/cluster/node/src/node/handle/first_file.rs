@@ -15,9 +15,9 @@ use crate::node::changes::LEADER_DEADLINE;
 /// Initial backoff after a failure to apply the configured limits. It doubles, up to [`LEADER_DEADLINE`].
 const APPLY_AGAIN: Duration = Duration::from_millis(100);
 
-/// Polling interval and maximum polls while waiting for all members to support `max_loss`.
-const POLL: Duration = Duration::from_millis(100);
-const POLLS: u32 = 20;
+/// Polling interval and maximum polls while waiting for all members to support an encoding extension.
+pub(super) const POLL: Duration = Duration::from_millis(100);
+pub(super) const POLLS: u32 = 20;
 
 /// Retries until the file is applied. A missing or older member delays only `max_loss`, never the limits themselves.
 pub(super) async fn apply(weak: Weak<Node>, file: LimitFile) {

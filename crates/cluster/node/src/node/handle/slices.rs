@@ -46,7 +46,7 @@ impl Node {
         let others: Vec<UnitCost<'_>> =
             request.costs.others().iter().map(|(unit, cost)| (unit.clone(), all(*cost))).collect();
         let costs = Costs::new(Some(all(request.costs.requests())), &others);
-        let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLED_WITHIN), usable });
+        let reserve = Some(ReserveOptions { ttl: Some(usable + SETTLED_WITHIN), usable, only: None });
         let units = Request { costs, patience: Duration::ZERO, reserve, ..*request };
 
         // The request itself is already decided. On timeout, the slice's units are refunded like a cancelled request's.

@@ -7,22 +7,22 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_llm::RetryBudget;
 
-/// Maximum number of budgets. While the table is full, all calls share one budget.
+/// Maximum number of budgets. While the table is full, new callers share one budget.
 const MAX_BUDGETS: usize = 10_000;
 
 /// Retry budgets by tenant and provider.
-pub(crate) struct Budgets {
+pub(crate) struct RetryBudgets {
     since: Instant,
     budgets: Mutex<BTreeMap<(String, String), RetryBudget>>,
 }
 
-impl Default for Budgets {
+impl Default for RetryBudgets {
     fn default() -> Self {
         Self { since: Instant::now(), budgets: Mutex::default() }
     }
 }
 
-impl Budgets {
+impl RetryBudgets {
     /// Counts the first attempt of a call.
     pub(crate) fn begin(&self, tenant: &str, provider: &str) {
         self.with(tenant, provider, RetryBudget::begin);
@@ -44,8 +44,8 @@ impl Budgets {
         if budgets.len() >= MAX_BUDGETS {
             budgets.retain(|_, budget| !budget.is_idle(now));
         }
-        let is_full = budgets.len() >= MAX_BUDGETS;
-        let key = if is_full { Default::default() } else { (tenant.to_owned(), provider.to_owned()) };
+        let key = (tenant.to_owned(), provider.to_owned());
+        let key = if budgets.len() < MAX_BUDGETS || budgets.contains_key(&key) { key } else { Default::default() };
         act(budgets.entry(key).or_default(), now)
     }
 }

@@ -1,0 +1,132 @@
+//! The cache and deduplication stage: serves a call with the response to an identical one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tollgate_adaptive::Mode;
+use tollgate_api::AcquireRequest;
+use tollgate_llm::{CacheEpochs, Candidate, Catalog, Charge, Route, Sharers, call_identity, rate_headers};
+
+use crate::answer::Answer;
+use crate::answer_desk::Wishes;
+use crate::bill::CAP_HEADER;
+use crate::call_error::CallError;
+use crate::caller::Caller;
+use crate::fair_cache::tenant_key;
+use crate::millis;
+use crate::plan::Plan;
+use crate::reserved::Reserved;
+use crate::shared_answer::SharedAnswer;
+use crate::sharing::Part;
+
+/// How long past its TTL a cached response may be served in reduced and emergency mode.
+const STALE_IN_REDUCED: Duration = Duration::from_secs(600);
+const STALE_IN_EMERGENCY: Duration = Duration::from_secs(86_400);
+
+impl Caller {
+    /// Returns a cached or shared response, or else calls a provider.
+    pub(crate) async fn with_cache(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        candidates: Vec<Candidate>,
+        (catalog, settings): (&Catalog, &Route),
+    ) -> Result<Answer, CallError> {
+        let (call, trace, form) = (plan.call, plan.trace, plan.call.operation.form());
+
+        // Check before reserving, because a cached or shared response costs no tokens.
+        let lead = match self.join(plan, catalog.epochs(), settings).await {
+            Part::Answered(answer, origin) => {
+                let reused = self.charge_reuse(plan, || answer.to_answer(origin)).await?;
+                trace.answered_by(origin.source(), &answer.provider, answer.usage());
+                return Ok(reused);
+            }
+            Part::Follows(stream, provider) => {
+                return self.charge_reuse(plan, || stream.to_answer(provider, form, trace.clone())).await;
+            }
+            Part::Leads(lead) => Some(lead),
+            Part::Alone => None,
+        };
+
+        let (answer, provider) = self.with_model_fallback(plan, candidates, (catalog, settings)).await?;
+
+        // Errors that any identical call would get are shared with waiters, but not cached.
+        let is_final = matches!(answer.status, 200..=299 | 400 | 404 | 413 | 422);
+        let Some(lead) = lead.filter(|_| is_final) else { return Ok(answer) };
+
+        // A response that was shortened for a nearly spent budget must not outlive that budget.
+        let cap = answer.header(CAP_HEADER).and_then(|cap| cap.parse::<u64>().ok());
+        let is_shortened = cap.is_some_and(|cap| cap < self.options.default_max_tokens);
+        let is_kept = self.keeps(settings) && answer.error.is_none() && !is_shortened;
+        let fresh = call.cache.keeps(plan.body, call.operation).filter(|_| is_kept).unwrap_or_default();
+        let shared = SharedAnswer {
+            status: answer.status,
+            is_stream: false,
+            body: Bytes::new(),
+            provider,
+            tokens: (0, 0),
+            made_ms: self.now_ms(),
+            fresh_ms: millis(fresh),
+        };
+        Ok(lead.share(answer, trace.clone(), (shared, form)))
+    }
+
+    /// Returns whether the route uses the response cache.
+    fn keeps(&self, settings: &Route) -> bool {
+        self.options.cache.is_some() && settings.cache != Some(false)
+    }
+
+    /// Looks up the cache and joins any identical in-flight call.
+    async fn join(&self, plan: &Plan<'_>, epochs: &CacheEpochs, settings: &Route) -> Part {
+        let call = plan.call;
+        let window = self.options.deduplication.filter(|_| settings.deduplication != Some(false));
+        let (keeps, shares) = (self.keeps(settings), window.is_some());
+        if call.cache.no_cache || !(keeps || shares) || !call.cache.shares(plan.body, call.operation) {
+            return Part::Alone;
+        }
+        let terms: Vec<_> = call.headers.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
+        let sharers = Sharers {
+            terms: &terms.concat(),
+            tenant: &call.entitled(),
+            served_by: (plan.route, plan.model),
+            context: &call.context,
+            tags: &call.tags,
+            epoch: epochs.of(&call.context, &call.tags),
+        };
+        let identity = tenant_key(call.tenant_id(), call_identity(sharers, &call.cache, call.operation, plan.body));
+        let stale = match self.gateway.node().mode() {
+            Mode::Normal => Duration::ZERO,
+            Mode::Reduced => STALE_IN_REDUCED,
+            Mode::Emergency => STALE_IN_EMERGENCY,
+        };
+        let wishes = Wishes {
+            call: plan.id,
+            shares,
+            max_age_ms: if keeps { call.cache.max_age.map(millis) } else { window.map(millis) },
+            stale_ms: millis(stale),
+            now_ms: self.now_ms(),
+        };
+        self.sharing.join(identity, wishes, plan.deadline).await
+    }
+
+    /// Charges the client one request for a cached or shared response. Provider limits are not charged.
+    async fn charge_reuse(&self, plan: &Plan<'_>, answer: impl FnOnce() -> Answer) -> Result<Answer, CallError> {
+        let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
+        let request = AcquireRequest { wait_ms, ..plan.request() };
+        let verdict = self.gateway.acquire_for(plan.call.tenant_id(), &request, None, |_| false).await?;
+        if !verdict.allowed {
+            return Err(CallError::Denied(Box::new(verdict)));
+        }
+
+        // The call is already complete, so release its permits.
+        let (mut answer, free) = (answer(), Charge::default());
+        let mut reserved = Reserved::new(self, verdict, free);
+        if let Some(release) = reserved.settle(1, free) {
+            tokio::spawn(release);
+        }
+        let tightest = |unit: &str| reserved.tightest(unit, &free);
+        answer.headers.extend(rate_headers(plan.call.operation.form(), tightest, |_| None, self.now_ms()));
+        answer.set_cost(0);
+        Ok(answer)
+    }
+}

@@ -1,0 +1,226 @@
+//! One request to a provider and its response. An exchange owns its data, so that it can outlive the client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Method;
+use tokio::time::{Instant, timeout_at};
+use tollgate_llm::{
+    Candidate, Failure, Fault, Operation, ProviderError, WireForm, translate_response, usage_of_answer,
+    usage_of_failure,
+};
+
+use crate::answer::Answer;
+use crate::bill::{Bill, Spent};
+use crate::call_error::CallError;
+use crate::follower::Follower;
+use crate::plan::Plan;
+use crate::prepared::Prepared;
+use crate::provider_client::{Outbound, Response};
+use crate::redaction::CallKey;
+use crate::rejection::{Failed, rejection};
+use crate::response::{ReadError, has_type, media_type, passed_back, read};
+use crate::streamed::Streamed;
+use crate::under_way::Counted;
+
+/// Maximum size of a non-streaming response.
+pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
+
+/// A request to a provider.
+pub(crate) struct Exchange {
+    pub(crate) bill: Bill,
+    pub(crate) candidate: Candidate,
+    pub(crate) key: CallKey,
+    pub(crate) follower: Option<Follower>,
+    /// The provider's operation.
+    pub(crate) operation: Operation,
+    /// The client's format.
+    pub(crate) form: WireForm,
+    pub(crate) choices: u64,
+    /// Whether the client asked for a usage event.
+    pub(crate) wants_usage: bool,
+    /// Whether Tollgate asked for one.
+    pub(crate) asks_usage: bool,
+    /// The end of the provider's timeout.
+    pub(crate) deadline: Instant,
+    is_streamed: bool,
+    idle_timeout: Option<Duration>,
+    content_type: String,
+    headers: Vec<(&'static str, String)>,
+    body: Vec<u8>,
+    #[expect(dead_code, reason = "counts the call as in flight until dropped")]
+    counted: Counted,
+}
+
+impl Exchange {
+    pub(crate) fn new(
+        plan: &Plan<'_>,
+        candidate: &Candidate,
+        Prepared { operation, body, .. }: &Prepared<'_>,
+        (bill, key): (Bill, CallKey),
+        asks_usage: bool,
+    ) -> Self {
+        let (caller, provider) = (&bill.caller, &candidate.provider);
+        Self {
+            candidate: candidate.clone(),
+            key,
+            follower: caller.follow(plan.call, body, candidate, (plan.route, plan.model)),
+            operation: *operation,
+            form: plan.call.operation.form(),
+            choices: body.choices(),
+            wants_usage: plan.body.wants_usage(),
+            asks_usage,
+            deadline: Instant::now() + provider.timeout,
+            is_streamed: body.is_streamed(),
+            idle_timeout: provider.idle_timeout.or(caller.options.stream_idle_timeout),
+            content_type: body.content_type().to_owned(),
+            headers: plan.call.headers.clone(),
+            body: body.for_provider(*operation, &candidate.model.name, asks_usage),
+            counted: caller.under_way.count(&candidate.id),
+            bill,
+        }
+    }
+
+    pub(crate) fn is_translated(&self) -> bool {
+        self.operation.form() != self.form
+    }
+
+    /// Returns whether the provider is still working on a background response.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.follower.as_ref().is_some_and(Follower::is_pending)
+    }
+
+    /// The time by which the provider must send its next bytes.
+    pub(crate) fn next_deadline(&self) -> Instant {
+        let idle = self.idle_timeout.filter(|_| self.is_streamed);
+        idle.map_or(self.deadline, |idle| self.deadline.min(Instant::now() + idle))
+    }
+
+    /// Sends the request. Reads the entire response, or a stream up to its first output.
+    pub(crate) async fn run(mut self) -> Result<Answer, Failed> {
+        let mut response = match self.send().await {
+            Ok(response) => response,
+            Err(failed) => {
+                self.bill.close().await;
+                return Err(failed);
+            }
+        };
+        if has_type(&response, "text/event-stream") {
+            return Box::pin(Streamed::new(self, response).begin()).await;
+        }
+        let answered = self.read_whole(&mut response).await;
+        if self.is_pending() {
+            self.follow();
+        } else {
+            self.bill.close().await;
+        }
+        answered
+    }
+
+    /// Leaves the bill of a background response open until the response ends.
+    pub(crate) fn follow(self) {
+        if let Some(follower) = self.follower {
+            Arc::clone(&self.bill.caller).detach(self.bill.follow(follower));
+        }
+    }
+
+    /// Returns the head of a 2xx response.
+    async fn send(&mut self) -> Result<Response, Failed> {
+        // From here on, the call is charged even if it is cancelled.
+        let output = if self.is_streamed { 0 } else { self.bill.rates.amount.output };
+        self.bill.spent = Spent::Unreported { partial: None, output, max_output: None };
+        self.bill.trace.attempt(&self.candidate);
+
+        let (sent_at, deadline, id) = (Instant::now(), self.next_deadline(), &self.candidate.id);
+        let outbound = Outbound {
+            method: Method::POST,
+            form: self.operation.form(),
+            path: self.operation.path(),
+            content_type: &self.content_type,
+            headers: &self.headers,
+            body: std::mem::take(&mut self.body),
+        };
+        let sending = self.bill.caller.client.send(&self.candidate.provider, self.key.as_str(), outbound);
+        let response = timeout_at(deadline, sending).await.map_err(|_| self.timed_out())?.map_err(|error| {
+            if !error.was_sent() {
+                self.bill.spent = Spent::Unsent;
+            }
+            Failed::new(Failure::Passing, CallError::Unreachable(id.clone(), error.to_string()))
+        })?;
+
+        if !self.operation.is_free() {
+            self.bill.caller.feedback.heed(&self.candidate, response.headers(), &mut self.bill.rates, sent_at);
+        }
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        self.bill.spent = Spent::Rejected;
+        let now_ms = self.bill.caller.now_ms();
+        Err(Box::pin(rejection(id, self.form, self.is_translated(), &self.key, response, now_ms)).await)
+    }
+
+    async fn read_whole(&mut self, response: &mut Response) -> Result<Answer, Failed> {
+        let body = match timeout_at(self.deadline, read(response, MAX_ANSWER_BYTES)).await {
+            Ok(Ok(body)) => self.key.redact(body),
+            Ok(Err(ReadError::TooLarge)) => return Err(self.garbled("exceeds 64 MiB")),
+            Ok(Err(ReadError::Interrupted)) => return Err(self.interrupted()),
+            Err(_) => return Err(self.timed_out()),
+        };
+
+        // Text has at most one token per byte.
+        let max_output = self.operation.produces_text().then_some(body.len() as u64);
+        let output = self.bill.rates.amount.output.min(body.len() as u64);
+        self.bill.spent = Spent::Unreported { partial: None, output, max_output };
+        let mut answer = Answer::json(response.status().as_u16(), passed_back(response), body.clone());
+        match if has_type(response, "json") { usage_of_answer(&body) } else { Err(Fault::NotJson) } {
+            Ok(usage) => self.bill.spent = usage.map_or(self.bill.spent, Spent::Reported),
+            Err(Fault::NotJson) if !self.operation.returns_json() => answer.content_type = media_type(response),
+            Err(Fault::NotJson) => return Err(self.garbled("is not JSON; check its `base_url`")),
+            Err(Fault::Error) => {
+                self.bill.spent = usage_of_failure(&body).map_or(Spent::Rejected, Spent::Reported);
+                return Err(Failed::in_body(
+                    &self.candidate.id,
+                    self.form,
+                    (ProviderError::of_event(&body), None),
+                    answer.headers,
+                ));
+            }
+        }
+        self.observe(&body).await;
+
+        if self.is_translated() {
+            let translated = translate_response(self.form, &body, self.bill.caller.now_ms() / 1_000);
+            let translated = translated.map_err(|error| self.garbled(&format!("cannot be translated: {error}")))?;
+            answer = Answer::json(answer.status, answer.headers, translated.into());
+        }
+        if self.is_pending() {
+            self.bill.spent = Spent::Unreported { partial: None, output, max_output: None };
+        } else if let Some(micros) = self.bill.cost_micros() {
+            answer.set_cost(micros);
+        }
+        answer.headers.extend(self.bill.headers(self.form, response.headers()));
+        Ok(answer)
+    }
+
+    /// Shows a response, or the data of an event, to the call's span and follower.
+    pub(crate) async fn observe(&mut self, json: &[u8]) {
+        self.bill.trace.response(json);
+        if let Some(follower) = &mut self.follower {
+            Box::pin(follower.observe(json)).await;
+        }
+    }
+
+    pub(crate) fn timed_out(&self) -> Failed {
+        Failed::new(Failure::Passing, CallError::Timeout(self.candidate.id.clone()))
+    }
+
+    pub(crate) fn interrupted(&self) -> Failed {
+        let reason = "the response was incomplete".to_owned();
+        Failed::new(Failure::Passing, CallError::Unreachable(self.candidate.id.clone(), reason))
+    }
+
+    /// Such a call is not retried: the provider processed it, and would bill it again.
+    pub(crate) fn garbled(&self, problem: &str) -> Failed {
+        Failed::new(Failure::Request, CallError::Garbled(self.candidate.id.clone(), problem.to_owned()))
+    }
+}

@@ -1,0 +1,122 @@
+//! The model fallback stage: selects a call's providers, and switches to a larger model if the context is full.
+
+use std::sync::Arc;
+
+use tollgate_llm::{
+    Backoff, CallFailure, Candidate, Catalog, Failure, Resolved, ResponsePin, RetryRules, Route, order,
+};
+
+use crate::answer::{Answer, AnswerBody};
+use crate::call::Call;
+use crate::call_error::CallError;
+use crate::caller::Caller;
+use crate::plan::Plan;
+use crate::prepared::{Prepared, operation_at};
+
+/// Keeps the providers that can serve the call, with a model that its key allows.
+///
+/// # Errors
+/// Fails if none remains.
+pub(crate) fn eligible(
+    mut resolved: Resolved,
+    call: &Call<'_>,
+    pin: Option<&ResponsePin>,
+) -> Result<Resolved, CallError> {
+    let Resolved { route, settings, model, candidates } = &mut resolved;
+    if !call.may_use(model) && !call.may_use(&format!("{route}/{model}")) {
+        candidates.retain(|candidate| call.may_use(&candidate.model.name));
+    }
+    if candidates.is_empty() {
+        let message = format!("this key may not use the model `{model}`; `/openai/v1/models` lists those that it may");
+        return Err(CallError::Rejected { status: 403, field: Some("model".to_owned()), message });
+    }
+
+    // A call that names another provider goes there, because two providers can share an account.
+    if let Some(pin) = pin.filter(|pin| candidates.iter().any(|candidate| candidate.id == pin.provider)) {
+        candidates.retain(|candidate| candidate.id == pin.provider);
+    }
+    candidates.retain(|candidate| operation_at(candidate.provider.kind, call.operation, settings.translate).is_some());
+    if candidates.is_empty() { Err(CallError::Form(resolved.route)) } else { Ok(resolved) }
+}
+
+impl Caller {
+    /// Makes the call, and falls back to the route's larger model if it exceeds the context window. Returns the
+    /// response and the provider's ID.
+    pub(crate) async fn with_model_fallback(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        candidates: Vec<Candidate>,
+        (catalog, settings): (&Catalog, &Route),
+    ) -> Result<(Answer, String), CallError> {
+        let translated = if plan.translates { candidates.clone() } else { Vec::new() };
+        let mut made = self.call_route(plan, candidates, settings).await;
+        explain_failover(plan, &translated, &mut made);
+        let made = made?;
+        if made.0.error.as_ref().is_some_and(|error| error.exceeds_context())
+            && let Some(larger) = settings.larger_model.as_ref().filter(|larger| *larger != plan.model)
+            && let Ok(found) = catalog.resolve(&format!("{}/{larger}", plan.route))
+            && let Ok(Resolved { candidates, .. }) = eligible(found, plan.call, plan.pin)
+        {
+            let history = &self.histories.of(plan.call, larger);
+            let plan = Plan { model: larger, history, hedge_after: None, ..*plan };
+
+            // If the larger model returns no response, the client gets the original error.
+            if let Ok(made) = self.call_route(&plan, candidates, settings).await {
+                plan.trace.asks(larger);
+                return Ok(made);
+            }
+        }
+        Ok(made)
+    }
+
+    /// Calls a route's providers with retries and fallback. Returns the response and the provider's ID.
+    async fn call_route(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        candidates: Vec<Candidate>,
+        settings: &Route,
+    ) -> Result<(Answer, String), CallError> {
+        let Caller { entropy, under_way, .. } = &**self;
+        let candidates = order(candidates, settings.strategy, || entropy.chance(), |id| under_way.of(id));
+        let default = RetryRules::default();
+        let attempts = settings.attempts.unwrap_or(default.attempts);
+        let attempts = if plan.call.is_single() {
+            candidates.len() as u32
+        } else if self.options.retries {
+            attempts
+        } else {
+            1
+        };
+        let rules = RetryRules { attempts, jitter: settings.jitter, ..default };
+        let rules = plan.history.lock().adapt(rules, candidates.len());
+        let answered = self.retry(plan, candidates, Backoff::new(rules)).await;
+        let has_failed = match &answered {
+            Ok((answer, _)) => answer.status >= 500,
+            // No request was sent.
+            Err(CallError::Open(..)) => return answered,
+            Err(error) => matches!(error.class(), CallFailure::Provider | CallFailure::Timeout),
+        };
+        plan.history.lock().ended(has_failed);
+        answered
+    }
+}
+
+/// Extends the message of a provider failure with the reason why another provider could not take over.
+fn explain_failover(plan: &Plan<'_>, candidates: &[Candidate], answered: &mut Result<(Answer, String), CallError>) {
+    let reason = || candidates.iter().find_map(|candidate| Prepared::new(plan, candidate, true).err());
+    match answered {
+        Ok((Answer { status, error: Some(error), body: AnswerBody::Whole(body), .. }, _)) => {
+            if let Some(reason) = reason().filter(|_| error.failure() != Failure::Request) {
+                let message = format!("{}; no failover: {reason}", error.message);
+                *body = plan.call.operation.form().error(*status, &message, reason.field()).into();
+            }
+        }
+        Err(error) if error.status() >= 500 && !plan.call.is_single() => {
+            if let Some(reason) = reason() {
+                let (field, message) = (reason.field().map(str::to_owned), format!("{error}; no failover: {reason}"));
+                *error = CallError::Rejected { status: error.status(), field, message };
+            }
+        }
+        _ => {}
+    }
+}

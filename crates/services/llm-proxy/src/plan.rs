@@ -1,0 +1,56 @@
+//! The parameters that all attempts of a call share.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tollgate_api::{AcquireRequest, Labels, MAX_WAIT_MS};
+use tollgate_llm::{CallBody, FunctionHistory, MODEL_LABEL, OnLimit, ROUTE_LABEL, ResponsePin};
+
+use crate::call::Call;
+use crate::trace::Trace;
+
+/// The parameters shared by all attempts of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Plan<'a> {
+    /// A random number that identifies the call.
+    pub(crate) id: u64,
+    pub(crate) call: &'a Call<'a>,
+    pub(crate) body: &'a CallBody,
+    /// The caller's labels, with the `user` of the body.
+    pub(crate) labels: &'a Labels<'static>,
+    /// The stored response or conversation that the call continues.
+    pub(crate) pin: Option<&'a ResponsePin>,
+    pub(crate) route: &'a str,
+    /// Whether the route translates between API formats.
+    pub(crate) translates: bool,
+    /// The client-facing model name.
+    pub(crate) model: &'a str,
+    /// The calling function's failure and latency history with this model.
+    pub(crate) history: &'a Mutex<FunctionHistory>,
+    pub(crate) on_limit: OnLimit,
+    /// Maximum wait for a limit.
+    pub(crate) limit_wait: Duration,
+    /// Delay before a hedged request is sent, or `None` to disable hedging.
+    pub(crate) hedge_after: Option<Duration>,
+    pub(crate) deadline: Instant,
+    pub(crate) trace: &'a Trace,
+}
+
+impl Plan<'_> {
+    /// Builds the call's acquire request, without the provider label.
+    pub(crate) fn request(&self) -> AcquireRequest<'_> {
+        let mut request = AcquireRequest::new(self.call.operation.endpoint());
+        request.prefix = self.call.prefix.as_str().into();
+        request.labels = self.labels.clone();
+        request.labels.set(MODEL_LABEL, self.model);
+        request.labels.set(ROUTE_LABEL, self.route);
+        request
+    }
+
+    /// The `wait_ms` of the call's acquire request.
+    pub(crate) fn limit_wait_ms(&self) -> u64 {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        left.min(self.limit_wait).min(Duration::from_millis(MAX_WAIT_MS)).as_millis() as u64
+    }
+}

@@ -1,0 +1,89 @@
+//! A call's request in the form that one provider gets.
+
+use std::borrow::Cow;
+
+use tollgate_llm::{CallBody, Candidate, ModelSpec, Operation, ProviderKind, Tariff, output_bound, translate_request};
+
+use crate::call_error::CallError;
+use crate::plan::Plan;
+
+/// A request for one provider, with its prices.
+#[derive(Clone)]
+pub(crate) struct Prepared<'a> {
+    /// The provider's operation. It differs from the client's if the call is translated.
+    pub(crate) operation: Operation,
+    pub(crate) body: Cow<'a, CallBody>,
+    pub(crate) spec: ModelSpec,
+    /// `None` if the call has no known price.
+    pub(crate) tariff: Option<Tariff>,
+    /// The `max_tokens` that Tollgate added, if it can shorten the response.
+    pub(crate) cap: Option<u64>,
+    /// Whether the server's chat API takes `max_tokens`. Otherwise it needs `max_completion_tokens`.
+takes_max_tokens: bool, }
+
+/// The operation that serves a client's `operation` at a provider of this kind, if there is one.
+pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates: bool) -> Option<Operation> {
+    match (operation, kind == ProviderKind::Anthropic) {
+        (Operation::ChatCompletions, true) if translates => Some(Operation::Messages),
+        (Operation::Messages, false) if translates => Some(Operation::ChatCompletions),
+        _ => kind.speaks(operation.form()).then_some(operation),
+    }
+}
+
+impl<'a> Prepared<'a> {
+    /// Prices the call, and translates it if the provider needs that.
+    pub(crate) fn new(plan: &Plan<'a>, Candidate { id, provider, model, .. }: &Candidate, takes_max_tokens: bool) -> Result<Self, CallError> {
+        let (kind, requested) = (provider.kind, plan.call.operation);
+        let operation = operation_at(kind, requested, plan.translates).unwrap_or(requested);
+        let mut body = Cow::Borrowed(plan.body);
+        if operation != requested {
+            let original = body.for_provider(requested, &model.name, false);
+            let translated = translate_request(requested.form(), &original, kind)
+                .map_err(|error| CallError::Untranslatable(id.clone(), Box::new(error)))?;
+            body = Cow::Owned(CallBody::parse(&translated)?);
+        }
+        let spec = provider.spec(model);
+        let tariff = spec.tariff(operation, &body);
+        Ok(Self { operation, body, spec, tariff, cap: None, takes_max_tokens })
+    }
+
+    /// The most output tokens that the call can produce, if that is known.
+    pub(crate) fn output_bound(&self) -> Option<u64> {
+        output_bound(self.operation, &self.body, &self.spec)
+    }
+
+    /// The most output tokens that the call can produce after [`Prepared::set_cap`].
+    pub(crate) fn output_bound_with_cap(&self, tokens: u64) -> u64 {
+        let mut capped = self.clone();
+        capped.set_cap(tokens);
+        capped.output_bound().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether the operation takes `max_tokens`, but the request sets none.
+    pub(crate) fn is_uncapped(&self) -> bool {
+        self.operation.produces_text() && self.body.max_output(self.operation).is_none()
+    }
+
+    /// Repeats the client's `max_completion_tokens` as `max_tokens`, because some servers ignore the newer field.
+    pub(crate) fn repeat_cap(&mut self) {
+        if self.takes_max_tokens
+            && self.operation == Operation::ChatCompletions
+            && !self.body.has_field("max_tokens")
+            && let Some(output) = self.body.max_output(self.operation)
+        {
+            let tokens = output / self.body.samples();
+            self.body.to_mut().set("max_tokens", &tokens.into());
+        }
+    }
+
+    /// Limits the output tokens of each choice.
+    pub(crate) fn set_cap(&mut self, tokens: u64) {
+        let field = match self.operation {
+Operation::Responses => "max_output_tokens",
+Operation::ChatCompletions if !self.takes_max_tokens => "max_completion_tokens",
+            _ => "max_tokens",
+        };
+        self.body.to_mut().set(field, &tokens.into());
+        self.cap = Some(tokens).filter(|tokens| self.spec.max_output != Some(*tokens));
+    }
+}
