@@ -5,6 +5,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::HEALED;
+use tollgate_test_support::http::client;
 use tollgate_test_support::llm::left;
 use tollgate_test_support::wait::until;
 
@@ -68,7 +69,10 @@ async fn a_money_limit_uses_built_in_prices_rejects_unpriced_models_and_admits_f
     node.chat("openai/mystery", json!({})).await.assert(400, "tollgate prices set openai mystery");
 
     let priced = node.chat("openai/gpt-4o", json!({"seed": 100})).await;
-    assert_eq!((priced.header("x-tollgate-cost"), priced.header("x-tollgate-budget-remaining")), ("0.001025", "0.998975"));
+    assert_eq!(
+        (priced.header("x-tollgate-cost"), priced.header("x-tollgate-budget-remaining")),
+        ("0.001025", "0.998975")
+    );
     assert_eq!(node.requests.lock()[0].1, prompt("gpt-4o", json!({"seed": 100})));
 
     node.budget("cost_micros", 1).await;
@@ -82,7 +86,10 @@ async fn a_rate_limit_keeps_estimating_beside_a_quota_and_its_denial_refunds_the
     node.provider("openai", json!({"kind": "openai", "limits": {"tpm": 10_000}})).await;
     node.budget("tokens", 1_000_000).await;
     let admitted = node.chat("gpt-4o", json!({"seed": 5})).await;
-    assert_eq!(["limit", "remaining"].map(|part| admitted.header(&format!("x-ratelimit-{part}-tokens"))), ["10000", "9985"]);
+    assert_eq!(
+        ["limit", "remaining"].map(|part| admitted.header(&format!("x-ratelimit-{part}-tokens"))),
+        ["10000", "9985"]
+    );
 
     let ids = json!({"model": "text-embedding-3-small", "input": vec![vec![7; 4_000]; 10]});
     node.post("/openai/v1/embeddings", &ids).await.assert(422, "provider/openai/tpm");
@@ -158,4 +165,52 @@ async fn a_user_over_their_quota_is_denied_instead_of_queued() {
     for (user, status) in [("ann", 200), ("bob", 200), (&long, 200), ("ann", 429), (&long, 429)] {
         node.chat("m", json!({"user": user})).await.assert(status, "");
     }
+}
+
+#[tokio::test]
+async fn a_failed_stream_pays_for_hidden_reasoning_but_not_for_an_acknowledgement() {
+    let node = Scripted::start(|provider, _| {
+        let first = match provider {
+            "openai" => json!({"type": "response.output_item.added", "item": {"type": "reasoning"}}),
+            _ => json!({"type": "message_start", "message": {"usage": {"input_tokens": 500, "output_tokens": 1}}}),
+        };
+        events(vec![first, json!({"type": "error", "error": {"type": "overloaded_error", "message": "busy"}})])
+    })
+    .await;
+    node.provider("openai", json!({"kind": "openai"})).await;
+    node.provider("anthropic", json!({"kind": "anthropic"})).await;
+    node.budget("output_tokens", 10_000).await;
+    let body = json!({"model": "openai/m", "input": "Hi", "stream": true, "max_output_tokens": 3_000});
+    node.post("/openai/v1/responses", &body).await.assert(200, "busy");
+    let body = prompt("anthropic/m", json!({"stream": true, "max_tokens": 500}));
+    assert!(node.post("/anthropic/v1/messages", &body).await.text.contains("busy"));
+    until("both are settled", HEALED, async || node.remaining("output_tokens").await == 7_000).await;
+}
+
+#[tokio::test]
+async fn an_added_cap_shrinks_to_fit_the_context_window() {
+    let node = Scripted::start(|_, body| match body["max_tokens"].as_u64() {
+        Some(..1_500) => completion(5),
+        _ => status(400, json!({"error": {"code": "context_length_exceeded", "message": "too long"}})),
+    })
+    .await;
+    node.provider("p", json!({})).await;
+    node.budget("tokens", 100_000).await;
+    assert_eq!(node.chat("m", json!({})).await.header("x-tollgate-max-tokens"), "1024");
+    node.chat("m", json!({"max_tokens": 2_000})).await.assert(400, "too long");
+}
+
+#[tokio::test]
+async fn a_budget_that_another_node_holds_is_not_reported_as_spent() {
+    let node = Scripted::with_nodes(3, verbose).await;
+    node.provider("p", json!({})).await;
+    node.budget("tokens", 5_000).await;
+    node.responds.send_replace(false);
+    let body = prompt("m", json!({"max_tokens": 4_000}));
+    let holder = tokio::spawn(reply(client().post(format!("{}{CHAT}", node.other_urls[0])).body(body.to_string())));
+    node.await_requests(1).await;
+    until("the denial is temporary", HEALED, async || node.post(CHAT, &body).await.text.contains("calls in flight"))
+        .await;
+    node.responds.send_replace(true);
+    holder.await.expect("a response").assert(200, "");
 }

@@ -20,7 +20,9 @@ fn failing(provider: &str, body: &Value) -> Response {
         "final" => ([("x-should-retry", "false")], error(503, "api_error", "closed today")).into_response(),
         "paused" => ([("retry-after", "7200")], error(429, "rate_limit_error", "daily limit")).into_response(),
         "text" => (axum::http::StatusCode::NOT_FOUND, "no such deployment").into_response(),
-        "invalid" => events(vec![json!({"error": {"code": 400, "type": "invalid_request_error", "message": "bad tool"}})]),
+        "invalid" => {
+            events(vec![json!({"error": {"code": 400, "type": "invalid_request_error", "message": "bad tool"}})])
+        }
         "azure" => events(vec![
             json!({"type": "response.created", "response": {"id": "resp_1", "status": "in_progress"}}),
             json!({"type": "error", "error": {"type": "too_many_requests", "code": "too_many_requests", "message": "slow"}}),
@@ -75,7 +77,11 @@ async fn a_final_error_reaches_the_caller_after_one_attempt() {
     ] {
         let response = node.chat(model, json!({"stream": true})).await;
         response.assert(status, message);
-        assert_eq!((response.header("x-should-retry"), node.requests.lock().drain(..).count()), (should_retry, 1), "{model}");
+        assert_eq!(
+            (response.header("x-should-retry"), node.requests.lock().drain(..).count()),
+            (should_retry, 1),
+            "{model}"
+        );
     }
 }
 
@@ -88,7 +94,8 @@ async fn a_route_fails_over_when_only_its_first_provider_cannot_serve_the_call()
     set(&node.url, Method::PUT, "/v1/routes/r", &route).await;
     let large = "word ".repeat(30_000);
     for (model, input) in [("credit", "Hi"), ("context", "Hi"), ("forbidden", "Hi"), ("azure", "Hi"), ("m", &large)] {
-        let response = node.post(RESPONSES, &json!({"model": format!("r/{model}"), "input": input, "stream": true})).await;
+        let response =
+            node.post(RESPONSES, &json!({"model": format!("r/{model}"), "input": input, "stream": true})).await;
         assert_eq!((response.status, response.header("x-tollgate-provider")), (200, "backup"), "{model}: {response:?}");
     }
 }

@@ -27,6 +27,7 @@ pub(crate) const CHAT: &str = "/openai/v1/chat/completions";
 pub(crate) struct Scripted {
     pub(crate) cluster: Cluster,
     pub(crate) url: String,
+    pub(crate) other_urls: Vec<String>,
     /// The provider ID and body of each request that the mock received.
     pub(crate) requests: Arc<Mutex<Vec<(String, Value)>>>,
     /// The mock responds only while this is `true`.
@@ -56,10 +57,15 @@ impl Reply {
 impl Scripted {
     /// `script` maps a provider ID and a request body to the response.
     pub(crate) async fn start(script: fn(&str, &Value) -> Response) -> Self {
+        Self::with_nodes(1, script).await
+    }
+
+    pub(crate) async fn with_nodes(count: usize, script: fn(&str, &Value) -> Response) -> Self {
         let (requests, (responds, gate)) = (Arc::<Mutex<Vec<_>>>::default(), watch::channel(true));
         let received = Arc::clone(&requests);
         let handler = move |uri: Uri, body: Bytes| {
-            let (id, body) = (uri.path().split('/').nth(1).expect("an ID"), serde_json::from_slice(&body).expect("JSON"));
+            let (id, body) =
+                (uri.path().split('/').nth(1).expect("an ID"), serde_json::from_slice(&body).expect("JSON"));
             let (response, mut gate) = (script(id, &body), gate.clone());
             received.lock().push((id.to_owned(), body));
             async move {
@@ -70,18 +76,21 @@ impl Scripted {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let provider_url = format!("http://{}", listener.local_addr().expect("an address"));
         tokio::spawn(axum::serve(listener, Router::new().fallback(handler)).into_future());
-        let (cluster, mut urls) = nodes(1).await;
-        Self { cluster, url: urls.remove(0), requests, responds, provider_url }
+        let (cluster, mut urls) = nodes(count).await;
+        Self { cluster, url: urls.remove(0), other_urls: urls, requests, responds, provider_url }
     }
 
     pub(crate) async fn provider(&self, id: &str, more: Value) {
-        let document = json!({"id": id, "kind": "openai_compatible", "base_url": format!("{}/{id}", self.provider_url)});
+        let document =
+            json!({"id": id, "kind": "openai_compatible", "base_url": format!("{}/{id}", self.provider_url)});
         set(&self.url, Method::POST, "/v1/providers", &merged(document, more)).await;
     }
 
     /// Adds a limit of `size` units in 30 days, named after its unit.
     pub(crate) async fn budget(&self, unit: &str, size: u64) {
-        self.cluster.put_limit(1, unit, json!({"unit": unit, "rate": size, "per": "30d", "algorithm": "sliding_window"})).await;
+        self.cluster
+            .put_limit(1, unit, json!({"unit": unit, "rate": size, "per": "30d", "algorithm": "sliding_window"}))
+            .await;
     }
 
     pub(crate) async fn remaining(&self, limit: &str) -> u64 {

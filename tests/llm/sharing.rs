@@ -20,7 +20,8 @@ async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider(
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
     let client = client();
     let ask = async |url: &String| {
-        let body = json!({"model": "m", "temperature": 0, "messages": [{"role": "user", "content": "/delay 6000"}]}).to_string();
+        let body = json!({"model": "m", "temperature": 0, "messages": [{"role": "user", "content": "/delay 6000"}]})
+            .to_string();
         let url = format!("{url}/openai/v1/chat/completions");
         call(&client, Method::POST, url, body).await.expect("it answers")
     };
@@ -40,7 +41,9 @@ async fn a_node_that_is_silent_is_not_waited_for_and_takes_no_call_under_way_whe
 
     // Each question is asked at two nodes. About a third of them are the silent node's own.
     let ask_all = async |text: &str| {
-        let one = async |call: usize| ask(&urls[call % 2], "m", &format!("{text}\n{}", call / 2), json!({"temperature": 0})).await;
+        let one = async |call: usize| {
+            ask(&urls[call % 2], "m", &format!("{text}\n{}", call / 2), json!({"temperature": 0})).await
+        };
         join_all((0..2 * QUESTIONS).map(one)).await.iter().all(|answer| answer.status == 200)
     };
     cluster.pause(3);
@@ -64,7 +67,9 @@ async fn a_node_that_restarts_at_once_costs_each_question_at_most_one_more_call(
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
 
     // The node owns about a third of the questions, and is back before anybody takes it for dead.
-    let one = async |call: usize| ask(&urls[call % 2], "m", &format!("/delay 6000\n{}", call / 16), json!({"temperature": 0})).await;
+    let one = async |call: usize| {
+        ask(&urls[call % 2], "m", &format!("/delay 6000\n{}", call / 16), json!({"temperature": 0})).await
+    };
     let restarts = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         cluster.kill(3);
@@ -86,7 +91,8 @@ async fn the_calls_that_a_node_was_making_are_made_by_others_as_soon_as_it_is_ba
     let ask_all = async |url: &String| {
         let one = async |call_number: usize| {
             let content = format!("/delay 4000\n{}", call_number % QUESTIONS);
-            let body = json!({"model": "chat/m", "temperature": 0, "messages": [{"role": "user", "content": content}]}).to_string();
+            let body = json!({"model": "chat/m", "temperature": 0, "messages": [{"role": "user", "content": content}]})
+                .to_string();
             call(&client(), Method::POST, format!("{url}/openai/v1/chat/completions"), body)
                 .await
                 .is_ok_and(|answer| answer.status == 200)
@@ -115,8 +121,7 @@ async fn a_stream_reaches_all_who_ask_the_same_while_it_comes_though_the_first_o
     let provider = Provider::start(&[]);
     let (_cluster, urls) = nodes(3).await;
     set(&urls[0], Method::POST, "/v1/providers", &provider.document("example", &json!({}))).await;
-    let body =
-        json!({"model": "m", "temperature": 0, "stream": true, "messages": [{"role": "user", "content": "/pace 100\n/tokens 40"}]});
+    let body = json!({"model": "m", "temperature": 0, "stream": true, "messages": [{"role": "user", "content": "/pace 100\n/tokens 40"}]});
     let begin = async |url: &String| {
         let request = client().post(format!("{url}/openai/v1/chat/completions")).body(body.to_string());
         let mut stream = request.send().await.expect("it answers");

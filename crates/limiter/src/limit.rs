@@ -180,10 +180,13 @@ impl Limit {
         self.max_loss.unwrap_or(if self.unit.as_str() == MONEY_UNIT { 0 } else { self.algorithm.capacity() / 100 })
     }
 
-    /// Returns whether the limit is a budget: an enforced limit on money, or an enforced quota of tokens.
+    /// Returns whether the limit is a budget: an enforced limit on money, or on tokens over more than a minute.
     pub fn is_budget(&self) -> bool {
         let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
-        is_enforced && self.has_budget_unit() && (self.unit.as_str() == MONEY_UNIT || self.is_quota())
+        let is_short_window = self.algorithm.pace().is_none() && self.algorithm.window_ns() <= LONGEST_RATE_PERIOD_NS;
+        is_enforced
+            && self.has_budget_unit()
+            && (self.unit.as_str() == MONEY_UNIT || self.is_quota() && !is_short_window)
     }
 
     pub(crate) fn has_budget_unit(&self) -> bool {

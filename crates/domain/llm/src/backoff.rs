@@ -59,7 +59,8 @@ impl Backoff {
     /// with a `Retry-After`, unless the delay is so short that it may be stale.
     pub fn may_retry(&mut self, failure: Failure, asked: Option<Duration>) -> bool {
         let is_wait = asked.is_some_and(|asked| asked >= self.rules.limited.0);
-        let is_free = matches!(failure, Failure::LeftAlone | Failure::Unfit) || (failure == Failure::Limited && is_wait);
+        let is_free =
+            matches!(failure, Failure::LeftAlone | Failure::Unfit) || (failure == Failure::Limited && is_wait);
         if matches!(failure, Failure::Request | Failure::Late) || (!is_free && self.attempts >= self.rules.attempts) {
             return false;
         }

@@ -12,8 +12,6 @@ pub const COST_UNIT: &str = "cost_micros";
 /// The units that a call is charged in, besides requests.
 const UNITS: [&str; 4] = [COST_UNIT, "input_tokens", "output_tokens", "tokens"];
 
-
-
 /// Maximum wait for a caller's own rate limit.
 const LONGEST_OWN_WAIT: Duration = Duration::from_secs(2);
 
@@ -93,6 +91,14 @@ impl Charge {
     }
 }
 
+/// Bounds the unseen output tokens of one choice, if the provider aborts the call after `elapsed`. Without this
+/// bound, each failed attempt during an outage would cost the model's maximum.
+pub fn unseen_output(elapsed: Duration) -> u64 {
+    const BASE_TOKENS: u64 = 8_192;
+    const TOKENS_PER_SECOND: u64 = 4_096;
+    elapsed.as_secs().saturating_mul(TOKENS_PER_SECOND).saturating_add(BASE_TOKENS)
+}
+
 /// Chooses `max_tokens` for a call that sets none and can afford this many. It gets at least `usual` if that fits.
 pub fn output_cap(affordable: u64, usual: u64) -> u64 {
     (affordable / CAP_SHARE).max(affordable.min(usual))
@@ -115,8 +121,8 @@ mod tests {
         Algorithm::TokenBucket(Pace::new(100, seconds * SECOND, 100).expect("a pace"))
     }
 
-    fn window() -> Algorithm {
-        Algorithm::SlidingWindow(Quota::new(100, 60 * SECOND).expect("a quota"))
+    fn window(seconds: i64) -> Algorithm {
+        Algorithm::SlidingWindow(Quota::new(100, seconds * SECOND).expect("a quota"))
     }
 
     #[test]
@@ -125,8 +131,9 @@ mod tests {
             (COST_UNIT, bucket(1), true),
             ("tokens", bucket(60), false),
             ("tokens", bucket(3_600), true),
-            ("output_tokens", window(), true),
-            ("requests", window(), false),
+            ("output_tokens", window(3_600), true),
+            ("tokens", window(60), false),
+            ("requests", window(60), false),
         ] {
             let limit = limit(unit, algorithm, "team");
             assert_eq!(limit.is_budget(), expected, "{limit:?}");
@@ -137,8 +144,8 @@ mod tests {
     #[test]
     fn calls_queue_for_providers_but_not_for_their_own_quota() {
         for (algorithm, by, seconds, expected) in [
-            (window(), "team", 1, false),
-            (window(), "provider", 50, true),
+            (window(60), "team", 1, false),
+            (window(60), "provider", 50, true),
             (bucket(60), "team", 1, true),
             (bucket(60), "team", 30, false),
             (bucket(60), "model", 30, true),

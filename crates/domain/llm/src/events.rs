@@ -87,6 +87,8 @@ pub struct EventMeter {
     /// Number of events with generated text, and the length of that text.
     text_events: u64,
     text_bytes: usize,
+    /// Whether an output item has begun. Its text can be hidden.
+    has_item: bool,
 }
 
 /// The progress of a stream.
@@ -137,6 +139,7 @@ impl EventMeter {
             error: None,
             text_events: 0,
             text_bytes: 0,
+            has_item: false,
         }
     }
 
@@ -164,6 +167,8 @@ impl EventMeter {
             // The other events of the Responses API repeat the text.
             self.count_text(&data);
         }
+        self.has_item |=
+            matches!(kind, "response.output_item.added" | "response.output_item.done" | "content_block_start");
         let phase = self.phase_of(kind, event.choices.as_deref());
         self.phase = self.phase.max(phase);
 
@@ -178,6 +183,8 @@ impl EventMeter {
     }
 
     fn fail(&mut self, data: &[u8]) {
+        self.is_usage_current &= self.phase >= StreamPhase::Finished;
+
         // Of several error events, keep the first that has a message.
         if self.error.as_ref().is_none_or(|error| error.message.is_empty()) {
             self.error = Some(ProviderError::of_event(data));
@@ -200,9 +207,12 @@ impl EventMeter {
         let is_media_end = !self.operation.produces_text() && (kind.ends_with(".completed") || kind.ends_with(".done"));
         match kind {
             "message_stop" | "response.completed" | "response.incomplete" | "response.cancelled" => StreamPhase::Closed,
-            "message_start" | "ping" | "keepalive" | "response.created" | "response.queued" | "response.in_progress" => {
-                StreamPhase::Acknowledged
-            }
+            "message_start"
+            | "ping"
+            | "keepalive"
+            | "response.created"
+            | "response.queued"
+            | "response.in_progress" => StreamPhase::Acknowledged,
             // Not every server sends `[DONE]`.
             _ if is_media_end || self.complete.len() as u64 == self.choices => StreamPhase::Finished,
             _ if choices.is_some_and(<[Choice]>::is_empty) => StreamPhase::Acknowledged,
@@ -213,6 +223,11 @@ impl EventMeter {
     /// The progress of the stream.
     pub fn phase(&self) -> StreamPhase {
         self.phase
+    }
+
+    /// Returns whether the model has produced anything, including hidden reasoning.
+    pub fn has_output(&self) -> bool {
+        self.has_item || self.text_bytes > 0
     }
 
     /// The error that the stream reported, if any.
@@ -338,7 +353,7 @@ mod tests {
         assert_eq!((meter.produced(), meter.produced_at_most()), (2, 5));
         let error = "event: error\ndata: {\"type\":\"error\",\"error\":{\"type\":\"overloaded_error\"}}\n\n";
         assert!(meter.read(error.as_bytes()) && meter.error().is_some());
-assert_eq!((meter.phase(), meter.final_usage()), (StreamPhase::Closed, None));
+        assert_eq!((meter.phase(), meter.final_usage()), (StreamPhase::Closed, None));
     }
 
     #[test]

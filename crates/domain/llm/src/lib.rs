@@ -34,8 +34,8 @@ mod record;
 mod retry_budget;
 mod route;
 mod sharing;
-mod tariff;
 mod span_attributes;
+mod tariff;
 mod translate;
 mod usage;
 
@@ -43,7 +43,7 @@ pub use allowance::{Allowance, allowances};
 pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model};
 pub use backoff::{Backoff, Jitter, RetryRules};
 pub use bounds::{input_bound, output_bound};
-pub use budget::{COST_UNIT, Charge, MIN_OUTPUT_CAP,  may_queue, output_cap};
+pub use budget::{COST_UNIT, Charge, MIN_OUTPUT_CAP, may_queue, output_cap, unseen_output};
 pub use call_body::{CallBody, CallBodyError};
 pub use catalog::{Catalog, CatalogFull, Configured, MAX_PROVIDERS, MAX_ROUTES, ResolveError, Resolved};
 pub use epochs::{CacheEpochs, CacheScope};
@@ -56,7 +56,8 @@ pub use operation::{Operation, WireForm};
 pub use price_override::PriceOverride;
 pub use price_table::{PRICES_DATE, built_in_prices};
 pub use provider::{
-    MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL, StoredKey,
+    MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL,
+    StoredKey, TEAM_LABEL, USER_LABEL,
 };
 pub use provider_error::ProviderError;
 pub use rate_headers::rate_headers;
@@ -65,7 +66,7 @@ pub use retry_budget::RetryBudget;
 pub use route::{Candidate, OnLimit, Route, RouteProvider, Strategy, order};
 pub use sharing::{CacheControl, CacheControlError, Sharers, call_identity, is_stateful};
 pub use span_attributes::{SpanAttributes, SpanValue};
-pub use translate::{StreamTranslator, Untranslatable, translate_request, translate_response};
-pub use tollgate_ledger::{ResponsePin, SpendAmount, SpendDimension, SpendLabels, SpendQuery, SpendRow};
 pub use tariff::Tariff;
+pub use tollgate_ledger::{ResponsePin, SpendAmount, SpendDimension, SpendLabels, SpendQuery, SpendRow};
+pub use translate::{StreamTranslator, Untranslatable, translate_request, translate_response};
 pub use usage::{DelegatedUsage, Fault, ServiceTier, Usage, usage_of_answer};

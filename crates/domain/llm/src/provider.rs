@@ -17,6 +17,10 @@ pub const PROVIDER_LABEL: &str = "provider";
 pub const MODEL_LABEL: &str = "model";
 /// The label that holds a call's route.
 pub const ROUTE_LABEL: &str = "route";
+/// The label that holds the caller's team.
+pub const TEAM_LABEL: &str = "team";
+/// The label that holds the caller's end user.
+pub const USER_LABEL: &str = "user";
 
 /// Bounds of a permit's grace period, which otherwise equals the provider's timeout. The grace period keeps a permit
 /// from being reissued while a response is in flight.
@@ -50,6 +54,11 @@ impl ProviderKind {
             Self::DeepSeek => Some("https://api.deepseek.com/v1"),
             Self::AzureOpenAi | Self::OpenAiCompatible => None,
         }
+    }
+
+    /// Returns whether the provider runs OpenAI's own API and models.
+    pub fn is_openai(self) -> bool {
+        matches!(self, Self::OpenAi | Self::AzureOpenAi)
     }
 
     /// Returns whether the provider supports this API format.

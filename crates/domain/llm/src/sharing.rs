@@ -68,7 +68,8 @@ impl CacheControl {
 
     /// Returns whether identical calls may share this call's response. Sampled and stateful calls need a `ttl`.
     pub fn shares(&self, body: &CallBody, operation: Operation) -> bool {
-        operation.returns_json() && (self.ttl.is_some() || !is_sampled(body, operation) && !is_stateful(body, operation))
+        operation.returns_json()
+            && (self.ttl.is_some() || !is_sampled(body, operation) && !is_stateful(body, operation))
     }
 
     /// Returns the TTL of this call's response, or `None` if it must not be cached.

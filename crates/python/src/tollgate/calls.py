@@ -24,6 +24,7 @@ from tollgate.models import (
     BatchList,
     BatchWebhook,
     BucketAnswer,
+    BudgetAnswer,
     Calendar,
     Cleared,
     ClusterAnswer,
@@ -35,6 +36,9 @@ from tollgate.models import (
     JobMessage,
     JobOnLimit,
     JoinTokenAnswer,
+    KeyAnswer,
+    KeyList,
+    KeyRevocation,
     LabelPatterns,
     LimitDocument,
     LimitList,
@@ -55,6 +59,8 @@ from tollgate.models import (
     OnUnavailable,
     OutcomesAnswer,
     Period,
+    PriceDocument,
+    PriceList,
     ProviderAnswer,
     ProviderKind,
     ProviderLimitsDocument,
@@ -80,6 +86,7 @@ from tollgate.models import (
     SilenceAnswer,
     SilenceList,
     SlicesDocument,
+    SpendAnswer,
     StatsAnswer,
     TestAlertAnswer,
     TokenAnswer,
@@ -934,6 +941,258 @@ def revoke_token(id: str) -> Call[None]:
     return Call("DELETE", path("/v1/tokens/{}", id), type(None))
 
 
+def keys(*, team: Optional[str] = None) -> Call[KeyList]:
+    """Lists LLM keys with the usage of their own and their team's limits.
+
+    Args:
+        team: List only this team's keys
+    """
+    return Call("GET", "/v1/keys", KeyList, query=present({"team": team}), idempotent=True)
+
+
+def create_key(
+    team: str,
+    *,
+    budgets: Optional[Sequence[str]] = None,
+    jobs: Optional[bool] = None,
+    models: Optional[Sequence[str]] = None,
+    name: Optional[str] = None,
+    rpm: Optional[int] = None,
+    team_budgets: Optional[Sequence[str]] = None,
+    tpm: Optional[int] = None,
+    ttl_ms: Optional[int] = None,
+    user_budgets: Optional[Sequence[str]] = None,
+) -> Call[KeyAnswer]:
+    """Creates an LLM key with its budgets and rate limits.
+
+    Args:
+        team: The team that owns the key: 1 to 40 characters from `A-Z a-z 0-9 _ . -`, starting with a
+            letter or digit.
+        budgets: Budgets of this key alone, such as `$500/month`. At most one each for `day`, `week` and
+            `month`.
+        jobs: Whether the key may also submit batch jobs. Default: `false`.
+        models: The models that the key may call, as names or `*` patterns. If omitted, it may call all.
+        name: A unique name of up to 48 such characters. Defaults to the team's name, with a number if
+            that is taken.
+        rpm: Requests per minute, at least 1.
+        team_budgets: Budgets that all keys of the team share.
+        tpm: Tokens per minute, at least 1.
+        ttl_ms: Lifetime in milliseconds, at least 1. If omitted, the key is valid until revoked.
+        user_budgets: Budgets for each `user` of this key. Calls without a user count as one user.
+    """
+    return Call(
+        "POST",
+        "/v1/keys",
+        KeyAnswer,
+        body=present(
+            {
+                "budgets": budgets,
+                "jobs": jobs,
+                "models": models,
+                "name": name,
+                "rpm": rpm,
+                "team": team,
+                "team_budgets": team_budgets,
+                "tpm": tpm,
+                "ttl_ms": ttl_ms,
+                "user_budgets": user_budgets,
+            }
+        ),
+        takes_ms=100_000,
+    )
+
+
+def key(name: str) -> Call[KeyAnswer]:
+    """Returns an LLM key with the usage of every limit that applies to it.
+
+    Args:
+        name: Name of the key
+    """
+    return Call("GET", path("/v1/keys/{}", name), KeyAnswer, idempotent=True)
+
+
+def update_key(
+    name: str,
+    *,
+    budgets: Optional[Sequence[str]] = None,
+    remove: Optional[Sequence[str]] = None,
+    rpm: Optional[int] = None,
+    team_budgets: Optional[Sequence[str]] = None,
+    tpm: Optional[int] = None,
+    user_budgets: Optional[Sequence[str]] = None,
+) -> Call[KeyAnswer]:
+    """Changes the budgets and rate limits of an LLM key.
+
+    Args:
+        name: Name of the key
+        budgets: Budgets of this key alone, such as `$500/month`. At most one each for `day`, `week` and
+            `month`.
+        remove: Limits to remove: `tpm`, `rpm`, or a budget such as `month`, `user-day` or `team-week`.
+        rpm: Requests per minute, at least 1.
+        team_budgets: Budgets that all keys of the team share.
+        tpm: Tokens per minute, at least 1.
+        user_budgets: Budgets for each `user` of this key. Calls without a user count as one user.
+    """
+    return Call(
+        "PATCH",
+        path("/v1/keys/{}", name),
+        KeyAnswer,
+        body=present(
+            {
+                "budgets": budgets,
+                "remove": remove,
+                "rpm": rpm,
+                "team_budgets": team_budgets,
+                "tpm": tpm,
+                "user_budgets": user_budgets,
+            }
+        ),
+        takes_ms=100_000,
+    )
+
+
+def rotate_key(name: str, *, models: Optional[Sequence[str]] = None, ttl_ms: Optional[int] = None) -> Call[KeyAnswer]:
+    """Replaces the secret of an LLM key.
+
+    Args:
+        name: Name of the key
+        models: The models that the new secret may call. If omitted, they stay the same.
+        ttl_ms: Lifetime of the new secret in milliseconds. If omitted, the expiry time stays the same.
+    """
+    return Call(
+        "POST",
+        path("/v1/keys/{}/rotate", name),
+        KeyAnswer,
+        body=present({"models": models, "ttl_ms": ttl_ms}),
+        takes_ms=100_000,
+    )
+
+
+def revoke_key(name: str) -> Call[KeyRevocation]:
+    """Revokes an LLM key and deletes its limits.
+
+    Args:
+        name: Name of the key
+    """
+    return Call("DELETE", path("/v1/keys/{}", name), KeyRevocation, takes_ms=100_000)
+
+
+def budget(*, user: Optional[str] = None, model: Optional[str] = None) -> Call[BudgetAnswer]:
+    """Returns the caller's own budgets and rate limits.
+
+    Args:
+        user: Show this user's usage of the caller's per-user limits
+        model: Show this model's usage of the caller's per-model limits
+    """
+    return Call("GET", "/v1/budget", BudgetAnswer, query=present({"user": user, "model": model}), idempotent=True)
+
+
+def spend(
+    *,
+    by: Optional[str] = None,
+    since: Optional[str] = None,
+    until: Optional[str] = None,
+    team: Optional[str] = None,
+    key: Optional[str] = None,
+    user: Optional[str] = None,
+    model: Optional[str] = None,
+    provider: Optional[str] = None,
+    prefix: Optional[str] = None,
+) -> Call[SpendAnswer]:
+    """Reports the cluster's LLM spend in whole UTC days.
+
+    Args:
+        by: Comma-separated dimensions: `team` (default), `key`, `user`, `model`, `provider`, `prefix`,
+            `day`
+        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+            `yesterday`, `week` or `month`. Defaults to the start of the month of `until`
+        until: Last day, inclusive, in the same forms. Defaults to today
+        team: Count only this team
+        key: Count only the key or API token with this name
+        user: Count only this user
+        model: Count only this model
+        provider: Count only this provider
+        prefix: Count only this prefix
+    """
+    return Call(
+        "GET",
+        "/v1/spend",
+        SpendAnswer,
+        query=present(
+            {
+                "by": by,
+                "since": since,
+                "until": until,
+                "team": team,
+                "key": key,
+                "user": user,
+                "model": model,
+                "provider": provider,
+                "prefix": prefix,
+            }
+        ),
+        idempotent=True,
+        takes_ms=20_000,
+    )
+
+
+def export_spend(
+    *,
+    by: Optional[str] = None,
+    since: Optional[str] = None,
+    until: Optional[str] = None,
+    team: Optional[str] = None,
+    key: Optional[str] = None,
+    user: Optional[str] = None,
+    model: Optional[str] = None,
+    provider: Optional[str] = None,
+    prefix: Optional[str] = None,
+    format: Optional[str] = None,
+) -> Call[str]:
+    """Reports the cluster's LLM spend in whole UTC days.
+
+    Args:
+        by: Comma-separated dimensions: `team` (default), `key`, `user`, `model`, `provider`, `prefix`,
+            `day`
+        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+            `yesterday`, `week` or `month`. Defaults to the start of the month of `until`
+        until: Last day, inclusive, in the same forms. Defaults to today
+        team: Count only this team
+        key: Count only the key or API token with this name
+        user: Count only this user
+        model: Count only this model
+        provider: Count only this provider
+        prefix: Count only this prefix
+        format: `json` or `csv`. Defaults to the `Accept` header, or else JSON
+    """
+    return Call(
+        "GET",
+        "/v1/spend",
+        str,
+        query=present(
+            {
+                "by": by,
+                "since": since,
+                "until": until,
+                "team": team,
+                "key": key,
+                "user": user,
+                "model": model,
+                "provider": provider,
+                "prefix": prefix,
+                "format": format,
+            }
+        ),
+        idempotent=True,
+        takes_ms=20_000,
+    )
+
+
+def prices() -> Call[PriceList]:
+    """Lists the built-in model prices and the providers' overrides."""
+    return Call("GET", "/v1/prices", PriceList, idempotent=True)
+
+
 def providers() -> Call[ProviderList]:
     """Lists LLM providers."""
     return Call("GET", "/v1/providers", ProviderList, idempotent=True)
@@ -947,9 +1206,14 @@ def add_provider(
     config: Optional[Mapping[str, Any]] = None,
     headers: Optional[Mapping[str, str]] = None,
     id: Optional[str] = None,
+    idle_timeout_ms: Optional[int] = None,
     limits: Optional[ProviderLimitsDocument] = None,
     models: Optional[Mapping[str, ModelDocument]] = None,
+    other_models: Optional[bool] = None,
+    prices: Optional[Mapping[str, PriceDocument]] = None,
     private: Optional[bool] = None,
+    proxy: Optional[str] = None,
+    stream_usage: Optional[bool] = None,
     timeout_ms: Optional[int] = None,
 ) -> Call[ProviderAnswer]:
     """Adds a provider.
@@ -966,11 +1230,22 @@ def add_provider(
             not put secrets in them. Default: `{}`.
         id: ID of the provider in routes and limits: 1 to 32 characters from `A-Z a-z 0-9 _ . -`, not
             starting with a dot. If omitted, it equals `kind`.
+        idle_timeout_ms: Maximum silence in a stream in milliseconds, 100 to 3,600,000. If omitted, the
+            node's `llm.stream_idle_timeout` applies.
         limits: The provider's rate limits, enforced across the whole cluster. Default: `{}`.
         models: Up to 500 models, keyed by the names that clients use. If empty, all the provider's models
             are available under their own names. Default: `{}`.
+        other_models: Whether the provider also serves models that `models` does not list. If omitted, it
+            serves them when no other provider does, provided that every entry in `models` has a price and
+            a `name` equal to its key.
+        prices: Up to 500 overrides of the built-in prices, keyed by model name or by a pattern with `*`.
+            They do not affect which models the provider serves. Default: `{}`.
         private: If `true`, the provider serves only the routes and queues that name it, and calls to
             `ID/MODEL`. Default: `false`.
+        proxy: URL of an HTTP proxy for all calls, such as `http://user:password@proxy.internal:3128`.
+            Credentials are write-only and stored encrypted. If omitted, nodes connect directly.
+        stream_usage: Whether to request usage in streams by adding `stream_options`. If omitted, it is
+            added until the provider rejects it.
         timeout_ms: Timeout for a whole call in milliseconds, 1,000 to 3,600,000 (one hour). Default:
             `600000`.
     """
@@ -985,10 +1260,15 @@ def add_provider(
                 "config": config,
                 "headers": headers,
                 "id": id,
+                "idle_timeout_ms": idle_timeout_ms,
                 "kind": kind,
                 "limits": limits,
                 "models": models,
+                "other_models": other_models,
+                "prices": prices,
                 "private": private,
+                "proxy": proxy,
+                "stream_usage": stream_usage,
                 "timeout_ms": timeout_ms,
             }
         ),
@@ -1051,6 +1331,7 @@ def put_route(
     models: Optional[Sequence[str]] = None,
     on_limit: Optional[RouteOnLimit] = None,
     strategy: Optional[RouteStrategy] = None,
+    translate: Optional[bool] = None,
 ) -> Call[RouteDocument]:
     """Creates or replaces a route.
 
@@ -1074,6 +1355,8 @@ def put_route(
             models. Default: `[]`.
         on_limit: The action to take when a provider's limit is exhausted. Default: `wait`.
         strategy: The order in which providers are tried. Default: `priority`.
+        translate: If `true`, chat calls are translated between OpenAI's and Anthropic's formats for
+            providers of the other format. Default: `false`.
     """
     return Call(
         "PUT",
@@ -1092,6 +1375,7 @@ def put_route(
                 "on_limit": on_limit,
                 "providers": providers,
                 "strategy": strategy,
+                "translate": translate,
             }
         ),
         idempotent=True,
@@ -1729,7 +2013,7 @@ def webhook_secret() -> Call[WebhookSecretAnswer]:
 
 
 def rotate_secrets() -> Call[RotationAnswer]:
-    """Re-encrypts the providers' API keys."""
+    """Re-encrypts the providers' API keys and proxy credentials."""
     return Call("POST", "/v1/secrets/rotate", RotationAnswer, idempotent=True)
 
 

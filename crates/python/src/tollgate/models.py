@@ -446,6 +446,9 @@ class BackupProvider:
     provider: ProviderDocument
     #: The provider's API key, encrypted with the master key and bound to the provider's ID and host.
     sealed_key: Optional[str] = None
+    #: The credentials of the provider's proxy, encrypted with the master key and bound to the provider's ID and
+    #: proxy.
+    sealed_proxy_credentials: Optional[str] = None
 
 
 @dataclass(frozen=True)
@@ -621,6 +624,32 @@ class BucketAnswer:
     reset_after_ms: int
     #: Milliseconds until one unit is available, rounded up. It is 0 if one is available now, and omitted for a ban.
     retry_after_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class BudgetAnswer:
+    """The response to `GET /v1/budget`."""
+
+    #: Name of the caller's key or API token.
+    key: str
+    #: The limits on the caller's LLM calls, except those of providers. Money limits come first.
+    limits: list[KeyLimit]
+    #: Patterns of the models that the caller may call.
+    models: list[str]
+    #: The caller's team, or `null` if it has none.
+    team: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class BuiltInPrice:
+    """An entry of the built-in price table."""
+
+    #: The type of provider that charges these prices.
+    kind: ProviderKind
+    #: The provider's name for the model.
+    model: str
+    #: The list prices.
+    prices: PriceDocument
 
 
 @dataclass(frozen=True)
@@ -819,6 +848,52 @@ class JoinTokenAnswer:
 
 
 @dataclass(frozen=True)
+class KeyAnswer:
+    """An LLM key."""
+
+    #: Creation time of the secret, in Unix milliseconds.
+    created_ms: int
+    #: ID of the key's API token.
+    id: str
+    #: Whether the key may submit batch jobs.
+    jobs: bool
+    #: The key's limits. Only responses to `GET` include their usage.
+    limits: list[KeyLimit]
+    #: Patterns of the models that the key may call.
+    models: list[str]
+    #: Name of the key, which is the label `token` of its calls.
+    name: str
+    #: The team that owns the key.
+    team: str
+    #: Likely mistakes in the setup. The wording may change between releases.
+    warnings: list[str]
+    #: Expiry time in Unix milliseconds, or `null` if the key never expires.
+    expires_ms: Optional[int] = None
+    #: Time of last use in Unix milliseconds, accurate to one hour, or `null` if the key was never used.
+    last_used_ms: Optional[int] = None
+    #: The secret. It is returned only when the key is created or rotated.
+    token: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class KeyChange:
+    """The body of `PATCH /v1/keys/{name}`. Limits that it does not mention stay as they are."""
+
+    #: Budgets of this key alone, such as `$500/month`. At most one each for `day`, `week` and `month`.
+    budgets: Optional[list[str]] = None
+    #: Limits to remove: `tpm`, `rpm`, or a budget such as `month`, `user-day` or `team-week`.
+    remove: Optional[list[str]] = None
+    #: Requests per minute, at least 1.
+    rpm: Optional[int] = None
+    #: Budgets that all keys of the team share.
+    team_budgets: Optional[list[str]] = None
+    #: Tokens per minute, at least 1.
+    tpm: Optional[int] = None
+    #: Budgets for each `user` of this key. Calls without a user count as one user.
+    user_budgets: Optional[list[str]] = None
+
+
+@dataclass(frozen=True)
 class KeyDenials:
     """The denial count of a key."""
 
@@ -828,6 +903,90 @@ class KeyDenials:
     key: str
     #: Name of the limit that denied the requests.
     limit: str
+
+
+@dataclass(frozen=True)
+class KeyLimit:
+    """A limit on a key's calls, and its usage."""
+
+    #: Further labels with a bucket for each value, such as `user`. Usage is `null` unless the request names a value.
+    by: list[str]
+    #: The capacity, in units.
+    limit: int
+    #: Name of the limit.
+    name: str
+    #: Patterns that restrict the limit to some calls, by label, such as `model`.
+    only: dict[str, list[str]]
+    #: Whose calls count together: `key`, `team`, or `shared` for any other group.
+    scope: str
+    #: The unit of `limit`, `spent` and `remaining`, such as `tokens`, or `cost_micros` for millionths of a dollar.
+    unit: str
+    #: For a money limit, `limit` in dollars as an exact decimal.
+    limit_usd: Optional[str] = None
+    #: The period of the limit's rate, such as `1mo` or `1m`, or `null` for a concurrency limit.
+    per: Optional[str] = None
+    #: Units available.
+    remaining: Optional[int] = None
+    #: For a money limit, `remaining` in dollars.
+    remaining_usd: Optional[str] = None
+    #: When the full capacity is available again (RFC 3339). It can be `null` while nothing is spent.
+    resets_at: Optional[str] = None
+    #: Units used or reserved by calls in flight, up to `limit`.
+    spent: Optional[int] = None
+    #: For a money limit, `spent` in dollars.
+    spent_usd: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class KeyList:
+    """The response to `GET /v1/keys`."""
+
+    #: All keys, including expired ones, ordered by name.
+    keys: list[KeyAnswer]
+
+
+@dataclass(frozen=True)
+class KeyRequest:
+    """The body of `POST /v1/keys`."""
+
+    #: The team that owns the key: 1 to 40 characters from `A-Z a-z 0-9 _ . -`, starting with a letter or digit.
+    team: str
+    #: Budgets of this key alone, such as `$500/month`. At most one each for `day`, `week` and `month`.
+    budgets: Optional[list[str]] = None
+    #: Whether the key may also submit batch jobs. Default: `false`.
+    jobs: Optional[bool] = None
+    #: The models that the key may call, as names or `*` patterns. If omitted, it may call all.
+    models: Optional[list[str]] = None
+    #: A unique name of up to 48 such characters. Defaults to the team's name, with a number if that is taken.
+    name: Optional[str] = None
+    #: Requests per minute, at least 1.
+    rpm: Optional[int] = None
+    #: Budgets that all keys of the team share.
+    team_budgets: Optional[list[str]] = None
+    #: Tokens per minute, at least 1.
+    tpm: Optional[int] = None
+    #: Lifetime in milliseconds, at least 1. If omitted, the key is valid until revoked.
+    ttl_ms: Optional[int] = None
+    #: Budgets for each `user` of this key. Calls without a user count as one user.
+    user_budgets: Optional[list[str]] = None
+
+
+@dataclass(frozen=True)
+class KeyRevocation:
+    """The response to `DELETE /v1/keys/{name}`."""
+
+    #: The limits that remain for the key's batch jobs. Repeat the request to delete them once those have ended.
+    kept_limits: list[str]
+
+
+@dataclass(frozen=True)
+class KeyRotation:
+    """The body of `POST /v1/keys/{name}/rotate`."""
+
+    #: The models that the new secret may call. If omitted, they stay the same.
+    models: Optional[list[str]] = None
+    #: Lifetime of the new secret in milliseconds. If omitted, the expiry time stays the same.
+    ttl_ms: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -1299,16 +1458,15 @@ class ModelDocument:
     #: The model name to send to the provider, 1 to 256 bytes.
     name: str
     #: Price in dollars per million input tokens served from the provider's cache, 0 to 1,000,000. If omitted,
-    #: `input_price` applies.
+    #: `input_price` applies. Without `input_price` and `output_price`, it is stored as `cache_read` in `prices`.
     cached_input_price: Optional[float] = None
-    #: The model's context window in tokens, for input and output combined. It is informational, so omitting it does
-    #: not affect calls.
+    #: The model's context window in tokens, for input and output combined. If omitted, the built-in value applies.
     context_window: Optional[int] = None
     #: Price in dollars per million input tokens, 0 to 1,000,000. If omitted, input is free. If `output_price` is also
-    #: omitted, the model has no known price.
+    #: omitted, the built-in prices apply.
     input_price: Optional[float] = None
     #: Price in dollars per million output tokens, 0 to 1,000,000. If omitted, output is free. If `input_price` is
-    #: also omitted, the model has no known price.
+    #: also omitted, the built-in prices apply.
     output_price: Optional[float] = None
 
 
@@ -1348,6 +1506,62 @@ class OutcomesRequest:
     failed: list[bool]
     #: Namespace of the requests.
     prefix: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class PriceDocument:
+    """The prices and token limits of a model. Each price is from 0 to 1,000,000. In an override, an omitted field keeps
+    its built-in value.
+    """
+
+    #: Dollars per million audio input tokens.
+    audio_input: Optional[float] = None
+    #: Dollars per million audio output tokens.
+    audio_output: Optional[float] = None
+    #: Dollars per million input tokens in the batch and flex service tiers.
+    batch_input: Optional[float] = None
+    #: Dollars per million output tokens in the batch and flex service tiers.
+    batch_output: Optional[float] = None
+    #: Dollars per million input tokens read from the provider's cache.
+    cache_read: Optional[float] = None
+    #: Dollars per million input tokens written to the provider's cache.
+    cache_write: Optional[float] = None
+    #: Dollars per million input tokens written to the provider's cache for an hour.
+    cache_write_1h: Optional[float] = None
+    #: Dollars per million characters converted to speech.
+    characters: Optional[float] = None
+    #: Maximum input plus output tokens per call, 1 to 1,000,000,000.
+    context_window: Optional[int] = None
+    #: Dollars per million image input tokens.
+    image_input: Optional[float] = None
+    #: Dollars per million image output tokens.
+    image_output: Optional[float] = None
+    #: Dollars per million input tokens.
+    input: Optional[float] = None
+    #: Maximum output tokens per choice, 1 to 1,000,000,000.
+    max_output_tokens: Optional[int] = None
+    #: Dollars per million output tokens, including reasoning.
+    output: Optional[float] = None
+    #: Dollars per generated image.
+    per_image: Optional[float] = None
+    #: Dollars per minute of transcribed audio.
+    per_minute: Optional[float] = None
+    #: Dollars per request.
+    per_request: Optional[float] = None
+    #: Dollars per web search or rerank search unit.
+    per_search: Optional[float] = None
+
+
+@dataclass(frozen=True)
+class PriceList:
+    """The response to `GET /v1/prices`."""
+
+    #: The built-in prices of the responding node.
+    built_in: list[BuiltInPrice]
+    #: The date of the built-in prices, as `YYYY-MM-DD`.
+    date: str
+    #: The overrides, ordered by provider ID.
+    overrides: list[ProviderPrice]
 
 
 @dataclass(frozen=True)
@@ -1397,6 +1611,16 @@ class ProviderAnswer:
     config: Any = None
     #: Whether the provider serves only the calls, routes and queues that name it.
     private: Optional[bool] = None
+    #: Maximum silence in a stream in milliseconds, if set.
+    idle_timeout_ms: Optional[int] = None
+    #: Whether the provider also serves models that `models` does not list, if set.
+    other_models: Optional[bool] = None
+    #: Overrides of the built-in prices, keyed by model name or pattern.
+    prices: Optional[dict[str, PriceDocument]] = None
+    #: URL of the outbound proxy, if any. Credentials appear as `…`.
+    proxy: Optional[str] = None
+    #: Whether `stream_options` is added to streamed calls, if set.
+    stream_usage: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -1431,6 +1655,21 @@ class ProviderDocument:
     private: Optional[bool] = None
     #: Timeout for a whole call in milliseconds, 1,000 to 3,600,000 (one hour). Default: `600000`.
     timeout_ms: Optional[int] = None
+    #: Maximum silence in a stream in milliseconds, 100 to 3,600,000. If omitted, the node's `llm.stream_idle_timeout`
+    #: applies.
+    idle_timeout_ms: Optional[int] = None
+    #: Whether the provider also serves models that `models` does not list. If omitted, it serves them when no other
+    #: provider does, provided that every entry in `models` has a price and a `name` equal to its key.
+    other_models: Optional[bool] = None
+    #: Up to 500 overrides of the built-in prices, keyed by model name or by a pattern with `*`. They do not affect
+    #: which models the provider serves. Default: `{}`.
+    prices: Optional[dict[str, PriceDocument]] = None
+    #: URL of an HTTP proxy for all calls, such as `http://user:password@proxy.internal:3128`. Credentials are
+    #: write-only and stored encrypted. If omitted, nodes connect directly.
+    proxy: Optional[str] = None
+    #: Whether to request usage in streams by adding `stream_options`. If omitted, it is added until the provider
+    #: rejects it.
+    stream_usage: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -1459,6 +1698,20 @@ class ProviderList:
 
     #: All providers, ordered by ID.
     providers: list[ProviderAnswer]
+
+
+@dataclass(frozen=True)
+class ProviderPrice:
+    """Prices that are set on a provider."""
+
+    #: A model name, or a pattern with `*`.
+    model: str
+    #: The values that replace the built-in ones.
+    prices: PriceDocument
+    #: ID of the provider.
+    provider: str
+    #: The provider field that holds the entry: `prices` or `models`.
+    source: str
 
 
 @dataclass(frozen=True)
@@ -1849,6 +2102,9 @@ class RouteDocument:
     on_limit: Optional[RouteOnLimit] = None
     #: The order in which providers are tried. Default: `priority`.
     strategy: Optional[RouteStrategy] = None
+    #: If `true`, chat calls are translated between OpenAI's and Anthropic's formats for providers of the other
+    #: format. Default: `false`.
+    translate: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -1869,6 +2125,9 @@ class RouteProviderDocument:
     priority: Optional[int] = None
     #: Relative share of calls among providers that the strategy ranks equally. Default: `1`.
     weight: Optional[int] = None
+    #: The provider's model that serves the route's calls. If omitted, it is the requested model. Unless the route
+    #: lists `models`, set it on all providers or none; clients then use the route's name as their model.
+    model: Optional[str] = None
 
 
 @dataclass(frozen=True)
@@ -2013,6 +2272,58 @@ class SlicesDocument:
     max_share: Optional[Share] = None
     #: Maximum lifetime of a slice, `10ms` to `5s`. Default: `200ms`.
     ttl: Optional[Period] = None
+
+
+@dataclass(frozen=True)
+class SpendAnswer:
+    """The response to `GET /v1/spend`."""
+
+    #: The dimensions that the rows are grouped by.
+    by: list[str]
+    #: The groups, ordered by day and then by descending cost.
+    rows: list[SpendGroup]
+    #: The first UTC day of the report, such as `2026-03-01`.
+    since: str
+    #: The sum of all rows.
+    total: SpendGroup
+    #: The last UTC day of the report, inclusive.
+    until: str
+
+
+@dataclass(frozen=True)
+class SpendGroup:
+    """The spend of a group of calls. It has the dimensions in `by`, which are empty for calls without that label."""
+
+    #: Input tokens that the provider read from its cache.
+    cached_input_tokens: int
+    #: Calls that were charged. Cached responses and rejected calls do not count.
+    calls: int
+    #: The cost in millionths of a dollar.
+    cost_micros: int
+    #: The cost in dollars, as an exact decimal.
+    cost_usd: str
+    #: Calls that were charged an estimate or their worst case instead of the provider's reported usage.
+    estimated_calls: int
+    #: Input tokens, including cached ones.
+    input_tokens: int
+    #: Output tokens.
+    output_tokens: int
+    #: Calls without a known price. The cost omits them.
+    unpriced_calls: int
+    #: The UTC day on which the calls started.
+    day: Optional[str] = None
+    #: Name of the key or API token.
+    key: Optional[str] = None
+    #: The provider's name for the model.
+    model: Optional[str] = None
+    #: The prefix of the calls.
+    prefix: Optional[str] = None
+    #: ID of the provider.
+    provider: Optional[str] = None
+    #: The label `team`.
+    team: Optional[str] = None
+    #: The label `user`.
+    user: Optional[str] = None
 
 
 @dataclass(frozen=True)

@@ -35,8 +35,8 @@ mod modes;
 mod node;
 mod older_names;
 mod optimiser_names;
-mod penalty;
 mod outbound_proxy;
+mod penalty;
 mod prices;
 mod providers;
 mod proxies;
@@ -72,8 +72,8 @@ pub use load::{Load, LoadSignal};
 pub use log::{Log, LogFormat};
 pub use metrics::Metrics;
 pub use modes::{ModeBounds, Modes};
-pub use penalty::Penalty;
 pub use outbound_proxy::proxy_credentials;
+pub use penalty::Penalty;
 pub use prices::document_from_price;
 pub use providers::{
     ConfiguredCatalog, ConfiguredProvider, check_route_models, document_from_provider, document_from_route,

@@ -244,7 +244,8 @@ fn batch_notifier(config: &Config) -> Result<BatchNotifier, ServeError> {
 
 /// Starts the span exporter, if one is configured.
 fn spans(config: &Config, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Spans>>, ServeError> {
-    let Some(tollgate_config::Tracing { endpoint, headers, service_name, sample_ratio }) = config.tracing.clone() else {
+    let Some(tollgate_config::Tracing { endpoint, headers, service_name, sample_ratio }) = config.tracing.clone()
+    else {
         return Ok(None);
     };
     let options = SpanOptions { endpoint, headers, service_name, sample_ratio };

@@ -17,7 +17,7 @@ use tollgate_gateway::Gateway;
 use crate::admin::{alerts, analytics, audit, backup, cluster, observe, redis, restore, silences, tokens};
 use crate::erased::documented;
 use crate::limits::{acquire, batches, buckets, definitions, explain, mode, pipeline, settle, stats};
-use crate::llm::{neutral_call, prices, programs, providers, budget, keys, spend, stats as llm_stats};
+use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
 use crate::respond::{self, ProblemResponse};
 use crate::{jobs, legacy};
 

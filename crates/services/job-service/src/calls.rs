@@ -10,7 +10,7 @@ use tollgate_api::{DEFAULT_PREFIX, JobMessage, Labels};
 use tollgate_gateway::{NotDecided, TOKEN_LABEL};
 use tollgate_job_workers::Task;
 use tollgate_jobs::{CallResult, CallSummary, OnLimit, tenant_prefix};
-use tollgate_llm::{CacheControl, Failure, ProviderError, RetryRules, usage_of_answer};
+use tollgate_llm::{CacheControl, Failure, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{Answer, AnswerBody, Attempts, Call, CallError, LlmProxy, response_owner};
 use tollgate_node::{AcquireError, Clock, Entropy, Node};
 use tollgate_telemetry::JobOutcome;
@@ -92,7 +92,10 @@ impl MessageCalls {
         let call = Call {
             operation: request.operation,
             body: body.as_bytes(),
-content_type: "application/json", model: None, cap_output: None, traceparent: None,
+            content_type: "application/json",
+            model: None,
+            cap_output: None,
+            traceparent: None,
             among: (!settings.providers.is_empty()).then_some((queue.as_str(), &settings.providers)),
             headers: Vec::new(),
             prefix: prefix.to_owned(),
@@ -100,7 +103,7 @@ content_type: "application/json", model: None, cap_output: None, traceparent: No
             tenant: format!("{prefix}/jobs"),
             owner: serde_json::json!(found.labels).to_string(),
             response_owner: response_owner(prefix, &found.labels),
-context: queue.to_string(),
+            context: queue.to_string(),
             tags: Vec::new(),
             cache: CacheControl::default(),
             is_bound: is_bound(self.proxy.gateway().node(), prefix, &found.labels),
@@ -116,18 +119,14 @@ context: queue.to_string(),
             Ok(answer) => self.answered(answer, summary, (*attempt, found.message.postponements)),
             Err(error) => self.failed(&error, summary, *attempt),
         };
-        let outcome = match &result {
-            CallResult::Succeeded(..) => JobOutcome::Answered,
-            CallResult::Failed { .. } => JobOutcome::Failed,
-            CallResult::Postponed { .. } => JobOutcome::Postponed,
-        };
-        self.proxy.gateway().telemetry().job_attempt(queue.as_str(), outcome);
+        self.proxy.gateway().telemetry().job_attempt(queue.as_str(), outcome_of(&result));
         result
     }
 
     fn answered(&self, answer: Answer, mut call: CallSummary, (attempt, postponements): (u32, u32)) -> CallResult {
         call.provider = answer.header("x-tollgate-provider").unwrap_or_default().to_owned();
         call.status = answer.status;
+        let should_retry = answer.header("x-should-retry").and_then(|value| value.parse().ok());
         call.usage.cost_micros = answer.cost_micros;
         let AnswerBody::Whole(body) = answer.body else {
             (call.class, call.error) = ("provider".to_owned(), "the provider returned an unexpected stream".to_owned());
@@ -142,13 +141,13 @@ context: queue.to_string(),
 
         let asked = answer.headers.iter().find(|(name, _)| *name == "retry-after");
         let asked = asked.and_then(|(_, seconds)| seconds.parse().ok()).map(Duration::from_secs);
-        let failure = ProviderError::of_response(answer.status, &body).failure();
+        let failure = answer.error.map_or(Failure::Request, |error| error.failure());
         if failure == Failure::Limited {
             let pause = || Duration::from_millis(self.pause_ms(true, postponements + 1).max(0).cast_unsigned());
             return postponed(asked.unwrap_or_else(pause), false);
         }
 
-        let may_pass = matches!(answer.status, 408 | 409 | 425 | 429 | 500..) && !matches!(failure, Failure::Request | Failure::Unfit);
+        let may_pass = matches!(failure, Failure::Passing | Failure::Account);
         call.class = if answer.status == 429 {
             "rate_limit"
         } else if may_pass {
@@ -160,7 +159,10 @@ context: queue.to_string(),
         let error = error_of(&body).unwrap_or_else(|| format!("the provider returned status {}", answer.status));
         call.error = error.chars().take(MAX_ERROR_CHARACTERS).collect();
         let asked_ms = asked.unwrap_or_default().min(LONGEST_WAIT).as_millis() as i64;
-        let retry_in_ms = may_pass.then(|| self.pause_ms(answer.status == 429, attempt).max(asked_ms));
+        let retry_in_ms = should_retry
+            .filter(|_| asked.is_none())
+            .unwrap_or(may_pass)
+            .then(|| self.pause_ms(answer.status == 429, attempt).max(asked_ms));
         CallResult::Failed { call, answer: body, retry_in_ms }
     }
 
@@ -173,7 +175,8 @@ context: queue.to_string(),
             CallError::Mode => return postponed(MODE_PAUSE, false),
             CallError::Stopping => return CallResult::Postponed { wait_ms: 0, is_limited: false },
             CallError::NotDecided(NotDecided::Refused(AcquireError::NeverFits { .. })) => ("invalid", None),
-            CallError::NotDecided(NotDecided::Refused(_) | NotDecided::TooManyLimits) | CallError::Rejected { status: 503, .. } => {
+            CallError::NotDecided(NotDecided::Refused(_) | NotDecided::TooManyLimits)
+            | CallError::Rejected { status: 503, .. } => {
                 return postponed(BUSY_PAUSE, false);
             }
 
@@ -181,12 +184,15 @@ context: queue.to_string(),
             CallError::Unreachable(..) => ("provider", Some(self.pause_ms(false, attempt))),
             // The provider processed the request, and a retry would return the same.
             CallError::Garbled(..) => ("provider", None),
-            CallError::KeyRefused(..) | CallError::Unpriced { .. } | CallError::NeedsReconfiguration(_) | CallError::Redirected(_) => {
-                ("configuration", None)
-            }
+            CallError::KeyRefused(..)
+            | CallError::Unpriced { .. }
+            | CallError::NeedsReconfiguration(_)
+            | CallError::Redirected(_) => ("configuration", None),
             CallError::Body(_)
             | CallError::Model(_)
-            | CallError::Form(_) | CallError::Untranslatable(..) | CallError::Rejected { .. }
+            | CallError::Form(_)
+            | CallError::Untranslatable(..)
+            | CallError::Rejected { .. }
             | CallError::NotDecided(NotDecided::Invalid(_)) => ("invalid", None),
         };
         (call.class, call.error) = (class.to_owned(), error.to_string());
@@ -199,6 +205,14 @@ context: queue.to_string(),
         let (first, longest) = if is_limited { limited } else { passing };
         let most = first.saturating_mul(1 << (attempt.saturating_sub(1)).min(16)).min(longest);
         most.mul_f64(self.entropy.chance()).as_millis() as i64
+    }
+}
+
+fn outcome_of(result: &CallResult) -> JobOutcome {
+    match result {
+        CallResult::Succeeded(..) => JobOutcome::Answered,
+        CallResult::Failed { .. } => JobOutcome::Failed,
+        CallResult::Postponed { .. } => JobOutcome::Postponed,
     }
 }
 

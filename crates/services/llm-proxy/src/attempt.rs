@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::{Instant, timeout_at};
+use tollgate_api::MAX_LABEL_VALUE_BYTES;
 use tollgate_llm::{Candidate, Failure, Operation, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
@@ -21,20 +22,26 @@ use crate::rejection::Failed;
 const STREAM_OPTIONS: &str = "stream_options";
 const MAX_TOKENS: &str = "max_tokens";
 
+/// A cap that Tollgate added is halved down to this while it exceeds the context window.
+const MIN_HALVED_CAP: u64 = 256;
+
 impl Caller {
     /// Calls a provider. If it rejects a field that Tollgate added, repeats the request without it.
     pub(crate) async fn attempt(self: &Arc<Self>, plan: &Plan<'_>, candidate: &Candidate) -> Result<Answer, Failed> {
         let Candidate { provider, model, .. } = candidate;
         let key = |field: &'static str| [&provider.base_url, &model.name, field].map(str::as_bytes);
-        let mut rejected = Vec::new();
+        let (mut rejected, mut largest_cap) = (Vec::new(), u64::MAX);
         loop {
             let accepts = |field| !rejected.contains(&field) && !self.rejected_fields.contains(&key(field));
-            let asks_usage = plan.body.is_streamed() && provider.stream_usage.unwrap_or_else(|| accepts(STREAM_OPTIONS));
+            let asks_usage =
+                plan.body.is_streamed() && provider.stream_usage.unwrap_or_else(|| accepts(STREAM_OPTIONS));
             // OpenAI's reasoning models reject the field.
-            let is_openai = matches!(provider.kind, ProviderKind::OpenAi | ProviderKind::AzureOpenAi);
-            let takes_max_tokens = !is_openai && accepts(MAX_TOKENS);
-            let prepared = Prepared::new(plan, candidate, takes_max_tokens).map_err(|error| Failed::new(Failure::Unfit, error))?;
-            let failed = match self.attempt_once(plan, candidate, prepared, asks_usage).await {
+
+            let takes_max_tokens = !provider.kind.is_openai() && accepts(MAX_TOKENS);
+            let mut prepared =
+                Prepared::new(plan, candidate, takes_max_tokens).map_err(|error| Failed::new(Failure::Unfit, error))?;
+            prepared.largest_cap = largest_cap;
+            let failed = match self.attempt_once(plan, candidate, &mut prepared, asks_usage).await {
                 Ok(answer) => {
                     for field in rejected {
                         self.rejected_fields.insert(&key(field));
@@ -44,14 +51,25 @@ impl Caller {
                 Err(failed) => failed,
             };
 
-            // Only a server that names the alternative is known to enforce it.
             let Some(error) = failed.provider_error() else { return Err(failed) };
+
+            // Servers such as vLLM require the prompt and the cap together to fit in the context window.
+            if provider.kind == ProviderKind::OpenAiCompatible
+                && error.exceeds_context()
+                && let Some(cap) = prepared.cap.map(|cap| cap.min(largest_cap) / 2).filter(|cap| *cap >= MIN_HALVED_CAP)
+            {
+                largest_cap = cap;
+                continue;
+            }
+
+            // Only a server that names the alternative is known to enforce it.
             let optional = [
                 (STREAM_OPTIONS, asks_usage && provider.stream_usage.is_none()),
                 (MAX_TOKENS, takes_max_tokens && error.message.contains("max_completion_tokens")),
             ];
             let is_cause = |field| !plan.body.has_field(field) && error.rejects_field(field);
-            let Some((field, _)) = optional.into_iter().find(|(field, is_optional)| *is_optional && is_cause(*field)) else {
+            let Some((field, _)) = optional.into_iter().find(|(field, is_optional)| *is_optional && is_cause(*field))
+            else {
                 return Err(failed);
             };
             rejected.push(field);
@@ -63,15 +81,19 @@ impl Caller {
         self: &Arc<Self>,
         plan: &Plan<'_>,
         candidate: &Candidate,
-        mut prepared: Prepared<'_>, asks_usage: bool,
+        prepared: &mut Prepared<'_>,
+        asks_usage: bool,
     ) -> Result<Answer, Failed> {
         let Candidate { id, provider, model, .. } = candidate;
-        
+
         let lane = LaneName { prefix: PROVIDER_PREFIX.to_owned(), endpoint: [id, "/", &model.name].concat() };
 
-        // A pause applies to one key and URL. The provider may have capacity under another.
+        // A pause applies to one key, URL and project. The provider may have capacity under another.
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
-        let account = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
+        let mut account = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
+        let scopes =
+            plan.call.headers.iter().filter(|(name, _)| matches!(*name, "openai-organization" | "openai-project"));
+        account.extend(scopes.flat_map(|(_, scope)| ["#", &scope[..scope.floor_char_boundary(MAX_LABEL_VALUE_BYTES)]]));
         if let Some(left) = self.sharing.paused(&account) {
             return Err(Failed {
                 asked: Some(left),
@@ -82,7 +104,7 @@ impl Caller {
             return Err(Failed::new(Failure::Late, CallError::Timeout(id.clone())));
         }
         let key = self.open_key(id, provider).map_err(|error| Failed::new(Failure::Account, error))?;
-        let bill = self.reserve(plan, candidate, &mut prepared).await?;
+        let bill = self.reserve(plan, candidate, prepared).await?;
 
         // Anthropic requires the field, which OpenAI's clients may omit.
         if (plan.call.operation, prepared.operation) == (Operation::ChatCompletions, Operation::Messages)
@@ -100,7 +122,7 @@ impl Caller {
         let permitted = permitted.map_err(|left| Failed::new(Failure::LeftAlone, CallError::Open(id.clone(), left)))?;
 
         let (started, should_finish) = (Instant::now(), bill.should_finish());
-        let running = Exchange::new(plan, candidate, &prepared, (bill, key), asks_usage).run().boxed();
+        let running = Exchange::new(plan, candidate, prepared, (bill, key), asks_usage).run().boxed();
         let running = if should_finish { self.uncancelled(running).left_future() } else { running.right_future() };
         let answered = timeout_at(plan.deadline, running).await.unwrap_or_else(|_| {
             // A short client deadline is not a provider failure.

@@ -9,11 +9,12 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tollgate_gateway::TOKEN_LABEL;
 use tollgate_llm::{
-    COST_UNIT, Candidate, Charge, ProviderKind, SpendAmount, SpendLabels, Tariff, Usage, WireForm, rate_headers,
+    COST_UNIT, Candidate, Charge, ProviderKind, SpendAmount, SpendLabels, TEAM_LABEL, Tariff, USER_LABEL, Usage,
+    WireForm, rate_headers,
 };
 
 use crate::answer::dollars;
-use crate::call::USER_LABEL;
+
 use crate::caller::Caller;
 use crate::follower::Follower;
 use crate::plan::Plan;
@@ -81,12 +82,13 @@ impl Bill {
         let label = |name| plan.labels.get(name).unwrap_or_default().to_owned();
         let labels = SpendLabels {
             prefix: plan.call.prefix.clone(),
-            team: label("team"),
+            team: label(TEAM_LABEL),
             key: label(TOKEN_LABEL),
             user: label(USER_LABEL),
             model: candidate.model.name.clone(),
             provider: candidate.id.clone(),
         };
+        let at_ms = budgets.as_ref().unwrap_or(&rates).at_ms;
         let is_free = prepared.operation.is_free();
         let is_text = !is_free && plan.pin.is_none() && prepared.body.token_ids() == 0;
         Self {
@@ -98,9 +100,9 @@ impl Bill {
             tariff: prepared.tariff,
             is_free,
             exempts_cache_reads: candidate.provider.kind == ProviderKind::Anthropic,
-            cap: prepared.cap,
+            cap: prepared.cap.filter(|cap| prepared.spec.max_output != Some(*cap)),
             text_bytes: is_text.then(|| prepared.body.text_bytes()),
-            at_ms: caller.now_ms(),
+            at_ms,
             labels: Some(labels),
         }
     }
@@ -166,7 +168,7 @@ impl Bill {
                 .chain(of_budgets(unit))
                 .min_by_key(|status| status.remaining)
         };
-        let mut headers = rate_headers(form, tightest, |name| provider.get(name)?.to_str().ok(), self.at_ms);
+        let mut headers = rate_headers(form, tightest, |name| provider.get(name)?.to_str().ok(), self.rates.at_ms);
         headers.extend(of_budgets(COST_UNIT).map(|status| ("x-tollgate-budget-remaining", dollars(status.remaining))));
         headers.extend(self.cap.map(|cap| (CAP_HEADER, cap.to_string())));
         headers

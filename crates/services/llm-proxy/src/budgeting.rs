@@ -5,10 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::AcquireRequest;
 use tollgate_gateway::to_decide;
-use tollgate_limiter::{Costs, Limit, Matched};
-use tollgate_llm::{
-    COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, input_bound,  output_cap,
-};
+use tollgate_limiter::{Costs, Limit, Matched, OnUnavailable};
+use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, input_bound, output_cap};
 use tollgate_node::{AcquireError, LimitVerdict, Request, ReserveOptions, Verdict};
 
 use crate::answer::dollars;
@@ -22,7 +20,10 @@ use crate::reserving::undecided;
 use crate::tokenizer::tokenized_bound;
 
 /// Maximum reservation requests per attempt. Concurrent calls can take the remainder that a denial reported.
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 5;
+
+/// The delay before a denial is confirmed.
+const CONFIRMATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long an undecided reservation is retried, and the longest delay between tries.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -124,17 +125,20 @@ impl Caller {
         }
 
         // The budget alert must also check the buckets of denied calls.
-let holds = self.gateway.node().budget_holds();
-drop(holds.add(&request, &budgets, |_| 0));
+        let holds = self.gateway.node().budget_holds();
+        drop(holds.add(&request, &budgets, |_| 0));
 
-let sizing = self.sizing(plan, candidate, prepared, &budgets);
+        let sizing = self.sizing(plan, candidate, prepared, &budgets);
         let mut sizing = sizing.map_err(|error| Failed::new(Failure::Unfit, error))?;
         let verdict = Box::pin(self.reserve_fitting(plan, request, &budgets, &mut sizing)).await?;
         let Sizing { worst, cap, .. } = sizing;
-        let reserved = Reserved::new(self, verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
+        let reserved =
+            Reserved::new(self, verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
         if let Some(cap) = cap {
             prepared.set_cap(cap);
-        } else if matches!(candidate.provider.kind, ProviderKind::OpenAiCompatible | ProviderKind::DeepSeek) { prepared.repeat_cap(); }
+        } else if matches!(candidate.provider.kind, ProviderKind::OpenAiCompatible | ProviderKind::DeepSeek) {
+            prepared.repeat_cap();
+        }
         Ok(Some(reserved))
     }
 
@@ -148,8 +152,8 @@ let sizing = self.sizing(plan, candidate, prepared, &budgets);
     ) -> Result<Sizing<'a>, CallError> {
         let history = plan.pin.and_then(|pin| pin.tokens);
         let input = input_bound(prepared.operation, &prepared.body, &prepared.spec, history, &|text| text.len() as u64);
-        let (output, usual_cap) = (prepared.output_bound(), self.options.default_max_tokens);
-        let is_openai = matches!(provider.kind, ProviderKind::OpenAi | ProviderKind::AzureOpenAi);
+        let (output, usual_cap) = (prepared.output_bound(), self.options.default_max_tokens.min(prepared.largest_cap));
+        let is_openai = provider.kind.is_openai();
         let mut sizing = Sizing {
             prepared,
             worst: Charge::at_most(input, output.unwrap_or(usual_cap), prepared.tariff.as_ref()),
@@ -171,9 +175,13 @@ let sizing = self.sizing(plan, candidate, prepared, &budgets);
                 return Err(CallError::Rejected { status: 400, field: Some("max_tokens".to_owned()), message });
             }
             sizing.set_cap(usual_cap);
-        } else if let Some(maximum) = prepared.spec.max_output && sizing.may_cap && provider.kind == ProviderKind::OpenAiCompatible {
-// A self-hosted server does not know the maximum that was configured for its model.
-sizing.set_cap(maximum); }
+        } else if let Some(maximum) = prepared.spec.max_output
+            && sizing.may_cap
+            && provider.kind == ProviderKind::OpenAiCompatible
+        {
+            // A self-hosted server does not know the maximum that was configured for its model.
+            sizing.set_cap(maximum.min(prepared.largest_cap));
+        }
         Ok(sizing)
     }
 
@@ -199,17 +207,30 @@ sizing.set_cap(maximum); }
         let (telemetry, mut rounds) = (self.gateway.telemetry(), 0);
         loop {
             let (requested, costs, started) = (sizing.worst, sizing.worst.reserved_costs(), Instant::now());
-            let mut verdict = self.decide(&Request { costs: Costs::new(None, &costs), ..request }, plan.deadline).await?;
+            let mut verdict =
+                self.decide(&Request { costs: Costs::new(None, &costs), ..request }, plan.deadline).await?;
+            // A local share rests on a remainder that may be stale, so it can overspend the budget.
+            let is_local = |budget: &Matched| budget.limit.on_unavailable == OnUnavailable::Local;
+            if verdict.degraded && budgets.iter().any(is_local) {
+                drop(Reserved::new(self, verdict, requested));
+                return Err(undecided(AcquireError::Unavailable.into()));
+            }
             if verdict.allowed {
                 return Ok(verdict);
             }
 
-            let (took, is_held) = (started.elapsed(), self.is_held(&verdict, budgets, sizing));
+            let (took, is_held) = (started.elapsed(), self.is_held(&verdict, budgets, sizing).await);
+            rounds += 1;
+            if !is_held && rounds == 1 {
+                // A reservation or refund may have been committing. Confirm that the budget is spent.
+                tokio::time::sleep(CONFIRMATION_PAUSE).await;
+                continue;
+            }
             let room: Room<'_> =
                 verdict.denying().map(|denied| (denied.limit.unit.as_str(), denied.status.remaining)).collect();
             // A prompt retry is better than a response that is cut short.
             let least_cap = if is_held { sizing.usual_cap } else { MIN_OUTPUT_CAP };
-            rounds += 1;
+
             let fits = sizing.fit(&room, least_cap).await;
             if fits && sizing.worst != requested && rounds < ROUNDS {
                 continue;
@@ -233,7 +254,9 @@ sizing.set_cap(maximum); }
         loop {
             match self.gateway.node().acquire(request).await {
                 Ok(verdict) => return Ok(verdict),
-                Err(AcquireError::Overdue | AcquireError::Contended | AcquireError::Unavailable) if Instant::now() < until => {
+                Err(AcquireError::Overdue | AcquireError::Contended | AcquireError::Unavailable)
+                    if Instant::now() < until =>
+                {
                     tokio::time::sleep(DECISION_PAUSE.mul_f64(self.entropy.chance())).await;
                 }
                 Err(error) => {
@@ -244,13 +267,18 @@ sizing.set_cap(maximum); }
         }
     }
 
-    /// Returns whether the refunds of this node's calls in flight could make room for a denied call.
-    fn is_held(&self, verdict: &Verdict, budgets: &[Matched], sizing: &Sizing<'_>) -> bool {
-        verdict.denying().all(|LimitVerdict { limit, status, .. }| {
-            let budget = budgets.iter().find(|budget| budget.limit.name == limit.name);
-            let held = budget.map_or(0, |budget| self.gateway.node().budget_holds().of(budget.bucket.key));
-            held > 0
-                && (sizing.may_cap || sizing.worst.of(limit.unit.as_str()) <= status.remaining.saturating_add(held))
-        })
+    /// Returns whether the refunds of calls in flight could make room for a denied call.
+    async fn is_held(&self, verdict: &Verdict, budgets: &[Matched], sizing: &Sizing<'_>) -> bool {
+        for Matched { bucket, limit, .. } in budgets {
+            let Some(denied) = verdict.denying().find(|denied| denied.limit.name == limit.name) else { continue };
+            let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(denied.status.remaining);
+            let needed = if sizing.may_cap { 1 } else { missing.max(1) };
+            if self.gateway.node().budget_holds().of(bucket.key) < needed
+                && self.sharing.held(bucket.key).await < needed
+            {
+                return false;
+            }
+        }
+        true
     }
 }

@@ -5,10 +5,7 @@ use std::time::Duration;
 
 use tollgate_api::{Labels, MAX_LABEL_VALUE_BYTES, MAX_LABELS};
 use tollgate_limiter::TenantId;
-use tollgate_llm::{ALLOWED_MODELS_LABEL, CacheControl, CallBody, Operation, allows_model};
-
-/// The label that identifies the caller's end user.
-pub(crate) const USER_LABEL: &str = "user";
+use tollgate_llm::{ALLOWED_MODELS_LABEL, CacheControl, CallBody, Operation, USER_LABEL, allows_model};
 
 /// Number of labels that the proxy adds for a call's provider, route and model.
 const DESTINATION_LABELS: usize = 3;

@@ -115,7 +115,7 @@ impl CallError {
         match self {
             Self::Rejected { field, .. } => field.as_deref(),
             Self::Body(error) => error.field(),
-Self::Untranslatable(_, error) => Some(&error.field),
+            Self::Untranslatable(_, error) => Some(&error.field),
             Self::Model(_) | Self::Unpriced { .. } => Some("model"),
             _ => None,
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::Method;
 use tokio::time::{Instant, timeout_at};
 use tollgate_llm::{
-    Candidate, Failure, Fault, Operation, ProviderError, WireForm, translate_response, usage_of_answer,
+    Candidate, Failure, Fault, Operation, ProviderError, WireForm, translate_response, unseen_output, usage_of_answer,
     usage_of_failure,
 };
 
@@ -43,6 +43,8 @@ pub(crate) struct Exchange {
     pub(crate) asks_usage: bool,
     /// The end of the provider's timeout.
     pub(crate) deadline: Instant,
+    sent_at: Instant,
+    samples: u64,
     is_streamed: bool,
     idle_timeout: Option<Duration>,
     content_type: String,
@@ -71,6 +73,8 @@ impl Exchange {
             wants_usage: plan.body.wants_usage(),
             asks_usage,
             deadline: Instant::now() + provider.timeout,
+            sent_at: Instant::now(),
+            samples: body.samples(),
             is_streamed: body.is_streamed(),
             idle_timeout: provider.idle_timeout.or(caller.options.stream_idle_timeout),
             content_type: body.content_type().to_owned(),
@@ -88,6 +92,12 @@ impl Exchange {
     /// Returns whether the provider is still working on a background response.
     pub(crate) fn is_pending(&self) -> bool {
         self.follower.as_ref().is_some_and(Follower::is_pending)
+    }
+
+    /// Bounds the output tokens of a call that the provider aborted after `seen` of them.
+    pub(crate) fn aborted_output(&self, seen: u64) -> Option<u64> {
+        let unseen = unseen_output(self.sent_at.elapsed()).saturating_mul(self.samples);
+        self.operation.produces_text().then_some(seen.saturating_add(unseen))
     }
 
     /// The time by which the provider must send its next bytes.
@@ -131,7 +141,7 @@ impl Exchange {
         self.bill.spent = Spent::Unreported { partial: None, output, max_output: None };
         self.bill.trace.attempt(&self.candidate);
 
-        let (sent_at, deadline, id) = (Instant::now(), self.next_deadline(), &self.candidate.id);
+        let (sent_at, deadline) = (self.sent_at, self.next_deadline());
         let outbound = Outbound {
             method: Method::POST,
             form: self.operation.form(),
@@ -142,10 +152,10 @@ impl Exchange {
         };
         let sending = self.bill.caller.client.send(&self.candidate.provider, self.key.as_str(), outbound);
         let response = timeout_at(deadline, sending).await.map_err(|_| self.timed_out())?.map_err(|error| {
-            if !error.was_sent() {
-                self.bill.spent = Spent::Unsent;
-            }
-            Failed::new(Failure::Passing, CallError::Unreachable(id.clone(), error.to_string()))
+            let max_output = self.aborted_output(0);
+            self.bill.spent =
+                if error.was_sent() { Spent::Unreported { partial: None, output, max_output } } else { Spent::Unsent };
+            Failed::new(Failure::Passing, CallError::Unreachable(self.candidate.id.clone(), error.to_string()))
         })?;
 
         if !self.operation.is_free() {
@@ -156,7 +166,7 @@ impl Exchange {
         }
         self.bill.spent = Spent::Rejected;
         let now_ms = self.bill.caller.now_ms();
-        Err(Box::pin(rejection(id, self.form, self.is_translated(), &self.key, response, now_ms)).await)
+        Err(Box::pin(rejection(&self.candidate.id, self.form, self.is_translated(), &self.key, response, now_ms)).await)
     }
 
     async fn read_whole(&mut self, response: &mut Response) -> Result<Answer, Failed> {

@@ -16,10 +16,13 @@ pub(crate) struct Prepared<'a> {
     pub(crate) spec: ModelSpec,
     /// `None` if the call has no known price.
     pub(crate) tariff: Option<Tariff>,
-    /// The `max_tokens` that Tollgate added, if it can shorten the response.
+    /// The `max_tokens` that Tollgate added.
     pub(crate) cap: Option<u64>,
+    /// A bound on that cap, after a larger one exceeded the context window.
+    pub(crate) largest_cap: u64,
     /// Whether the server's chat API takes `max_tokens`. Otherwise it needs `max_completion_tokens`.
-takes_max_tokens: bool, }
+    takes_max_tokens: bool,
+}
 
 /// The operation that serves a client's `operation` at a provider of this kind, if there is one.
 pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates: bool) -> Option<Operation> {
@@ -32,7 +35,11 @@ pub(crate) fn operation_at(kind: ProviderKind, operation: Operation, translates:
 
 impl<'a> Prepared<'a> {
     /// Prices the call, and translates it if the provider needs that.
-    pub(crate) fn new(plan: &Plan<'a>, Candidate { id, provider, model, .. }: &Candidate, takes_max_tokens: bool) -> Result<Self, CallError> {
+    pub(crate) fn new(
+        plan: &Plan<'a>,
+        Candidate { id, provider, model, .. }: &Candidate,
+        takes_max_tokens: bool,
+    ) -> Result<Self, CallError> {
         let (kind, requested) = (provider.kind, plan.call.operation);
         let operation = operation_at(kind, requested, plan.translates).unwrap_or(requested);
         let mut body = Cow::Borrowed(plan.body);
@@ -44,7 +51,7 @@ impl<'a> Prepared<'a> {
         }
         let spec = provider.spec(model);
         let tariff = spec.tariff(operation, &body);
-        Ok(Self { operation, body, spec, tariff, cap: None, takes_max_tokens })
+        Ok(Self { operation, body, spec, tariff, cap: None, largest_cap: u64::MAX, takes_max_tokens })
     }
 
     /// The most output tokens that the call can produce, if that is known.
@@ -79,11 +86,11 @@ impl<'a> Prepared<'a> {
     /// Limits the output tokens of each choice.
     pub(crate) fn set_cap(&mut self, tokens: u64) {
         let field = match self.operation {
-Operation::Responses => "max_output_tokens",
-Operation::ChatCompletions if !self.takes_max_tokens => "max_completion_tokens",
+            Operation::Responses => "max_output_tokens",
+            Operation::ChatCompletions if !self.takes_max_tokens => "max_completion_tokens",
             _ => "max_tokens",
         };
         self.body.to_mut().set(field, &tokens.into());
-        self.cap = Some(tokens).filter(|tokens| self.spec.max_output != Some(*tokens));
+        self.cap = Some(tokens);
     }
 }

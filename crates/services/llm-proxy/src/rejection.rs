@@ -54,10 +54,11 @@ impl Failed {
     /// An attempt whose error arrived in a 2xx response. The client would get an error status instead.
     pub(crate) fn in_body(
         id: &str,
-        form: WireForm, (error, asked): (ProviderError, Option<Duration>),
+        form: WireForm,
+        (error, asked): (ProviderError, Option<Duration>),
         headers: Vec<(&'static str, String)>,
     ) -> Self {
-        let status = if matches!(error.status, 400 | 402..=499 ) { error.status } else { 502 };
+        let status = if matches!(error.status, 400 | 402..=499) { error.status } else { 502 };
         let body = restated(id, form, status, &error);
         Self::by_provider(error, asked, Answer::json(status, headers, body))
     }

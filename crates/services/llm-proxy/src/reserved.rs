@@ -13,7 +13,6 @@ use tollgate_node::{BudgetHold, LimitVerdict, Node, RenewError, Reservation, Set
 use crate::caller::Caller;
 use crate::feedback::{Feedback, Lowered};
 
-
 /// The first and the longest delay between attempts to settle.
 const PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -31,6 +30,8 @@ pub(crate) struct Reserved {
     /// `None` if no limit matched, and after the settlement.
     reservation: Option<Reservation>,
     pub(crate) amount: Charge,
+    /// When the units were reserved, in Unix milliseconds.
+    pub(crate) at_ms: i64,
     /// The limits, with their status after the reservation.
     limits: Vec<LimitVerdict>,
     expires: Instant,
@@ -54,6 +55,7 @@ impl Reserved {
             node: Arc::clone(caller.gateway.node()),
             reservation,
             amount,
+            at_ms: caller.now_ms(),
             limits: verdict.limits,
             expires: Instant::now() + Duration::from_nanos(verdict.ttl_ns.unsigned_abs()),
             lowered: Vec::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS};
 use tollgate_gateway::NotDecided;
-use tollgate_llm::{Candidate, Charge, Estimate, Failure, PROVIDER_LABEL, ProviderKind,  may_queue};
+use tollgate_llm::{Candidate, Charge, Estimate, Failure, PROVIDER_LABEL, may_queue};
 use tollgate_node::{AcquireError, ReserveOptions, Verdict};
 
 use crate::bill::{BACKGROUND_TIMEOUT, Bill};
@@ -66,7 +66,7 @@ impl Caller {
 
         // Once a model has history, its reported usage is more accurate and cheaper than a tokenizer.
         if !is_known
-            && matches!(provider.kind, ProviderKind::OpenAi | ProviderKind::AzureOpenAi)
+            && provider.kind.is_openai()
             && let Some(input) = count_tokens(&model.name, body).await
         {
             estimate.input = input;
@@ -87,8 +87,8 @@ impl Caller {
         mut estimate: Estimate,
         ttl: Duration,
     ) -> Result<Reserved, Failed> {
-        
-        let options = ReserveOptions { ttl: Some(ttl), only: Some(|limit| !limit.is_budget()), ..ReserveOptions::default() };
+        let options =
+            ReserveOptions { ttl: Some(ttl), only: Some(|limit| !limit.is_budget()), ..ReserveOptions::default() };
 
         // A client's first request does not wait, because the limit that denies it decides whether it may.
         let wait_ms = plan.limit_wait_ms();

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_api::LlmProgram;
+use tollgate_limiter::Key;
 use tollgate_llm::{Usage, WireForm};
 use tollgate_node::{Entropy, Node, NodeId, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
 
@@ -35,6 +36,9 @@ const NOTE_ATTEMPTS: u32 = 3;
 /// Timeout for reading a peer's program reports.
 const PROGRAMS_DEADLINE: Duration = Duration::from_secs(2);
 
+/// Timeout for reading a peer's budget reservations. It delays a denial.
+const HELD_DEADLINE: Duration = Duration::from_millis(200);
+
 /// Initial and maximum backoff before rejoining after a lost stream. Beyond the maximum, the call runs unshared.
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
@@ -52,6 +56,8 @@ enum Question {
     Pause(String, Duration),
     /// Reads the reports of these programs. Version 0.2.0 logs a warning and does not respond.
     Programs(ProgramFilter),
+    /// Reads the units that calls in flight hold in a budget's bucket. Older nodes log a warning and do not respond.
+    Held(Key),
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -60,6 +66,7 @@ enum Reply {
     Read(Read),
     Noted,
     Programs(Vec<LlmProgram>),
+    Held(u64),
 }
 
 /// This node's part in cluster-wide deduplication and caching.
@@ -162,6 +169,17 @@ impl Sharing {
             Some(Reply::Programs(programs)) => Some(programs),
             _ => None,
         }
+    }
+
+    /// Sums the units that calls in flight hold in a budget's bucket, on the nodes that respond.
+    pub(crate) async fn held(&self, key: Key) -> u64 {
+        let own = self.node.budget_holds().of(key);
+        let peers = self.node.alive_nodes().into_iter().filter(|node| *node != self.node.number());
+        let asked: Vec<_> = peers
+            .map(|node| self.calls.ask(&self.node, node, Question::Held(key), HELD_DEADLINE, self.while_running(node)))
+            .collect();
+        let units = |reply| if let Some(Reply::Held(units)) = reply { units } else { 0 };
+        join_all(asked).await.into_iter().map(units).fold(own, u64::saturating_add)
     }
 
     fn owner(&self, identity: u128) -> NodeId {
@@ -409,6 +427,7 @@ impl PeerService for PeerSharing {
                     Reply::Noted
                 }
                 Question::Programs(filter) => Reply::Programs(programs.lock().list(&filter, Instant::now())),
+                Question::Held(key) => Reply::Held(node.budget_holds().of(key)),
                 Question::Renew(calls) => {
                     calls.into_iter().for_each(|(identity, number)| desk.renew(identity, number));
                     Reply::Noted

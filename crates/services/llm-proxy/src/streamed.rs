@@ -94,7 +94,7 @@ impl Streamed {
         }
 
         let mut headers = passed_back(&self.response);
-        if let Some(error) = self.meter.error().filter(|_| self.meter.produced() == 0).cloned() {
+        if let Some(error) = self.meter.error().filter(|_| !self.meter.has_output()).cloned() {
             return Err(self.failed(error, headers));
         }
         headers.extend(self.exchange.bill.headers(self.exchange.form, self.response.headers()));
@@ -110,7 +110,7 @@ impl Streamed {
         // An error status lets the client's SDK retry a transient failure. Other errors are forwarded unchanged.
         if self.translator.is_some() || !matches!(error.failure(), Failure::Request | Failure::Unfit) {
             let asked = requested_delay(&self.response, self.exchange.bill.caller.now_ms());
-return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, asked), headers);
+            return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, asked), headers);
         }
         Failed::by_provider(error, None, Answer::events(headers, stream::iter([Err(self.output.into())]).boxed()))
     }
@@ -157,6 +157,7 @@ return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, 
         let chunk = match chunk {
             Ok(Ok(chunk)) => chunk,
             _ if self.meter.phase() == StreamPhase::Closed => None,
+            Ok(Err(_)) if self.meter.phase() < StreamPhase::Finished => None,
             Ok(Err(_)) => return Err(Interruption::Closed),
             Err(_) if until.is_some() => return Ok(()),
             Err(_) => return Err(Interruption::TimedOut),
@@ -211,11 +212,15 @@ return Failed::in_body(&self.exchange.candidate.id, self.exchange.form, (error, 
         let Self { meter, exchange, .. } = self;
         match meter.final_usage() {
             Some(usage) => Spent::Reported(usage),
-            None if meter.error().is_some() && meter.produced() == 0 => Spent::Rejected,
+            None if meter.error().is_some() && !meter.has_output() => Spent::Rejected,
             None => {
                 let has_ended =
                     meter.phase() == StreamPhase::Closed || self.is_over && meter.phase() == StreamPhase::Finished;
-                let max_output = (has_ended && exchange.operation.produces_text()).then(|| meter.produced_at_most());
+                let max_output = if meter.error().is_some() || self.is_over && !has_ended {
+                    exchange.aborted_output(meter.produced_at_most())
+                } else {
+                    (has_ended && exchange.operation.produces_text()).then(|| meter.produced_at_most())
+                };
                 Spent::Unreported { partial: meter.usage(), output: meter.produced(), max_output }
             }
         }

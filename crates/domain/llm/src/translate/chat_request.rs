@@ -20,7 +20,7 @@ const MAX_STOP_SEQUENCES: usize = 4;
 pub(super) fn translate(mut request: Object<'_>, to: ProviderKind) -> Result<Json> {
     request.skip_defaults(DEFAULTS);
     request.skip(&["cache_control"]);
-    let is_openai = matches!(to, ProviderKind::OpenAi | ProviderKind::AzureOpenAi);
+    let is_openai = to.is_openai();
     let stop = request.list("stop_sequences")?;
     if is_openai && stop.len() > MAX_STOP_SEQUENCES {
         let problem = format!("must have at most {MAX_STOP_SEQUENCES} entries for OpenAI");

@@ -12,17 +12,11 @@ use tollgate_api::{BudgetAnswer, KeyLimit, Problem, validate_labels};
 use tollgate_config::document_from_limit;
 use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
 use tollgate_limiter::{Algorithm, BucketStatus, Calendar, CalendarUnit, Limit, Pattern, Selector};
-use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
+use tollgate_llm_proxy::dollars;
 
-use super::money::dollars;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, bad_request, millis, refusal};
-
-/// The label that names a key's team.
-pub(super) const TEAM_LABEL: &str = "team";
-
-/// The label that names a call's end user.
-pub(super) const USER_LABEL: &str = "user";
 
 /// The units that LLM calls are charged in.
 const UNITS: [&str; 5] = [COST_UNIT, "tokens", "input_tokens", "output_tokens", "requests"];

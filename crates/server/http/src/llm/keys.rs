@@ -18,8 +18,9 @@ use tollgate_api::{
 use tollgate_auth::{Scope, Token};
 use tollgate_gateway::{Gateway, Grant};
 use tollgate_job_service::JobDesk;
+use tollgate_llm::TEAM_LABEL;
 
-use super::budget::{Holder, TEAM_LABEL, allowed_models};
+use super::budget::{Holder, allowed_models};
 use crate::body::Json;
 use crate::place::{Name, Parameters};
 use crate::respond::ProblemResponse;

@@ -1,4 +1,4 @@
-//! Reads and writes dollar amounts without rounding.
+//! Parses dollar amounts without rounding.
 
 const MICROS_PER_DOLLAR: u64 = 1_000_000;
 
@@ -7,11 +7,6 @@ const MAX_DOLLARS: u64 = 1_000_000_000;
 
 const EXPECTED: &str = "expected US dollars with at most six decimals, such as '$500/month' or '$0.25/day'";
 const EXPANDED: &str = "the amount is incomplete; a shell expands `$5`, so use single quotes: '$500/month'";
-
-/// Formats millionths of a dollar as a decimal with six places.
-pub(super) fn dollars(micros: u64) -> String {
-    format!("{}.{:06}", micros / MICROS_PER_DOLLAR, micros % MICROS_PER_DOLLAR)
-}
 
 /// Parses an amount such as `$1,500.25` or `20 USD` into millionths of a dollar.
 pub(super) fn parse_micros(text: &str) -> Result<u64, &'static str> {
@@ -38,6 +33,8 @@ pub(super) fn parse_micros(text: &str) -> Result<u64, &'static str> {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_llm_proxy::dollars;
+
     use super::*;
 
     #[test]

@@ -14,11 +14,9 @@ use jiff::Timestamp;
 use tollgate_api::{Problem, SpendAnswer, SpendGroup};
 use tollgate_auth::{Scope, Token};
 use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
-use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow};
-use tollgate_llm_proxy::{LedgerError, LlmProxy};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
+use tollgate_llm_proxy::{LedgerError, LlmProxy, dollars};
 
-use super::budget::{TEAM_LABEL, USER_LABEL};
-use super::money::dollars;
 use crate::place::Parameters;
 use crate::respond::{ProblemResponse, bad_field, problem};
 

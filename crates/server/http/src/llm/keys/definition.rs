@@ -11,9 +11,8 @@ use tollgate_auth::Token;
 use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_gateway::TOKEN_LABEL;
 use tollgate_limiter::{Limit, LimitName, Limits, Pattern};
-use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, TEAM_LABEL, USER_LABEL};
 
-use crate::llm::budget::{TEAM_LABEL, USER_LABEL};
 use crate::llm::money::parse_micros;
 
 /// The longest key name whose limit names fit in 64 bytes.
