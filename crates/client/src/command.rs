@@ -25,7 +25,6 @@ mod table;
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
-use std::time::Duration;
 
 pub use arguments::{
     AcquireArguments, AlertsArguments, AlertsCommand, AnalyticsArguments, BucketArguments, BucketsCommand,
@@ -39,6 +38,7 @@ pub use job_arguments::{
     WorkersArguments,
 };
 pub use keys::{BudgetArguments, KeysArguments};
+use outcome::DEADLINE;
 pub use outcome::{Outcome, Verdict};
 pub use prices::PricesArguments;
 pub use provider_arguments::{
@@ -133,9 +133,6 @@ fn print(outcome: Outcome) -> ExitCode {
         }
     }
 }
-
-/// Command deadline. It exceeds the 15 s for which a change can wait on an unresponsive node.
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Runs `command` and returns its output without printing it. `is_terminal` adds ruled lines to tables.
 pub async fn execute(command: &Command, connection: &Connection, is_terminal: bool) -> Outcome {

@@ -1,9 +1,14 @@
 //! The output and exit status of a command.
 
-use super::{Connection, DEADLINE, Failure};
+use std::time::Duration;
+
+use super::{Connection, Failure};
 use crate::Error;
 use crate::call::Call;
 use crate::reply::Reply;
+
+/// Command deadline. It exceeds the 15 s for which a change can wait on an unresponsive node.
+pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Output of a command, and its result.
 #[derive(Debug)]

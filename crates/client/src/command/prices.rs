@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tollgate_api::{PriceDocument, PriceList, Problem, ProviderAnswer, json_name};
 
-use super::{Connection, DEADLINE, Failure, Outcome, Verdict, table};
+use super::outcome::DEADLINE;
+use super::{Connection, Failure, Outcome, Verdict, table};
 use crate::Error;
 use crate::call::Call;
 use crate::reply::Reply;

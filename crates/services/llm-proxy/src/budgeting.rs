@@ -132,8 +132,7 @@ impl Caller {
         let mut sizing = sizing.map_err(|error| Failed::new(Failure::Unfit, error))?;
         let verdict = Box::pin(self.reserve_fitting(plan, request, &budgets, &mut sizing)).await?;
         let Sizing { worst, cap, .. } = sizing;
-        let reserved =
-            Reserved::new(self, verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
+        let reserved = self.reserved(verdict, worst).holding(holds.add(&request, &budgets, |unit| worst.of(unit)));
         if let Some(cap) = cap {
             prepared.set_cap(cap);
         } else if matches!(candidate.provider.kind, ProviderKind::OpenAiCompatible | ProviderKind::DeepSeek) {
@@ -212,7 +211,7 @@ impl Caller {
             // A local share rests on a remainder that may be stale, so it can overspend the budget.
             let is_local = |budget: &Matched| budget.limit.on_unavailable == OnUnavailable::Local;
             if verdict.degraded && budgets.iter().any(is_local) {
-                drop(Reserved::new(self, verdict, requested));
+                drop(self.reserved(verdict, requested));
                 return Err(undecided(AcquireError::Unavailable.into()));
             }
             if verdict.allowed {

@@ -16,7 +16,6 @@ use crate::caller::Caller;
 use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::plan::Plan;
-use crate::reserved::Reserved;
 use crate::shared_answer::SharedAnswer;
 use crate::sharing::Part;
 
@@ -120,7 +119,7 @@ impl Caller {
 
         // The call is already complete, so release its permits.
         let (mut answer, free) = (answer(), Charge::default());
-        let mut reserved = Reserved::new(self, verdict, free);
+        let mut reserved = self.reserved(verdict, free);
         if let Some(release) = reserved.settle(1, free) {
             tokio::spawn(release);
         }

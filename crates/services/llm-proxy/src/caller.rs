@@ -10,7 +10,6 @@ use tollgate_llm::{Estimator, Provider};
 use tollgate_node::{Clock, Entropy};
 
 use crate::call_error::CallError;
-use crate::detached::MAX_DETACHED;
 use crate::feedback::Feedback;
 use crate::histories::Histories;
 use crate::ledger::Ledger;
@@ -26,6 +25,9 @@ use crate::under_way::UnderWay;
 
 /// How long a failed request, and a server's rejection of a field, are remembered.
 const MEMORY: Duration = Duration::from_secs(900);
+
+/// Maximum number of abandoned and background calls that a node finishes. Others count as unknown outcomes.
+const MAX_DETACHED: usize = 10_000;
 
 /// Calls providers.
 pub(crate) struct Caller {

@@ -9,9 +9,6 @@ use tokio::runtime::Handle;
 
 use crate::caller::Caller;
 
-/// Maximum number of abandoned and background calls that a node finishes. Others count as unknown outcomes.
-pub(crate) const MAX_DETACHED: usize = 10_000;
-
 impl Caller {
     /// Runs the rest of a call in a task, until the node stops.
     pub(crate) fn detach(&self, rest: impl Future + Send + 'static) {

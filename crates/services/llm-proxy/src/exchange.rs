@@ -19,12 +19,9 @@ use crate::prepared::Prepared;
 use crate::provider_client::{Outbound, Response};
 use crate::redaction::CallKey;
 use crate::rejection::{Failed, rejection};
-use crate::response::{ReadError, has_type, media_type, passed_back, read};
+use crate::response::{MAX_ANSWER_BYTES, ReadError, has_type, media_type, passed_back, read};
 use crate::streamed::Streamed;
 use crate::under_way::Counted;
-
-/// Maximum size of a non-streaming response.
-pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// A request to a provider.
 pub(crate) struct Exchange {

@@ -81,7 +81,7 @@ impl LlmProxy {
                 context: call.context.clone(),
                 ..CallRecord::default()
             };
-            let trace = Trace::new(&self.caller, record);
+            let trace = Trace::new(Arc::clone(&self.caller.tracker), Arc::clone(&self.caller.in_flight), record);
             let mut stopping = self.caller.stopping.subscribe();
             let answered = tokio::select! {
                 answered = self.answer(call, &trace) => answered,
@@ -176,6 +176,13 @@ impl LlmProxy {
             tokio::time::sleep(STOP_PAUSE).await;
         }
         self.caller.ledger.stop().await;
+    }
+
+    /// Exports the queued spans, waiting at most two seconds.
+    pub async fn flush_spans(&self) {
+        if let Some(spans) = &self.caller.options.spans {
+            spans.flush().await;
+        }
     }
 
     /// Reads the call statistics accumulated since the node started.

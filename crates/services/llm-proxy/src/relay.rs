@@ -11,11 +11,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tollgate_llm::{EventSplitter, Provider, WireForm};
 
 use crate::caller::Caller;
-use crate::exchange::MAX_ANSWER_BYTES;
 use crate::provider_client::{Outbound, Response, next_chunk};
 use crate::redaction::CallKey;
 use crate::rejection::rejection;
-use crate::response::{ReadError, has_type, passed_back, read};
+use crate::response::{MAX_ANSWER_BYTES, ReadError, has_type, passed_back, read};
 use crate::{Answer, AnswerBody, CallError};
 
 /// Timeout of a lookup that Tollgate makes for its own purposes.

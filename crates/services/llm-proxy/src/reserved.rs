@@ -10,7 +10,6 @@ use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName};
 use tollgate_llm::Charge;
 use tollgate_node::{BudgetHold, LimitVerdict, Node, RenewError, Reservation, SettleReservationError, Verdict};
 
-use crate::caller::Caller;
 use crate::feedback::{Feedback, Lowered};
 
 /// The first and the longest delay between attempts to settle.
@@ -46,20 +45,25 @@ pub(crate) struct Reserved {
 }
 
 impl Reserved {
-    /// Takes over the units of a verdict that admitted one request of `amount`.
-    pub(crate) fn new(caller: &Caller, verdict: Verdict, amount: Charge) -> Self {
-        let reservation = (!verdict.parts.is_empty())
-            .then(|| verdict.reservation(caller.entropy.bits(), Costs::new(Some(1), &amount.settled_costs())));
+    pub(crate) fn new(
+        node: Arc<Node>,
+        unsettled: Arc<()>,
+        (id, at_ms): (u128, i64),
+        verdict: Verdict,
+        amount: Charge,
+    ) -> Self {
+        let reservation =
+            (!verdict.parts.is_empty()).then(|| verdict.reservation(id, Costs::new(Some(1), &amount.settled_costs())));
         let permit_ttl = verdict.permit_ttl();
         let mut reserved = Self {
-            node: Arc::clone(caller.gateway.node()),
+            node,
             reservation,
             amount,
-            at_ms: caller.now_ms(),
+            at_ms,
             limits: verdict.limits,
             expires: Instant::now() + Duration::from_nanos(verdict.ttl_ns.unsigned_abs()),
             lowered: Vec::new(),
-            unsettled: Arc::clone(&caller.unsettled),
+            unsettled,
             hold: None,
             renewal: None,
         };

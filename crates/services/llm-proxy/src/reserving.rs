@@ -50,6 +50,12 @@ impl Caller {
         Ok(Bill::new(self, plan, candidate, prepared, (budgets, rates)))
     }
 
+    /// Takes over the units of a verdict that admitted one request of `amount`.
+    pub(crate) fn reserved(&self, verdict: Verdict, amount: Charge) -> Reserved {
+        let (node, unsettled) = (Arc::clone(self.gateway.node()), Arc::clone(&self.unsettled));
+        Reserved::new(node, unsettled, (self.entropy.bits(), self.now_ms()), verdict, amount)
+    }
+
     /// Estimates a call's token usage.
     async fn estimate(&self, Candidate { provider, model, .. }: &Candidate, prepared: &Prepared<'_>) -> Estimate {
         let Prepared { body, operation, .. } = prepared;
@@ -104,7 +110,7 @@ impl Caller {
                     })
             };
             match self.gateway.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
-                Ok(verdict) if verdict.allowed => return Ok(Reserved::new(self, verdict, amount)),
+                Ok(verdict) if verdict.allowed => return Ok(self.reserved(verdict, amount)),
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),
                 Err(error) => {

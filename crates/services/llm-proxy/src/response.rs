@@ -8,6 +8,9 @@ use tollgate_llm::retry_after;
 
 use crate::provider_client::{Response, next_chunk};
 
+/// Maximum size of a non-streaming response.
+pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
+
 /// Response headers that are forwarded because clients and provider support rely on them.
 const PASSED_BACK: [&str; 5] = ["request-id", "x-request-id", "openai-processing-ms", "openai-version", SHOULD_RETRY];
 

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Candidate, Charge, Usage};
 
 use crate::CallSpan;
-use crate::caller::Caller;
 use crate::tracker::Tracker;
 
 /// A call record in progress. It is stored when the last clone is dropped.
@@ -27,11 +26,11 @@ struct Inner {
 
 impl Trace {
     /// Starts a record. The call counts as abandoned until another outcome is set.
-    pub(crate) fn new(caller: &Caller, record: CallRecord) -> Self {
+    pub(crate) fn new(tracker: Arc<Tracker>, in_flight: Arc<()>, record: CallRecord) -> Self {
         let record = CallRecord { error: Some(CallFailure::Abandoned), ..record };
         Self(Arc::new(Inner {
-            tracker: Arc::clone(&caller.tracker),
-            in_flight: Arc::clone(&caller.in_flight),
+            tracker,
+            in_flight,
             span: Mutex::default(),
             started: Instant::now(),
             sent: Mutex::default(),

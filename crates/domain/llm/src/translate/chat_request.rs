@@ -1,6 +1,6 @@
 //! Builds an OpenAI request from an Anthropic request.
 
-use super::Result;
+use super::error::Result;
 use super::reader::{Field, Object};
 use super::tool_call::{ToolCall, portable_id};
 use super::writer::{Json, non_empty, object};

@@ -1,6 +1,6 @@
 //! Builds an OpenAI response from an Anthropic response.
 
-use super::Result;
+use super::error::Result;
 use super::reader::Object;
 use super::tool_call::ToolCall;
 use super::writer::{Json, non_empty, object};

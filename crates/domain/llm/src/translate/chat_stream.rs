@@ -1,7 +1,7 @@
 //! Builds an OpenAI stream from an Anthropic stream, whose content blocks never overlap.
 
-use super::Result;
 use super::chat_response::{finish_reason, refusal, usage};
+use super::error::Result;
 use super::reader::Object;
 use super::tool_call::ToolCall;
 use super::writer::{Json, KEEPALIVE, object};

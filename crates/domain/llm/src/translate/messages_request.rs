@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Result;
+use super::error::Result;
 use super::reader::{Field, Object};
 use super::tool_call::{ToolCall, portable_id};
 use super::writer::{Json, non_empty, object};

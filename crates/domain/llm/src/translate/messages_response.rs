@@ -1,9 +1,9 @@
 //! Builds an Anthropic response from an OpenAI response.
 
+use super::error::{Result, Untranslatable};
 use super::reader::Object;
 use super::tool_call::ToolCall;
 use super::writer::{Json, object};
-use super::{Result, Untranslatable};
 use crate::Usage;
 
 pub(super) fn translate(mut response: Object<'_>, tokens: Option<Usage>, now_s: i64) -> Result<Json> {

@@ -3,11 +3,11 @@
 //! OpenAI may interleave the deltas of parallel tool calls, but Anthropic's content blocks never overlap. One block is
 //! streamed as it arrives, and later blocks are buffered until it is complete.
 
+use super::error::{Result, Untranslatable};
 use super::messages_response::{Stop, malformed_arguments, only_choice, text, usage};
 use super::reader::Object;
 use super::tool_call::ToolCall;
 use super::writer::{Json, KEEPALIVE, object};
-use super::{Result, Untranslatable};
 use crate::Usage;
 
 /// Bounds of a response's content, far above any model's output. The stream fails beyond them.

@@ -8,6 +8,7 @@
 mod chat_request;
 mod chat_response;
 mod chat_stream;
+mod error;
 mod messages_request;
 mod messages_response;
 mod messages_stream;
@@ -16,28 +17,13 @@ mod tool_call;
 mod writer;
 
 use chat_stream::ChatStream;
+use error::Result;
+pub use error::Untranslatable;
 use messages_stream::MessagesStream;
 use reader::Object;
 
 use crate::usage::PartialUsage;
 use crate::{ProviderKind, WireForm, event_data};
-
-/// A field that has no equivalent in the other format, or is invalid.
-#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("`{field}` {problem}")]
-pub struct Untranslatable {
-    /// The path of the field, such as `messages[0].content[1].type`.
-    pub field: String,
-    problem: String,
-}
-
-impl Untranslatable {
-    fn new(field: &str, problem: &str) -> Self {
-        Self { field: if field.is_empty() { "body" } else { field }.to_owned(), problem: problem.to_owned() }
-    }
-}
-
-type Result<T, E = Untranslatable> = std::result::Result<T, E>;
 
 /// Translates a request in the format `from` to the other format. A missing `max_tokens` stays missing.
 ///

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{Result, Untranslatable};
+use super::error::{Result, Untranslatable};
 
 /// Maximum length of a name or value that an error quotes, in characters.
 const MAX_QUOTED: usize = 64;

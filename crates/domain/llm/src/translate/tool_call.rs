@@ -2,7 +2,7 @@
 
 use serde::de::IgnoredAny;
 
-use super::Result;
+use super::error::Result;
 use super::reader::Object;
 use super::writer::{Json, object};
 

@@ -14,7 +14,6 @@ use tollgate_llm::{CallBody, CallRecord, Candidate, Operation, SpanAttributes, S
 use tollgate_node::{Clock, Entropy};
 use url::Url;
 
-use crate::LlmProxy;
 use exporter::Exporter;
 use otlp::{Span, SpanIds};
 use trace_parent::TraceParent;
@@ -74,14 +73,9 @@ impl Spans {
             })
         }))
     }
-}
 
-impl LlmProxy {
-    /// Exports the queued spans, waiting at most two seconds.
-    pub async fn flush_spans(&self) {
-        if let Some(spans) = &self.caller.options.spans {
-            spans.exporter.flush().await;
-        }
+    pub(crate) async fn flush(&self) {
+        self.exporter.flush().await;
     }
 }
 
