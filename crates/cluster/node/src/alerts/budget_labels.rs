@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn labels_identify_a_bucket_until_its_limit_is_keyed_differently() {
-        let algorithm = Algorithm::SlidingWindow(Quota::new(10, 1_000).expect("a quota"));
+        let algorithm = Algorithm::SlidingWindow(Quota::new(10, 30 * 86_400_000_000_000).expect("a quota"));
         let limit = Limit {
             unit: Unit::new("tokens").expect("a unit"),
             by: ["limit", "absent"].map(str::to_owned).into(),
