@@ -7,6 +7,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, Parser, Subc
 use clap_complete::Shell;
 use tollgate_client::command::{self, AcquireArguments, AnalyticsArguments, Connection, PeekArguments};
 use tollgate_daemon::{CheckArgs, ServeArgs};
+use tollgate_demo::DemoArgs;
 use tollgate_example_provider::ExampleProviderArgs;
 use tollgate_replay::ReplayArgs;
 
@@ -20,6 +21,7 @@ const UNIT: &str = "unit";
 #[command(
     version,
     after_help = "Examples:
+  tollgate demo
   tollgate serve
   tollgate acquire search --label user=42 --label tier=pro
 
@@ -39,6 +41,8 @@ pub(crate) struct Cli {
 pub(crate) enum Task {
     /// Run a node (default command)
     Serve(ServeArgs),
+    /// Run a temporary node with example data and traffic
+    Demo(DemoArgs),
     /// Try limits on a web server's access log
     Replay(ReplayArgs),
     /// Run a mock LLM provider for trials and tests

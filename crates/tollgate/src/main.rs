@@ -43,15 +43,16 @@ async fn main() -> ExitCode {
         Some(Task::ExampleProvider(args)) => {
             tollgate_example_provider::run(args).await.map_err(|error| error.to_string())
         }
-        Some(Task::Serve(args)) => serve(&args).await,
-        None => serve(&ServeArgs::default()).await,
+        Some(Task::Demo(args)) => run_node(tollgate_demo::run(&args)).await,
+        Some(Task::Serve(args)) => run_node(tollgate_daemon::serve(&args)).await,
+        None => run_node(tollgate_daemon::serve(&ServeArgs::default())).await,
     };
     exit_code(result)
 }
 
-async fn serve(args: &ServeArgs) -> Result<(), String> {
+async fn run_node<E: ToString>(node: impl Future<Output = Result<(), E>>) -> Result<(), String> {
     tollgate_allocator::release_in_background().map_err(|error| format!("cannot start a thread: {error}"))?;
-    tollgate_daemon::serve(args).await.map_err(|error| error.to_string())
+    node.await.map_err(|error| error.to_string())
 }
 
 fn exit_code(result: Result<(), String>) -> ExitCode {

@@ -64,13 +64,23 @@ pub struct ServeArgs {
 /// # Errors
 /// Fails if the node cannot start, a component fails permanently, or the node's data proves stale.
 pub fn serve(args: &ServeArgs) -> LocalBoxFuture<'_, Result<(), ServeError>> {
-    Box::pin(run(args))
+    Box::pin(async { run(Config::load(&args.flags, std::env::vars_os())?, None).await })
 }
 
-async fn run(args: &ServeArgs) -> Result<(), ServeError> {
+/// Receives the URL and the LLM proxy of a node that has started.
+pub type OnStart<'a> = &'a dyn Fn(&str, Arc<LlmProxy>);
+
+/// Like [`serve`], but takes a configuration, and calls `on_start` instead of printing the startup banner.
+///
+/// # Errors
+/// Fails like [`serve`].
+pub fn serve_embedded(config: Config, on_start: OnStart<'_>) -> LocalBoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(run(config, Some(on_start)))
+}
+
+async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeError> {
     // Keep the data private. The umask protects new files, and the directory's mode protects existing ones.
     umask(Mode::RWXG | Mode::RWXO);
-    let config = Config::load(&args.flags, std::env::vars_os())?;
     let _log = logging::start(&config)?;
     running::warn_about_limits(&config);
     forbid_core_dumps();
@@ -126,7 +136,7 @@ async fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
     let _beside = serve_operator(&config, answers.clone(), &node);
     drop(api.send_replace(answers));
-    welcome(&config, &url, addresses, &node);
+    on_start.map_or_else(|| welcome(&config, &url, addresses, &node), |notify| notify(&url, Arc::clone(&llm)));
     let provisioning = Mutex::new(provisioning::follow(llm.gateway(), &config, clock.wall_ms()));
     let gateway = Arc::clone(llm.gateway());
     let transport = peering.transport;

@@ -74,21 +74,37 @@ struct Provider {
 /// Fails if the address cannot be bound.
 pub fn run(arguments: ExampleProviderArgs) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
-        let listener = TcpListener::bind(arguments.address).await?;
-        writeln!(io::stdout(), "example provider listens on http://{}", listener.local_addr()?)?;
-        let provider = Arc::new(Provider { key: arguments.key, tally: Tally::default() });
-        let router = Router::new()
-            .route("/v1/chat/completions", post(chat))
-            .route("/v1/embeddings", post(embeddings))
-            .route("/v1/messages", post(messages))
-            .route("/v1/messages/count_tokens", post(count_tokens))
-            .route("/v1/models", get(models))
-            .route("/calls", get(calls))
-            // Like real providers, accept requests with large images.
-            .layer(axum::extract::DefaultBodyLimit::max(32 << 20))
-            .with_state(provider);
-        axum::serve(listener, router).await
+        let (address, serving) = bind(arguments.address, arguments.key).await?;
+        writeln!(io::stdout(), "example provider listens on http://{address}")?;
+        serving.await
     })
+}
+
+/// Returns the bound address, and a future that serves requests. If `key` is set, requests must send it.
+///
+/// # Errors
+/// Fails if the address cannot be bound.
+pub async fn bind(
+    address: SocketAddr,
+    key: Option<String>,
+) -> io::Result<(SocketAddr, BoxFuture<'static, io::Result<()>>)> {
+    let listener = TcpListener::bind(address).await?;
+    Ok((listener.local_addr()?, serve(listener, key)))
+}
+
+fn serve(listener: TcpListener, key: Option<String>) -> BoxFuture<'static, io::Result<()>> {
+    let provider = Arc::new(Provider { key, tally: Tally::default() });
+    let router = Router::new()
+        .route("/v1/chat/completions", post(chat))
+        .route("/v1/embeddings", post(embeddings))
+        .route("/v1/messages", post(messages))
+        .route("/v1/messages/count_tokens", post(count_tokens))
+        .route("/v1/models", get(models))
+        .route("/calls", get(calls))
+        // Like real providers, accept requests with large images.
+        .layer(axum::extract::DefaultBodyLimit::max(32 << 20))
+        .with_state(provider);
+    Box::pin(async move { axum::serve(listener, router).await })
 }
 
 async fn chat(State(provider): State<Arc<Provider>>, headers: HeaderMap, body: Json<Value>) -> Response {
