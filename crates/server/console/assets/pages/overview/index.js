@@ -1,0 +1,102 @@
+// The cluster at a glance: traffic, latency, denials, nodes and alerts.
+
+import {
+  badge,
+  button,
+  canReadCluster,
+  card,
+  codeBlock,
+  command,
+  fmt,
+  h,
+  href,
+  loadingState,
+  pageHeader,
+  stats,
+  update,
+} from "../../kit.js";
+import { historyPlots } from "./history.js";
+import { alertsCard, deniedCards, nodesCard } from "./lists.js";
+import { modeNotice, overrideMode } from "./mode.js";
+
+export const styles = ["overview"];
+
+/** @param {import("../../kit.js").Page} page */
+export default async function render(page) {
+  if (!canReadCluster()) return (await import("./restricted.js")).renderRestricted(page);
+
+  const [mode, summary, lists] = [h("div"), h("div.stack", loadingState()), h("div.grid")];
+  const plots = historyPlots(page);
+  const override = button("Override mode", { icon: "sliders", scope: "admin", onclick: overrideMode });
+  page.append(
+    pageHeader({
+      title: "Overview",
+      text: "Live traffic and health of the whole cluster.",
+      badges: mode,
+      actions: [plots.range, override],
+    }),
+    summary,
+    plots,
+    lists,
+  );
+
+  page.live((overview) => {
+    const tone = overview.mode === "normal" ? "good" : overview.mode === "reduced" ? "warn" : "bad";
+    update(mode, overview.quorum && badge(`${fmt.words(overview.mode)} mode`, tone));
+    update(summary, modeNotice(overview), overview.limits === 0 && overview.quorum && firstSteps(), tiles(overview));
+    update(lists, deniedCards(overview), nodesCard(overview), alertsCard(overview));
+  });
+}
+
+/** @param {any} overview */
+function tiles({ rates, last_minute: minute, members, missing, quorum, shards, leaderless_shards }) {
+  const total = rates.allowed + rates.denied;
+  const lost = missing.filter((/** @type {{reason: string}} */ { reason }) => reason !== "older_version").length;
+  return stats([
+    { label: "Allowed", value: fmt.rate(rates.allowed), hint: `${fmt.compact(minute.allowed)} in the last minute` },
+    {
+      label: "Denied",
+      value: fmt.rate(rates.denied),
+      hint: total
+        ? `${fmt.percent(rates.denied / total)} of decisions`
+        : `${fmt.compact(minute.denied)} in the last minute`,
+    },
+    {
+      label: "Latency, p99",
+      value: fmt.duration(rates.p99_ms),
+      hint: rates.p50_ms == null ? "No recent decisions" : `p50 is ${fmt.duration(rates.p50_ms)}`,
+    },
+    {
+      label: "Degraded",
+      value: fmt.rate(rates.degraded),
+      tone: rates.degraded > 0 ? "warn" : undefined,
+      hint: h(
+        "span",
+        { class: minute.failed > 0 && "text-bad" },
+        `${fmt.compact(minute.failed)} failed in the last minute`,
+      ),
+    },
+    {
+      label: "Nodes up",
+      value: `${members.length - lost} of ${members.length}`,
+      tone: !quorum ? "bad" : lost ? "warn" : undefined,
+      hint: quorum ? `${shards - leaderless_shards} of ${fmt.count(shards, "shard")} available` : "Quorum lost",
+    },
+  ]);
+}
+
+function firstSteps() {
+  const actions = button("Go to limits", { kind: "primary", href: href("limits") });
+  const commands = [
+    `echo '{name: search, by: [user], rate: 5, per: 1s}' | ${command("limits", "put", "-")}`,
+    command("acquire", "search", "--label", "user=42"),
+  ];
+  return card(
+    {
+      title: "Create your first limit",
+      text: "Define a limit and send a request. To explore with generated traffic, run “tollgate demo”.",
+      actions,
+    },
+    codeBlock(commands.join("\n")),
+  );
+}

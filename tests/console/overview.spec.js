@@ -1,0 +1,80 @@
+import { HOSTILE, expect, expectAccessible, screenshots, signIn, test } from "./harness/index.js";
+
+test("the commands of an empty overview create a limit and traffic", async ({ page, node }) => {
+  await page.goto(node.url);
+  await expect(page.getByText("Create your first limit")).toBeVisible();
+  await expectAccessible(page);
+  await screenshots(page, "overview-empty");
+
+  await node.shell(await page.locator("main code").innerText());
+  await expect(page.getByText("Create your first limit")).toBeHidden();
+  await expect(page.locator(".stat", { hasText: "Allowed" })).toContainText("1 in the last minute");
+});
+
+test("denied keys appear live, as text, and focus stays in place", async ({ page, node }) => {
+  await node.shell("echo '{name: search, by: [user], rate: 1, per: 1h}' | tollgate limits put -");
+  await page.goto(node.url);
+  const focused = page.getByRole("link", { name: "All limits" });
+  await focused.focus();
+
+  const user = HOSTILE[0];
+  await expect(async () => {
+    await node.request("POST", "/v1/acquire", { endpoint: "search", labels: { user } });
+    await expect(page.locator(".card", { hasText: "Keys denied most" })).toContainText(user, { timeout: 200 });
+  }).toPass({ intervals: [0] });
+  await expect(focused).toBeFocused();
+  await expect(page.getByRole("img", { name: /Decisions per second.*Denied/ }).locator("canvas")).toBeVisible();
+  await expectAccessible(page);
+  await screenshots(page, "overview");
+});
+
+test("the dialog and its command both override the mode", async ({ page, node }) => {
+  await page.goto(node.url);
+  const dialog = page.getByRole("dialog");
+  await page.getByRole("button", { name: "Override mode" }).click();
+  await dialog.getByLabel("Mode").selectOption("emergency");
+  const command = await dialog.locator(".command code").innerText();
+  await expectAccessible(page);
+  await screenshots(page, "overview-mode");
+  await dialog.getByRole("button", { name: "Override" }).click();
+  await expect.poll(async () => (await node.get("/v1/mode")).mode).toBe("emergency");
+
+  await page.getByRole("button", { name: "End override" }).click();
+  await dialog.getByRole("button", { name: "End override" }).click();
+  await expect(page.getByText("Normal mode")).toBeVisible();
+  expect((await node.get("/v1/mode")).chosen_until_ms).toBeUndefined();
+
+  await node.shell(command);
+  await expect(page.getByText("Emergency mode")).toBeVisible();
+});
+
+test("a failed read is marked until it recovers", async ({ page, node }) => {
+  await page.goto(node.url);
+  await expect(page.locator(".plot").first()).toBeVisible();
+  await page.route("**/v1/overview/history*", (route) => route.abort());
+  await expect(page.getByText("Not current")).toBeVisible();
+  await page.unroute("**/v1/overview/history*");
+  await expect(page.getByText("Not current")).toBeHidden();
+});
+
+test("a read token cannot override the mode", async ({ page, node }) => {
+  await signIn(page, node, await node.token({ scopes: ["read"] }));
+  await page.goto(node.url);
+  const override = page.getByRole("button", { name: "Override mode" });
+  await expect(override).toBeDisabled();
+  await expect(override).toHaveAccessibleDescription(/admin scope/);
+});
+
+test("a bound token sees its own access and a lost connection", async ({ page, node }) => {
+  await signIn(page, node, await node.token({ scopes: ["read", "acquire"], prefix: "app", labels: { team: "a" } }));
+  await page.goto(node.url);
+  await expect(page.locator(".facts")).toContainText("team=a");
+  await expect(page.locator(".stat")).toHaveCount(0);
+  await expectAccessible(page);
+  await screenshots(page, "overview-bound");
+
+  await node.kill();
+  await expect(page.locator("#banner")).toContainText("Connection lost");
+  await node.start();
+  await expect(page.locator("#banner")).toBeEmpty();
+});
