@@ -1,0 +1,144 @@
+// Finds the budgets that the session may see: those of keys, and those that are defined as plain limits.
+import { api, can, session } from "../../kit.js";
+import { MONEY, isBudget } from "./amounts.js";
+import { readBuckets } from "./buckets.js";
+import { PACE_DAYS, runsOutAt } from "./forecast.js";
+
+/**
+ * @typedef {object} Budget
+ * @property {string} name Name of its limit.
+ * @property {string} [team]
+ * @property {string} [key]
+ * @property {string[]} each Labels whose values each have this budget, such as `user`.
+ * @property {string} unit
+ * @property {string | null} per
+ * @property {number} limit
+ * @property {number | null} spent Null if no single bucket was read.
+ * @property {number} [resetsAt]
+ * @property {number} [createdAt] Creation time of its oldest key.
+ * @property {number} [runsOutAt]
+ * @property {boolean} [rolling] Whether it refills gradually instead of resetting.
+ * @property {boolean} [partial] Whether only some calls of its key or team count toward it.
+ * @property {Record<string, string>} [params] The query that selects its bucket.
+ */
+
+/** Further budgets are listed without their usage. */
+const MAX_BUCKET_READS = 100;
+
+/** The largest page of a limit search. */
+const MAX_LIMITS = 1000;
+
+export async function loadBudgets() {
+  const [days, ofKeys, { limits, truncated }] = await Promise.all([recentSpend(), budgetsOfKeys(), findLimits()]);
+  // Each key of a team lists the team's budgets. The entry of the oldest key is kept.
+  ofKeys.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
+  const known = new Map(ofKeys.map((budget) => [budget.name, budget]));
+  const others = limits.filter(({ name }) => !known.has(name)).flatMap((limit) => fromDefinition(limit, days));
+  await addUsage(others.filter(({ each }) => !each.length).slice(0, MAX_BUCKET_READS));
+
+  const budgets = [...known.values(), ...others];
+  for (const budget of budgets.filter(({ spent, rolling }) => spent && !rolling)) {
+    const own = days.filter((row) => (budget.key ? row.key === budget.key : row.team === budget.team));
+    budget.team ??= own[0]?.team;
+    budget.runsOutAt = runsOutAt(budget, budget.partial ? [] : own, Date.now());
+  }
+  return { budgets, truncated };
+}
+
+/**
+ * Budgets work without the ledger. Their forecast then uses the average of the current period.
+ * @returns {Promise<any[]>}
+ */
+const recentSpend = () =>
+  api.get("/v1/spend", { by: "team,key,day", since: `${PACE_DAYS}d` }).then(
+    ({ rows }) => rows,
+    () => [],
+  );
+
+/** @returns {Promise<Budget[]>} */
+async function budgetsOfKeys() {
+  if (can("admin")) return (await api.get("/v1/keys")).keys.flatMap(fromKey);
+  if (!session.signed_in || !can(["llm", "jobs"]) || (can("read") && !session.bound)) return [];
+  const own = await api.get("/v1/budget");
+  return fromKey({ ...own, name: own.key });
+}
+
+/**
+ * @param {{name: string, team: string, created_ms?: number, limits: any[]}} key
+ * @returns {Budget[]}
+ */
+const fromKey = (key) =>
+  key.limits.filter(isBudget).map((limit) => ({
+    name: limit.name,
+    ...(limit.scope !== "shared" && { team: key.team }),
+    ...(limit.scope === "key" && { key: key.name }),
+    createdAt: key.created_ms,
+    each: limit.by,
+    unit: limit.unit,
+    per: limit.per,
+    limit: Number(limit.limit),
+    spent: limit.spent === null ? null : Number(limit.spent),
+    resetsAt: Date.parse(limit.resets_at) || undefined,
+    partial: Object.keys(limit.only).length > 0,
+  }));
+
+async function findLimits() {
+  const searches = can("read") ? [MONEY, "tokens"] : [];
+  const pages = await Promise.all(searches.map((search) => api.get("/v1/limit_search", { search, count: MAX_LIMITS })));
+  const found = pages.flatMap((page) => page.limits).filter((limit) => isBudget(limit) && !limit.shadow);
+  return {
+    limits: [...new Map(found.map((limit) => [limit.name, limit])).values()],
+    truncated: pages.some((page) => page.total > MAX_LIMITS),
+  };
+}
+
+/**
+ * A limit with a bucket for each team or key becomes one budget for each that has recent spend.
+ * @param {any} limit
+ * @param {any[]} days
+ * @returns {Budget[]}
+ */
+function fromDefinition(limit, days) {
+  const { endpoint = "llm/*", team, token, ...conditions } = limit.match ?? {};
+  /** @type {Budget} */
+  const budget = {
+    name: limit.name,
+    team: exact(team),
+    key: exact(token),
+    each: limit.by ?? [],
+    unit: limit.unit,
+    per: limit.per ?? (limit.requests_per_minute ? "1m" : null),
+    limit: Number(limit.rate ?? limit.requests_per_minute ?? limit.burst_limit),
+    spent: null,
+    rolling: limit.algorithm !== "fixed_window",
+    partial: endpoint !== "llm/*" || Object.keys(conditions).length > 0,
+    params: limit.prefix ? { prefix: limit.prefix } : {},
+  };
+  const label = budget.each.join();
+  if ((label !== "team" && label !== "token") || team || token) return [budget];
+
+  const owner = label === "team" ? "team" : "key";
+  const values = [...new Set(days.map((row) => row[owner]))].filter(Boolean);
+  const split = values.map((value) => ({
+    ...budget,
+    [owner]: value,
+    each: [],
+    params: { ...budget.params, [label]: value },
+  }));
+  return split.length ? split : [budget];
+}
+
+/** @param {unknown} pattern */
+const exact = (pattern) => (typeof pattern === "string" && !pattern.includes("*") ? pattern : undefined);
+
+/** @param {Budget[]} budgets */
+async function addUsage(budgets) {
+  const buckets = await readBuckets(budgets);
+  budgets.forEach((budget, index) => {
+    const bucket = buckets[index];
+    if (!bucket) return;
+    budget.limit &&= Number(bucket.limit);
+    budget.spent = Math.max(0, budget.limit - Number(bucket.remaining));
+    if (budget.spent) budget.resetsAt = Date.now() + Number(bucket.reset_after_ms);
+  });
+}
