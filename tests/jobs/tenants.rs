@@ -58,6 +58,7 @@ async fn a_bound_token_sees_and_changes_only_batches_of_its_own() {
         (Method::GET, batch.clone()),
         (Method::GET, format!("{batch}/results")),
         (Method::GET, format!("{batch}/messages")),
+        (Method::GET, format!("{batch}/errors")),
         (Method::GET, message.clone()),
         (Method::DELETE, message.clone()),
         (Method::POST, format!("{batch}/cancel")),
@@ -75,6 +76,7 @@ async fn a_bound_token_sees_and_changes_only_batches_of_its_own() {
         (Method::GET, "/v1/queues"),
         (Method::POST, "/v1/queues/mail/clear"),
         (Method::GET, "/v1/queues/mail/dead"),
+        (Method::GET, "/v1/queues/mail/errors"),
         (Method::PUT, "/v1/queues/mail/workers"),
     ] {
         assert_eq!(bob.ask(method, path, &json!({})).await.status, 403, "{path}");

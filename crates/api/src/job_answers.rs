@@ -180,6 +180,16 @@ pub struct BatchEstimate {
     pub skipped_count: u64,
 }
 
+/// The start of an uploaded table. Both lists are empty for plain lines and JSON.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FilePreview {
+    /// The column names.
+    pub columns: Vec<String>,
+    /// The first five data rows. A cell of more than 200 characters is shortened.
+    pub rows: Vec<Vec<String>>,
+}
+
 /// New settings for a cancelled or expired batch that is resumed.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -311,6 +321,28 @@ pub struct ResultList {
 pub struct MessageList {
     /// The messages.
     pub messages: Vec<MessageAnswer>,
+}
+
+/// The failed messages of a batch or a queue, counted by error class.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ErrorSummary {
+    /// The classes that have failed messages, ordered by name.
+    pub classes: Vec<ErrorClassCount>,
+    /// Whether every failed message was counted. Counting stops after a queue's first 100,000.
+    pub complete: bool,
+}
+
+/// The failed messages of one error class.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ErrorClassCount {
+    /// The error class, such as `timeout`.
+    pub error_class: String,
+    /// Number of failed messages.
+    pub count: u32,
+    /// The error of the first of these messages.
+    pub example: Option<String>,
 }
 
 /// The result of a redrive, which requeues failed messages.

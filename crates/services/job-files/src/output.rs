@@ -3,6 +3,7 @@
 use crate::document::Members;
 use crate::error::InputError;
 use crate::options::InputFormat;
+use crate::preview::Preview;
 
 /// A part of a file, in reading order.
 #[derive(Debug)]
@@ -49,6 +50,8 @@ pub struct Summary {
 pub(crate) struct Output<'a> {
     pub(crate) take: &'a mut dyn FnMut(Item) -> Result<(), InputError>,
     pub(crate) notes: Vec<String>,
+    /// The start of a table, once its header is known.
+    pub(crate) preview: Option<Preview>,
 }
 
 impl Output<'_> {

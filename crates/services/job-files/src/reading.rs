@@ -6,6 +6,7 @@ use crate::error::InputError;
 use crate::header::Selection;
 use crate::options::{InputFormat, InputOptions};
 use crate::output::{Item, Output, Summary};
+use crate::preview::Preview;
 use crate::source::{Input, Source};
 use crate::{delimited, detection, json, plain, workbook};
 
@@ -18,9 +19,23 @@ pub fn read(
     options: &InputOptions,
     take: &mut dyn FnMut(Item) -> Result<(), InputError>,
 ) -> Result<Summary, InputError> {
-    let mut output = Output { take, notes: Vec::new() };
+    let mut output = Output { take, notes: Vec::new(), preview: None };
     let format = read_input(&mut file, options, &mut output)?;
     Ok(Summary { format, notes: output.notes })
+}
+
+/// Reads the start of a table, even if `options` do not yet select the prompt's columns.
+///
+/// # Errors
+/// Fails if the format, the worksheet or the header cannot be determined.
+pub fn preview(mut file: impl Read + Seek, options: &InputOptions) -> Result<Preview, InputError> {
+    let mut output = Output { take: &mut |_| Err(InputError::Aborted), notes: Vec::new(), preview: None };
+    let result = read_input(&mut file, options, &mut output);
+    match (output.preview, result) {
+        (Some(preview), _) => Ok(preview),
+        (None, Ok(_) | Err(InputError::Aborted)) => Ok(Preview::default()),
+        (None, Err(error)) => Err(error),
+    }
 }
 
 fn read_input(

@@ -4,6 +4,7 @@ use crate::error::{InputError, listed, quoted};
 use crate::header::{Selection, normalized};
 use crate::mapping::Mapping;
 use crate::output::{Layout, Output};
+use crate::preview::Preview;
 use crate::row::{Cell, Row, Rows, Sample, is_numeric};
 
 /// How cells are assigned to columns.
@@ -26,6 +27,7 @@ pub(crate) fn read(
     let mut data = sample.rows;
     let header = take_header(&mut data, selection, &mut output.notes)?;
     let shape = Shape::new(header, &data, alignment);
+    output.preview = Some(Preview::new(&shape.columns, &data));
     let mapping = Mapping::new(shape.columns.clone(), selection, &data, &mut output.notes)?;
     let Some(first_number) = data.first().map(|row| row.number) else {
         return Err(InputError::file("has a header but no data rows"));

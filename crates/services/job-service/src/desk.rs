@@ -1,6 +1,7 @@
 //! The queue and worker operations behind the HTTP API.
 
 mod batches;
+mod failures;
 pub(crate) mod files;
 mod submitting;
 
@@ -11,11 +12,10 @@ use tollgate_api::{
     FieldError, QueueAnswer, QueueChange, RedriveRequest, WorkerAnswer, WorkerList, WorkerLog, WorkerLogLine,
 };
 use tollgate_gateway::{Gateway, Grant};
-use tollgate_job_workers::read_messages;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
-    Applied, Change, DeadPlace, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal,
-    Selection, WorkerId,
+    Applied, Change, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal, Selection,
+    WorkerId,
 };
 use tollgate_node::Node;
 use tollgate_notify::BatchNotifier;
@@ -23,7 +23,6 @@ use tollgate_notify::BatchNotifier;
 use self::batches::{batch_id, message_id};
 pub use self::submitting::Submitted;
 use crate::error::JobRequestError;
-use crate::message_result::MessageResult;
 use crate::news::cluster_secret;
 use crate::{documents, queue_settings};
 
@@ -210,35 +209,6 @@ impl JobDesk {
         self.grant.check_unbound()?;
         let queue = queue_name(name)?;
         self.change(self.node().job_group_of(&queue)?, Change::DeleteQueue(queue)).await.map(drop)
-    }
-
-    /// Lists up to `most` failed messages after `after`, in batch order and with their contents.
-    ///
-    /// # Errors
-    /// Fails if the queue or the cursor's message does not exist.
-    pub async fn dead_letters(
-        &self,
-        queue: &str,
-        after: Option<&str>,
-        most: usize,
-    ) -> Result<Vec<MessageResult>, JobRequestError> {
-        self.grant.check_unbound()?;
-        let name = queue_name(queue)?;
-        self.find_queue(&name).await?;
-        let after = match after {
-            None => None,
-            Some(after) => {
-                let message = message_id(after)?;
-                let (batch, _) = self.find_batch(message.batch).await?;
-                Some(DeadPlace { order: batch.order, index: message.index })
-            }
-        };
-        let group = self.node().job_group_of(&name)?;
-        let query = Query::DeadLetters(name, after, most.min(MAX_LISTED));
-        let Found::DeadLetters(letters) = self.node().query_jobs(group, query).await? else { return Ok(Vec::new()) };
-        let ids: Vec<_> = letters.iter().map(|(place, letter)| letter.batch.message(place.index)).collect();
-        let found = read_messages(self.node(), group, &ids).await?;
-        Ok(found.iter().map(MessageResult::of).collect())
     }
 
     /// Requeues failed messages and returns their number.

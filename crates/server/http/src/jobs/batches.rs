@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use serde::Serialize;
 use tollgate_api::{BatchAnswer, ResumeRequest};
-use tollgate_job_service::{Export, JobDesk, ResultFormat};
+use tollgate_job_service::{Export, JobDesk, MessageFilter, ResultFormat};
 
 use super::desk::Desk;
 use super::problems::{parsed, refused};
@@ -32,6 +32,7 @@ pub(super) fn listed(name: &str, items: &[impl Serialize]) -> Response {
     params(
         ("after" = Option<String>, Query, description = "Pagination cursor: start after the batch with this ID"),
         ("limit" = Option<u32>, Query, description = "Maximum number of batches, up to 1000. Defaults to 100"),
+        ("queue" = Option<String>, Query, description = "Return only the batches of this queue"),
     ),
     responses(
         (status = 200, description = "The batches", body = tollgate_api::BatchList),
@@ -41,9 +42,9 @@ pub(super) fn listed(name: &str, items: &[impl Serialize]) -> Response {
     )
 ))]
 pub(super) async fn list(Desk(desk): Desk, parameters: Parameters) -> Result<Response, ProblemResponse> {
-    let [after, limit] = parameters.only(["after", "limit"])?;
+    let [after, limit, queue] = parameters.only(["after", "limit", "queue"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
-    let batches = desk.batches(after.as_deref(), limit).await.map_err(refused)?;
+    let batches = desk.batches(queue.as_deref(), after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("batches", &batches))
 }
 
@@ -164,6 +165,8 @@ const STATUSES: [&str; 6] = ["waiting", "running", "succeeded", "failed", "cance
         ("state" = Option<String>, Query, description = "Return only messages with this status, such as `failed`"),
         ("after" = Option<String>, Query, description = "Pagination cursor: start after the message with this ID"),
         ("limit" = Option<u32>, Query, description = "Maximum number of messages, up to 1000. Defaults to 100"),
+        ("error_class" = Option<String>, Query, description = "Return only messages with this error class, such as `timeout`"),
+        ("search" = Option<String>, Query, description = "Return only messages with this ID, or with this text in their custom ID, prompt, result or error"),
     ),
     responses(
         (status = 200, description = "The messages", body = tollgate_api::MessageList),
@@ -178,12 +181,14 @@ pub(super) async fn messages(
     Name(batch): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
-    let [state, after, limit] = parameters.only(["state", "after", "limit"])?;
+    let [state, after, limit, error_class, search] =
+        parameters.only(["state", "after", "limit", "error_class", "search"])?;
     if state.as_deref().is_some_and(|state| !STATUSES.contains(&state)) {
         return Err(bad_field("state", format!("must be one of {}", STATUSES.join(", "))));
     }
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
-    let messages = desk.messages(&batch, state.as_deref(), after.as_deref(), limit).await.map_err(refused)?;
+    let filter = MessageFilter { status: state, error_class, search };
+    let messages = desk.messages(&batch, &filter, after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("messages", &messages))
 }
 

@@ -1,11 +1,12 @@
-//! Handlers that list and retry a queue's failed messages (dead letters).
+//! Handlers that list, count and retry failed messages (dead letters).
 
 use crate::body::OptionalJson;
 use crate::place::{Name, Parameters};
 use crate::respond::ProblemResponse;
 use axum::Json;
 use axum::response::Response;
-use tollgate_api::{RedriveAnswer, RedriveRequest};
+use tollgate_api::{ErrorSummary, RedriveAnswer, RedriveRequest};
+use tollgate_job_service::MessageFilter;
 
 use super::batches::{USUAL_LIMIT, listed};
 use super::desk::Desk;
@@ -18,6 +19,8 @@ use super::problems::{parsed, refused};
         ("queue" = String, Path, description = "Name of the queue"),
         ("after" = Option<String>, Query, description = "Pagination cursor: start after the message with this ID"),
         ("limit" = Option<u32>, Query, description = "Maximum number of messages, up to 1000. Defaults to 100"),
+        ("error_class" = Option<String>, Query, description = "Return only messages with this error class, such as `timeout`"),
+        ("search" = Option<String>, Query, description = "Return only messages with this ID, or with this text in their custom ID, prompt, result or error"),
     ),
     responses(
         (status = 200, description = "The messages", body = tollgate_api::MessageList),
@@ -31,10 +34,49 @@ pub(super) async fn list(
     Name(queue): Name,
     parameters: Parameters,
 ) -> Result<Response, ProblemResponse> {
-    let [after, limit] = parameters.only(["after", "limit"])?;
+    let [after, limit, error_class, search] = parameters.only(["after", "limit", "error_class", "search"])?;
     let limit = parsed("limit", limit, "a whole number")?.unwrap_or(USUAL_LIMIT);
-    let messages = desk.dead_letters(&queue, after.as_deref(), limit).await.map_err(refused)?;
+    let filter = MessageFilter { status: None, error_class, search };
+    let messages = desk.dead_letters(&queue, &filter, after.as_deref(), limit).await.map_err(refused)?;
     Ok(listed("messages", &messages))
+}
+
+/// Counts the failed messages of a queue by error class.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/queues/{queue}/errors", params(("queue" = String, Path, description = "Name of the queue")),
+    responses(
+        (status = 200, description = "The counts", body = ErrorSummary),
+        (status = 400, description = "A parameter is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
+    )
+))]
+pub(super) async fn queue_errors(
+    Desk(desk): Desk,
+    Name(queue): Name,
+    parameters: Parameters,
+) -> Result<Json<ErrorSummary>, ProblemResponse> {
+    let [] = parameters.only([])?;
+    desk.queue_errors(&queue).await.map(Json).map_err(refused)
+}
+
+/// Counts the failed messages of a batch by error class.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/batches/{batch}/errors", params(("batch" = String, Path, description = "ID of the batch")),
+    responses(
+        (status = 200, description = "The counts", body = ErrorSummary),
+        (status = 400, description = "A parameter is invalid"),
+        (status = 404, description = "The batch does not exist"),
+        (status = 503, description = "The queue's Raft group has no leader"),
+    )
+))]
+pub(super) async fn batch_errors(
+    Desk(desk): Desk,
+    Name(batch): Name,
+    parameters: Parameters,
+) -> Result<Json<ErrorSummary>, ProblemResponse> {
+    let [] = parameters.only([])?;
+    desk.batch_errors(&batch).await.map(Json).map_err(refused)
 }
 
 /// Retries the failed messages of a queue.

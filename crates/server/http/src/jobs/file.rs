@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tempfile::SpooledTempFile;
 use tokio::sync::{Semaphore, mpsc};
-use tollgate_api::{Problem, parse_value};
-use tollgate_job_files::{InputError, InputOptions, Item, Summary, is_workbook};
+use tollgate_api::{FilePreview, Problem, parse_value};
+use tollgate_job_files::{InputError, InputOptions, Item, Preview, Summary, is_workbook};
 use tollgate_job_service::{JobDesk, JobRequestError, RawMessage, Submitted, Upload, UploadLine};
 
 use super::form::Form;
@@ -32,19 +32,12 @@ pub(super) struct Loaded {
 }
 
 pub(super) async fn load(desk: &JobDesk, submitted: Submitted, form: Form) -> Result<Loaded, ProblemResponse> {
-    let Form { spool: Spool { mut file, digest }, settings, media_type } = form;
+    let Form { spool: Spool { file, digest }, settings, media_type } = form;
     let options = settings.input_options(media_type)?;
-    let needs_permit = is_workbook(&mut file).map_err(|error| unreadable(error.into()))?;
-    let permit = if needs_permit { WORKBOOKS.acquire().await.ok() } else { None };
 
     // The parser waits while a chunk is queued, and stops when the receiver is dropped.
     let (sender, chunks) = mpsc::channel(1);
-    let parsing = blocking(move || {
-        let _permit = permit;
-        // A workbook parser may panic on a damaged file.
-        catch_unwind(AssertUnwindSafe(|| parse(file, &options, &sender)))
-            .unwrap_or_else(|_| Err(InputError::Invalid { field: "file", problem: "is damaged".to_owned() }))
-    });
+    let parsing = read_with(file, move |file| parse(file, &options, &sender));
     let mut upload = None;
     let (summary, taken) = futures::join!(parsing, take(desk, submitted, &settings, chunks, &mut upload));
 
@@ -61,6 +54,28 @@ pub(super) async fn load(desk: &JobDesk, submitted: Submitted, form: Form) -> Re
             Err(problem)
         }
     }
+}
+
+/// Returns the columns and first rows of a file.
+pub(super) async fn first_rows(form: Form) -> Result<FilePreview, ProblemResponse> {
+    let options = form.settings.input_options(form.media_type)?;
+    let read = read_with(form.spool.file, move |file| tollgate_job_files::preview(file, &options)).await;
+    read.map(|Preview { columns, rows }| FilePreview { columns, rows }).map_err(unreadable)
+}
+
+/// Runs a file's parser on a blocking thread.
+async fn read_with<T: Send + 'static>(
+    mut file: SpooledTempFile,
+    parser: impl FnOnce(SpooledTempFile) -> Result<T, InputError> + Send + 'static,
+) -> Result<T, InputError> {
+    let permit = if is_workbook(&mut file)? { WORKBOOKS.acquire().await.ok() } else { None };
+    blocking(move || {
+        let _permit = permit;
+        // A workbook parser may panic on a damaged file.
+        catch_unwind(AssertUnwindSafe(|| parser(file)))
+            .unwrap_or_else(|_| Err(InputError::Invalid { field: "file", problem: "is damaged".to_owned() }))
+    })
+    .await
 }
 
 fn parse(

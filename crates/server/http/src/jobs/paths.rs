@@ -38,8 +38,8 @@ pub(crate) fn scope_of(method: &Method, path: &str) -> Option<Scope> {
 
 /// Returns whether the request body is streamed instead of buffered.
 pub(crate) fn is_upload(method: &Method, path: &str) -> bool {
-    let is_batch =
-        path.starts_with("/v1/queues/") && (path.ends_with("/batches") || path.ends_with("/batches/estimate"));
+    let is_batch = path.starts_with("/v1/queues/")
+        && ["/batches", "/batches/estimate", "/batches/preview"].iter().any(|end| path.ends_with(end));
     method == Method::POST
         && (is_batch || matches!(path, "/openai/v1/files" | "/openai/files" | "/anthropic/v1/messages/batches"))
 }

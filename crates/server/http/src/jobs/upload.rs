@@ -1,4 +1,4 @@
-//! Handlers that submit or estimate a batch.
+//! Handlers that submit, estimate or preview a batch.
 
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -9,7 +9,7 @@ use tollgate_job_service::{JobDesk, SkippedLines, Submitted, Upload};
 use tollgate_jobs::BatchId;
 
 use super::desk::Desk;
-use super::file::{Loaded, load};
+use super::file::{Loaded, first_rows, load};
 use super::form::Form;
 use super::headers::{forwarded, idempotency_key};
 use super::problems::refused;
@@ -98,20 +98,58 @@ pub(super) async fn estimate(
     Ok(Json(estimate).into_response())
 }
 
+/// Returns the columns and first rows of a batch's file.
+///
+/// Takes the same body and settings as a submission, but needs no `column` or `prompt`. Reads only the start of the file,
+/// and stores nothing. Use an estimate to validate the messages and the batch settings.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/queues/{queue}/batches/preview",
+    params(("queue" = String, Path, description = "Name of the queue"), super::settings::Settings),
+    request_body = tollgate_api::BatchRequest,
+    responses(
+        (status = 200, description = "The start of the table", body = tollgate_api::FilePreview),
+        (status = 400, description = "The file or a setting is invalid"),
+        (status = 404, description = "The queue does not exist"),
+        (status = 408, description = "The upload timed out"),
+        (status = 413, description = "The file is too large"),
+        (status = 415, description = "The request body is compressed, which is not supported"),
+        (status = 503, description = "The queue is unavailable"),
+        (status = 507, description = "The disk is full"),
+    )
+))]
+pub(super) async fn preview(
+    Desk(desk): Desk,
+    Name(queue): Name,
+    parameters: Parameters,
+    request: Request,
+) -> Result<Response, ProblemResponse> {
+    let form = receive_form(&desk, &queue, parameters, request).await?;
+    Ok(Json(first_rows(form).await?).into_response())
+}
+
 async fn receive(
     desk: &JobDesk,
     submitted: Submitted,
     parameters: Parameters,
     request: Request,
 ) -> Result<Loaded, ProblemResponse> {
+    let submitted = Submitted { headers: forwarded(request.headers()), ..submitted };
+    let form = receive_form(desk, &submitted.queue, parameters, request).await?;
+    Box::pin(load(desk, submitted, form)).await
+}
+
+async fn receive_form(
+    desk: &JobDesk,
+    queue: &str,
+    parameters: Parameters,
+    request: Request,
+) -> Result<Form, ProblemResponse> {
     if request.headers().get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         let detail = "compressed uploads are not supported; send the body without a `content-encoding`";
         return Err(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).into());
     }
-    desk.check_queue(&submitted.queue).await.map_err(refused)?;
-    let submitted = Submitted { headers: forwarded(request.headers()), ..submitted };
-    let form = Form::receive(desk, parameters, request).await?;
-    Box::pin(load(desk, submitted, form)).await
+    desk.check_queue(queue).await.map_err(refused)?;
+    Form::receive(desk, parameters, request).await
 }
 
 /// Commits an upload. If the caller has lost access, discards it and returns the error response.

@@ -14,7 +14,8 @@ use super::{JobDesk, MAX_LISTED};
 use crate::documents;
 use crate::error::JobRequestError;
 use crate::export::{self, Export, MessageEncoder, Pages, ResultStream};
-use crate::message_result::{MessageResult, is_emptied, status_of};
+use crate::message_filter::MessageFilter;
+use crate::message_result::{MessageResult, is_emptied};
 use crate::progress;
 use crate::upload::SkippedLines;
 
@@ -81,12 +82,18 @@ impl JobDesk {
         Ok(BatchAnswer { skipped, skipped_count, ..self.batch(&id.to_string()).await? })
     }
 
-    /// Lists up to `most` batches of all queues after `after`, newest first.
+    /// Lists up to `most` batches of one queue or all queues after `after`, newest first.
     ///
     /// # Errors
     /// Fails if a job group is unavailable.
-    pub async fn batches(&self, after: Option<&str>, most: usize) -> Result<Vec<BatchAnswer>, JobRequestError> {
-        let batches = self.stored_batches(after, most.min(MAX_LISTED), |_| true).await?;
+    pub async fn batches(
+        &self,
+        queue: Option<&str>,
+        after: Option<&str>,
+        most: usize,
+    ) -> Result<Vec<BatchAnswer>, JobRequestError> {
+        let is_wanted = |batch: &Batch| queue.is_none_or(|queue| queue == batch.submitted.queue.as_str());
+        let batches = self.matching_batches(after, most.min(MAX_LISTED), &is_wanted).await?;
         Ok(batches.iter().map(|(batch, progress)| documents::batch(batch, progress)).collect())
     }
 
@@ -99,6 +106,15 @@ impl JobDesk {
         after: Option<&str>,
         most: usize,
         is_wanted: fn(&Batch) -> bool,
+    ) -> Result<Vec<(Batch, Progress)>, JobRequestError> {
+        self.matching_batches(after, most, &is_wanted).await
+    }
+
+    async fn matching_batches(
+        &self,
+        after: Option<&str>,
+        most: usize,
+        is_wanted: &(dyn Fn(&Batch) -> bool + Sync),
     ) -> Result<Vec<(Batch, Progress)>, JobRequestError> {
         let after = after.map(batch_id).transpose()?;
         let mut batches = Vec::new();
@@ -116,7 +132,7 @@ impl JobDesk {
         group: u8,
         after: Option<BatchId>,
         most: usize,
-        is_wanted: fn(&Batch) -> bool,
+        is_wanted: &(dyn Fn(&Batch) -> bool + Sync),
     ) -> Result<Vec<(Batch, Progress)>, JobRequestError> {
         let (mut batches, mut after) = (Vec::new(), after);
         while batches.len() < most {
@@ -204,14 +220,14 @@ impl JobDesk {
         Ok(export::encoded(pages, encode))
     }
 
-    /// Lists up to `most` messages after `after`, in order and with their results, optionally filtered by status.
+    /// Lists up to `most` matching messages after `after`, in order and with their results.
     ///
     /// # Errors
     /// Fails if the batch does not exist, its results have expired or the cursor is invalid.
     pub async fn messages(
         &self,
         id: &str,
-        status: Option<&str>,
+        filter: &MessageFilter,
         after: Option<&str>,
         most: usize,
     ) -> Result<Vec<MessageResult>, JobRequestError> {
@@ -220,8 +236,7 @@ impl JobDesk {
         let (mut messages, most) = (Vec::new(), most.min(MAX_LISTED));
         while messages.len() < most {
             let Some(page) = pages.try_next().await? else { break };
-            let wanted = page.iter().filter(|found| status.is_none_or(|status| status_of(found) == status));
-            messages.extend(wanted.take(most - messages.len()).map(MessageResult::of));
+            messages.extend(page.iter().filter_map(|found| filter.select(found)).take(most - messages.len()));
         }
         Ok(messages)
     }
