@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::command::{cargo, run};
 use crate::steps::Steps;
-use crate::{prepare, python_package};
+use crate::{console, prepare, python_package};
 
 /// A workspace of its own, which only `cargo xtask fuzz` builds.
 const FUZZERS: &str = "tests/fuzz/Cargo.toml";
@@ -19,6 +19,7 @@ pub fn lint(steps: &mut Steps) -> Result<()> {
         run(cargo(["metadata", "--format-version=1", "--locked", "--manifest-path", FUZZERS]).stdout(Stdio::null()))
     })?;
     steps.must("Python scripts", || prepare::machine().and_then(|()| python_package::lint_scripts()))?;
+    steps.must("console", console::lint)?;
     steps.must("clippy", || {
         run(cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
     })?;
@@ -33,8 +34,9 @@ pub fn deny() -> Result<()> {
     run(prepare::cargo_deny()?.args(["--offline", "check", "licenses", "bans", "sources"]))
 }
 
-/// Applies the suggestions of clippy and rustfmt.
+/// Applies the suggestions of clippy, rustfmt and Prettier.
 pub fn fix() -> Result<()> {
     run(cargo(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"]))?;
-    run(cargo(["fmt", "--all"]))
+    run(cargo(["fmt", "--all"]))?;
+    console::format()
 }

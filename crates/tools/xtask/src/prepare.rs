@@ -214,9 +214,29 @@ fn install_wheels(wheels: &[(&str, &str)]) -> Result<()> {
     missing.try_for_each(|(wheel, _)| install(&environment, wheel))
 }
 
+/// Returns npm with Node.js 20 or later, which Playwright requires. Debian 12 has only version 18.
+pub(crate) fn npm() -> Result<Command> {
+    let mut npm = Command::new("npm");
+    let is_recent = Command::new("node").args(["-p", "parseInt(process.versions.node) >= 20 ? 'yes' : 'no'"]).output();
+    if is_there("npm") && is_recent.is_ok_and(|output| output.stdout.starts_with(b"yes")) {
+        return Ok(npm);
+    }
+
+    let folder = target().join("nodejs");
+    if !folder.join("bin/npm").is_file() {
+        install_from_conda(&folder, &["nodejs=22"]).context("install Node.js 20 or later with npm, or micromamba")?;
+    }
+    npm.env("PATH", with_path(&folder.join("bin"))?);
+    Ok(npm)
+}
+
 /// Installs Chromium for the browser tests.
 pub(crate) fn browser() -> Result<()> {
-    if is_there("chromium") { Ok(()) } else { install_packages(&["chromium"]) }
+    if is_there("chromium") || std::env::var_os("CHROMIUM").is_some() {
+        Ok(())
+    } else {
+        install_packages(&["chromium"])
+    }
 }
 
 /// Installs the system packages that are missing.

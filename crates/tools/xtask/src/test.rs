@@ -12,7 +12,7 @@ use crate::sim::Simulation;
 use crate::skipped::SkipLog;
 use crate::steps::Steps;
 use crate::upgrade::{self, UpgradeArgs};
-use crate::{prepare, python_package};
+use crate::{console, prepare, python_package};
 
 /// Simulation seeds of `--fast`, of the default run and of `--all`. A seed takes about a second of one core.
 const FAST_SEEDS: u64 = 4;
@@ -33,6 +33,9 @@ pub struct TestArgs {
     /// Run only the tests of the Python package, against the binary TOLLGATE_BIN or else a new debug build.
     #[arg(long)]
     python: bool,
+    /// Run only the browser tests of the console, against the binary TOLLGATE_BIN or else a new debug build.
+    #[arg(long)]
+    console: bool,
 }
 
 /// Runs the tests that the options select.
@@ -41,6 +44,7 @@ pub fn test(args: &TestArgs, steps: &mut Steps) -> Result<()> {
     let outcome = match args {
         TestArgs { fast: true, .. } => fast(steps, &skips),
         TestArgs { python: true, .. } => python_only(steps, &skips),
+        TestArgs { console: true, .. } => console_only(steps),
         TestArgs { all: true, .. } => standard(steps, &skips).and_then(|()| slow(steps, &skips)),
         TestArgs { .. } => standard(steps, &skips),
     };
@@ -68,13 +72,18 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.must("install system packages", prepare::machine)?;
     let runner = steps.must("build, and install other tools", || {
         let build = || run(cargo(["test", "--no-run", "--tests"]).args(WORKSPACE));
-        beside(build, || prepare::python_modules().and_then(|()| prepare::deploy_tools()))?;
+        beside(build, || {
+            prepare::python_modules()?;
+            prepare::deploy_tools()?;
+            prepare::browser()
+        })?;
         prepare::nextest()
     })?;
     steps.check("Rust tests", || run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable())));
     steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
     // Not beside a build, which can make the nodes of these tests miss their deadlines.
     steps.check("Python package", || python_package::test(&debug_node(), skips));
+    steps.check("console smoke test", || console::smoke_test(&debug_node()));
 
     let simulation = steps.must("build the simulation", Simulation::build)?;
     steps.check("simulation tests", Simulation::test);
@@ -86,7 +95,6 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
 /// What `--all` adds.
 fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     let runner = steps.must("install more tools", || {
-        prepare::browser()?;
         prepare::litellm()?;
         prepare::llama_cpp()?;
         prepare::distribution_tools()?;
@@ -95,6 +103,7 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.check("slow Rust tests", || {
         run(nextest(runner, "slow").args(WORKSPACE).args(["--tests", "--run-ignored", "all"]).envs(skips.variable()))
     });
+    steps.check("console", || console::test(&debug_node()));
     steps.check("rolling upgrade", || upgrade::upgrade(&UpgradeArgs::default()));
     steps.check("fuzzing", || fuzz::fuzz(&FuzzArgs::BRIEF));
     steps.check("more simulation seeds", || Simulation::build()?.sweep(1 + SEEDS..1 + ALL_SEEDS));
@@ -103,11 +112,20 @@ fn slow(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
 
 fn python_only(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
     steps.must("install tools", prepare::machine)?;
-    let node = match std::env::var_os(python_package::NODE) {
-        Some(node) => PathBuf::from(node),
-        None => steps.must("build", || run(cargo(["build", "--locked", "-p", "tollgate"])).map(|()| debug_node()))?,
-    };
+    let node = node_under_test(steps)?;
     steps.must("Python package", || python_package::test(&node, skips))
+}
+
+fn console_only(steps: &mut Steps) -> Result<()> {
+    let node = node_under_test(steps)?;
+    steps.must("console", || console::test(&node))
+}
+
+fn node_under_test(steps: &mut Steps) -> Result<PathBuf> {
+    match std::env::var_os(python_package::NODE) {
+        Some(node) => Ok(PathBuf::from(node)),
+        None => steps.must("build", || run(cargo(["build", "--locked", "-p", "tollgate"])).map(|()| debug_node())),
+    }
 }
 
 /// Runs a build beside work that mostly waits, and waits for both.
