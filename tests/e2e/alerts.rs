@@ -97,6 +97,8 @@ async fn an_alert_is_explained_by_its_rule_its_route_and_what_hides_it() {
         "clear": 100.0, "for_ms": 30_000, "keep_firing_for_ms": 60_000, "severity": "warning", "route": null,
         "receivers": ["webhook"], "silenced_by": [], "inhibited_by": null}]});
     assert_eq!(explained.body, expected);
+    let listed = node.get("/v1/alerts/rules").await.body;
+    assert!(listed["rules"].as_array().is_some_and(|rules| rules.contains(&expected)), "{listed}");
     let silence = json!({"matchers": {"signal": "disk_full"}, "duration_ms": 60_000, "author": "e"});
     let id = node.call(Method::POST, "/v1/silences", silence).await.body["id"].clone();
     for (node_label, route) in [("2", json!(0)), ("4", Value::Null)] {

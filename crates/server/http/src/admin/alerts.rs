@@ -1,16 +1,17 @@
 //! Handlers that list, test and explain alerts under `/v1/alerts`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use tollgate_alerts::{
-    AlertOptions, Attempt, Content, Labels, Ledger, Message, RetryLater, Rule, Severity, Signal, Standing, Status,
-    Subject, Suppressions,
+    AlertOptions, Attempt, Content, Labels, Ledger, Message, RetryLater, Route, Rule, Severity, Signal, Standing,
+    Status, Subject, Suppressions,
 };
 use tollgate_api::{
-    AlertSeverity, AlertsAnswer, ExplainAnswer, ExplainedMetric, FiringAlert, Problem, RecentAlert, TestAlertAnswer,
-    TestAlertRequest, UndeliveredMessage, WaitingMessage, validate_labels,
+    AlertRoute, AlertRuleList, AlertSeverity, AlertsAnswer, ExplainAnswer, ExplainedMetric, FiringAlert, Problem,
+    RecentAlert, TestAlertAnswer, TestAlertRequest, UndeliveredMessage, WaitingMessage, validate_labels,
 };
 use tollgate_gateway::Gateway;
 
@@ -83,7 +84,12 @@ fn answer(ledger: &Ledger, options: &AlertOptions, evaluator: Option<u64>, now_m
     }
 }
 
-fn firing(subject: &Subject, standing: &Standing, options: &AlertOptions, hidden: &Suppressions<'_>) -> FiringAlert {
+pub(crate) fn firing(
+    subject: &Subject,
+    standing: &Standing,
+    options: &AlertOptions,
+    hidden: &Suppressions<'_>,
+) -> FiringAlert {
     let severity = options.rule(&subject.rule, standing.signal).map(|rule| rule.severity);
     FiringAlert {
         rule: subject.rule.clone(),
@@ -175,23 +181,43 @@ pub(crate) async fn explain(
 ) -> Result<axum::Json<ExplainAnswer>, ProblemResponse> {
     let subject = subject(parameters)?;
     let options = gateway.node().alert_options();
-    let of_name: Vec<&Rule> = options.rules.iter().filter(|rule| rule.name == subject.rule).collect();
-    if of_name.is_empty() {
+    if !options.rules.iter().any(|rule| rule.name == subject.rule) {
         let mut known: Vec<&str> = options.rules.iter().map(|rule| rule.name.as_str()).collect();
         known.dedup();
         return Err(not_found(format!("rule {:?} not found; available rules: {}", subject.rule, known.join(", "))));
     }
+    Ok(axum::Json(explanation(&gateway, &options, subject)))
+}
 
+/// Lists the alert rules and routes.
+///
+/// They come from this node's configuration.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/alerts/rules",
+    responses((status = 200, description = "The rules and routes", body = AlertRuleList))
+))]
+pub(crate) async fn rules(State(gateway): State<Arc<Gateway>>) -> axum::Json<AlertRuleList> {
+    let options = gateway.node().alert_options();
+    let names: BTreeSet<String> = options.rules.iter().map(|rule| rule.name.clone()).collect();
+    let rules = names.into_iter().map(|rule| explanation(&gateway, &options, Subject { rule, labels: Labels::new() }));
+    let route = |route: &Route| AlertRoute {
+        matchers: route.matchers.iter().map(|matcher| (matcher.label.clone(), matcher.any_of.clone())).collect(),
+        receivers: route.to.clone(),
+    };
+    axum::Json(AlertRuleList { rules: rules.collect(), routes: options.policy.routes.iter().map(route).collect() })
+}
+
+fn explanation(gateway: &Gateway, options: &AlertOptions, subject: Subject) -> ExplainAnswer {
+    let of_name: Vec<&Rule> = options.rules.iter().filter(|rule| rule.name == subject.rule).collect();
     let now_ms = gateway.node().alert_time_ms();
 
     // Read the ledger once, so that the explanation is consistent.
     let metrics = gateway.node().read_alerts(|ledger| {
         let hidden = ledger.suppressions_at(now_ms);
         let is_one_of_several = of_name.len() > 1;
-        of_name.iter().map(|rule| explained(rule, &subject, is_one_of_several, &options, &hidden)).collect()
+        of_name.iter().map(|rule| explained(rule, &subject, is_one_of_several, options, &hidden)).collect()
     });
-
-    Ok(axum::Json(ExplainAnswer { rule: subject.rule, labels: subject.labels, metrics }))
+    ExplainAnswer { rule: subject.rule, labels: subject.labels, metrics }
 }
 
 /// Parses the rule and labels of an alert from the query parameters.
