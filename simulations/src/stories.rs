@@ -11,6 +11,7 @@ mod job_driver;
 mod lasting_holds;
 mod mixed_limits;
 mod replaced_node;
+mod size_bounds;
 mod spend_ledger;
 mod stage;
 mod total_partition;
@@ -32,6 +33,7 @@ pub(crate) enum Story {
     TotalPartition,
     MixedLimits,
     TwoTenants,
+    SizeBounds,
     CleanRestarts,
     BusyQuota,
     BusyInline,
@@ -51,6 +53,7 @@ impl Story {
             14 => Some(Self::ReplacedNode),
             15 => Some(Self::TotalPartition),
             16 => Some(Self::MixedLimits),
+            17 if seed / INTERVAL % 2 == 1 => Some(Self::SizeBounds),
             17 => Some(Self::TwoTenants),
             39 if seed / INTERVAL % 4 == 3 => Some(Self::Credits),
             28 => Some(Self::CleanRestarts),
@@ -73,6 +76,7 @@ impl Story {
             Self::TotalPartition => (3, total_partition::run),
             Self::MixedLimits => (3, mixed_limits::run),
             Self::TwoTenants => (3, two_tenants::run),
+            Self::SizeBounds => (3, size_bounds::run),
             Self::CleanRestarts => (3, clean_restarts::run),
             Self::BusyQuota => (3, busy_quota::run),
             Self::Counters => (3, counters::run),

@@ -15,6 +15,7 @@ use tollgate_llm::CacheScope;
 use crate::NodeId;
 use crate::guard::GuardEntry;
 use crate::provider_change::ProviderChange;
+use crate::size_overrides::SizeBounds;
 use crate::state::{Change, ClusterState};
 
 /// Maximum number of entries. The oldest is evicted first.
@@ -93,6 +94,8 @@ pub enum AuditEvent {
     ModeChosen(Mode, i64),
     /// Adaptive batch sizing was frozen (`true`) or resumed (`false`).
     SizesFrozen(bool),
+    /// A lane's size bounds were set or removed. This variant is part of encoding extension 6.
+    SizesBounded(String, Option<SizeBounds>),
 }
 
 /// The human-readable identity of a bucket.
@@ -190,6 +193,7 @@ impl Before {
             Change::EndSilence(number, _) => AuditEvent::SilenceEnded(*number),
             Change::Guard(GuardEntry::Chosen { mode, choice, .. }) => AuditEvent::ModeChosen(*mode, choice.until_ms),
             Change::Guard(GuardEntry::Sizes { are_frozen, .. }) => AuditEvent::SizesFrozen(*are_frozen),
+            Change::Guard(GuardEntry::Bounds { lane, to }) => AuditEvent::SizesBounded(lane.clone(), *to),
             Change::Guard(GuardEntry::Ruled { .. } | GuardEntry::Load(_) | GuardEntry::Breaker { .. })
             | Change::Provider(ProviderChange::Configured(..))
             | Change::Introduce { .. }

@@ -104,6 +104,9 @@ pub enum ChangeFailure {
         "`prices`, `other_models`, `proxy`, `stream_usage`, `idle_timeout_ms`, `translate` and a route provider's `model` can first be set only while every node is up and runs a version that supports them"
     )]
     OlderLlmPeer,
+    /// A member may not be able to decode size bounds. This is never sent to another node.
+    #[error("batch size bounds require every node to run a version that supports them")]
+    OlderSizingPeer,
 }
 
 /// Converts the result of a rejected change into an error.

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{BreakerState, Calls, Mode, ModeStatus};
+use tollgate_limiter::Planted;
+
+use crate::size_overrides::{SizeBounds, SizeOverrides};
 
 /// Maximum number of changes in the history. The oldest is evicted first.
 const MAX_CHANGES: usize = 256;
@@ -60,6 +63,8 @@ pub enum GuardEntry {
     Sizes { are_frozen: bool, by: String, at_ms: i64 },
     /// The breaker of a lane has changed.
     Breaker { lane: String, to: BreakerRecord, calls: Calls, at_ms: i64 },
+    /// Sets or removes the size bounds of a lane. This variant is part of encoding extension 6.
+    Bounds { lane: String, to: Option<SizeBounds> },
 }
 
 /// An entry in the history of mode, breaker and batch sizing changes.
@@ -93,7 +98,7 @@ pub struct Guard {
     /// The load factor of adaptive limits, in thousandths.
     load: Permille,
     breakers: BTreeMap<String, BreakerRecord>,
-    are_sizes_frozen: bool,
+    sizes: SizeOverrides,
     changes: VecDeque<GuardChange>,
 }
 
@@ -135,7 +140,12 @@ impl Guard {
 
     /// Returns whether adaptive batch sizing is frozen.
     pub fn are_sizes_frozen(&self) -> bool {
-        self.are_sizes_frozen
+        self.sizes.are_frozen
+    }
+
+    /// Returns the size bounds that operators have set, keyed by lane.
+    pub fn size_bounds(&self) -> &BTreeMap<String, SizeBounds> {
+        &self.sizes.bounds
     }
 
     /// The latest changes, oldest first.
@@ -143,7 +153,7 @@ impl Guard {
         &self.changes
     }
 
-    /// Applies an entry. Returns `false` if it is stale or the breaker table is full.
+    /// Applies an entry. Returns `false` if it is stale or its table is full.
     pub(crate) fn apply(&mut self, entry: &GuardEntry) -> bool {
         match entry {
             GuardEntry::Ruled { version, .. } if *version != self.mode.version => return false,
@@ -155,6 +165,7 @@ impl Guard {
             GuardEntry::Load(permille) => self.load = Permille((*permille).clamp(1, 1_000)),
             GuardEntry::Sizes { are_frozen, by, at_ms } => self.freeze_sizes(*are_frozen, by, *at_ms),
             GuardEntry::Breaker { lane, to, calls, at_ms } => return self.set_breaker(lane, *to, *calls, *at_ms),
+            GuardEntry::Bounds { lane, to } => return self.sizes.set_bounds(lane, *to),
         }
         true
     }
@@ -171,8 +182,11 @@ impl Guard {
     }
 
     fn freeze_sizes(&mut self, are_frozen: bool, by: &str, at_ms: i64) {
-        if self.are_sizes_frozen != are_frozen {
-            self.are_sizes_frozen = are_frozen;
+        if Planted::FreezeDropsBounds.is_made() {
+            self.sizes.bounds.clear();
+        }
+        if self.sizes.are_frozen != are_frozen {
+            self.sizes.are_frozen = are_frozen;
             let (subject, by) = (GuardSubject::Sizes(are_frozen), Some(by.to_owned()));
             self.remember(GuardChange { at_ms, subject, calls: Calls::default(), by });
         }

@@ -146,7 +146,7 @@ impl Change {
             | Self::NoteTokenUse(..)
             | Self::NoteReset(_)
             | Self::NoteJoinToken(_)
-            | Self::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. }) => false,
+            | Self::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. } | GuardEntry::Bounds { .. }) => false,
         }
     }
 }
@@ -247,7 +247,7 @@ impl ClusterState {
             | Change::NoteTokenUse(..)
             | Change::NoteReset(_)
             | Change::NoteJoinToken(_)
-            | Change::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. }) => false,
+            | Change::Guard(GuardEntry::Breaker { .. } | GuardEntry::Sizes { .. } | GuardEntry::Bounds { .. }) => false,
         }
     }
 

@@ -54,7 +54,7 @@ impl LaneName {
     }
 
     /// Returns the endpoint without the tenant.
-    pub(crate) fn plain_endpoint(&self) -> &str {
+    pub fn plain_endpoint(&self) -> &str {
         split(&self.endpoint).map_or(&self.endpoint, |(endpoint, _)| endpoint)
     }
 }

@@ -85,6 +85,10 @@ fn event(event: &AuditEvent) -> Shown {
         }
         AuditEvent::SizesFrozen(true) => says_all("sizes_frozen", String::new()),
         AuditEvent::SizesFrozen(false) => says_all("sizes_adapt", String::new()),
+        AuditEvent::SizesBounded(lane, Some(bounds)) => {
+            with_after("size_bounds_set", lane.clone(), json!({"min_size": bounds.min, "max_size": bounds.max}))
+        }
+        AuditEvent::SizesBounded(lane, None) => says_all("size_bounds_removed", lane.clone()),
     }
 }
 

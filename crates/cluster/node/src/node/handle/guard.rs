@@ -7,8 +7,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_adaptive::Mode;
 use tollgate_limiter::Key;
-use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::change::{ChangeError, ChangeFailure};
 use tollgate_metadata::guard::{BreakerRecord, Guard, GuardEntry};
+use tollgate_metadata::size_overrides::SizeBounds;
 use tollgate_metadata::state::Change;
 use tollgate_peers::peers::wire::{Feature, PeerPart};
 use tollgate_raft::NodeId;
@@ -49,6 +50,23 @@ impl Node {
     /// Returns whether adaptive batch sizing is frozen.
     pub fn are_sizes_frozen(&self) -> bool {
         self.meta.state().read(|state| state.guard().are_sizes_frozen())
+    }
+
+    /// Returns the size bounds that an operator has set for a lane.
+    pub fn size_bounds(&self, lane: &str) -> Option<SizeBounds> {
+        self.meta.state().read(|state| state.guard().size_bounds().get(lane).copied())
+    }
+
+    /// Sets or removes the size bounds of a lane.
+    ///
+    /// # Errors
+    /// Returns [`ChangeError::Superseded`] if too many lanes have bounds. Also fails if a member runs an older version,
+    /// or if the metadata group cannot commit.
+    pub async fn set_size_bounds(&self, lane: String, to: Option<SizeBounds>) -> Result<(), ChangeError> {
+        if !self.await_support(Feature::Surveys).await {
+            return Err(ChangeError::Unavailable(ChangeFailure::OlderSizingPeer));
+        }
+        self.change_guard(GuardEntry::Bounds { lane, to }).await
     }
 
     /// Commits a change to the mode or a circuit breaker.
