@@ -79,6 +79,11 @@ impl TokenKey {
         u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
+    /// Derives an independent key for the purpose that `context` names.
+    pub(crate) fn derive(&self, context: &str) -> [u8; 32] {
+        blake3::derive_key(context, &self.0)
+    }
+
     /// Hashes a credential's secret. The result compares in constant time.
     pub(crate) fn hash(&self, credential: &Credential<'_>) -> blake3::Hash {
         blake3::keyed_hash(&self.0, credential.secret.as_bytes())

@@ -11,6 +11,7 @@ mod credential;
 mod failures;
 mod scope;
 pub mod secrets;
+mod session;
 mod token;
 mod tokens;
 
@@ -18,5 +19,6 @@ pub use anonymous::AnonymousAccess;
 pub use credential::{Credential, TokenKey};
 pub use failures::FailedAttempts;
 pub use scope::{Scope, Scopes};
+pub use session::{SESSION_LIFETIME_MS, SessionKey};
 pub use token::Token;
 pub use tokens::{MAX_TOKENS, Rejection, Tokens};

@@ -11,3 +11,4 @@ mod sealed;
 
 pub use master_keys::{MasterKeyError, MasterKeys};
 pub use sealed::{SealedSecret, UnsealError};
+pub(crate) use sealed::{open, seal};

@@ -19,6 +19,13 @@ pub(crate) fn greet(url: &str, Addresses { rls, resp, .. }: Addresses) {
     ));
 }
 
+/// Prints the address of the web console.
+pub(crate) fn announce_console(url: &str) {
+    // A wildcard address is not a destination that a browser can open.
+    let url = url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:");
+    say(&format!("\nWeb console: {url}/console/\n"));
+}
+
 /// Warns that the node allows anonymous network access, and explains how to require tokens.
 pub(crate) fn tell_what_is_open(addresses: &str, admin_socket: &Path) {
     let socket = std::path::absolute(admin_socket).unwrap_or_else(|_| admin_socket.to_owned());

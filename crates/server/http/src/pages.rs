@@ -22,22 +22,41 @@ use crate::respond::{ProblemResponse, problem};
 /// The header in which a browser reports whether a request is cross-site.
 const FETCH_SITE: &str = "sec-fetch-site";
 
+/// The header that a change needs for its session cookie to apply. A form or a link cannot send it.
+pub(crate) const CONSOLE_HEADER: &str = "tollgate-console";
+
 /// Headers that prevent browsers from executing or framing a response.
 const POLICY: HeaderValue = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'");
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// The allowed host names and CORS origins.
+/// The rules for browsers: allowed host names and CORS origins, and the web console.
 #[derive(Clone, Debug, Default)]
 pub struct Pages {
     hosts: Vec<String>,
     origins: Vec<HeaderValue>,
+    pub(crate) console: Console,
+}
+
+/// The settings of the web console.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Console {
+    /// Whether the node serves the console and accepts session cookies.
+    pub is_enabled: bool,
+    /// Whether the node serves HTTPS.
+    pub uses_tls: bool,
 }
 
 impl Pages {
     /// Allows host names such as `tollgate.internal`, and origins such as `https://console.example`.
     pub fn new(hosts: impl IntoIterator<Item = String>, origins: &[String]) -> Self {
         let origins = origins.iter().filter_map(|origin| HeaderValue::from_str(origin).ok());
-        Self { hosts: hosts.into_iter().collect(), origins: origins.collect() }
+        Self { hosts: hosts.into_iter().collect(), origins: origins.collect(), console: Console::default() }
+    }
+
+    /// Configures the web console, which is otherwise disabled.
+    #[must_use]
+    pub fn with_console(self, console: Console) -> Self {
+        Self { console, ..self }
     }
 
     /// True if a `Host` is an IP address, `localhost`, or a name of this node; its port does not matter.
@@ -55,36 +74,34 @@ impl Pages {
     /// Returns the error if the request must be rejected. Checks `Host` only if anonymous access is enabled, because a
     /// foreign page has no token.
     fn refusal(&self, method: &Method, uri: &Uri, headers: &HeaderMap, is_open: bool) -> Option<Problem> {
-        let host = uri.authority().map(|authority| authority.as_str().as_bytes());
-        let host = host.or_else(|| headers.get(HOST).map(HeaderValue::as_bytes));
-        if let Some(host) = host.filter(|host| is_open && !self.know_host(host)) {
+        if let Some(host) = host_of(uri, headers).filter(|host| is_open && !self.know_host(host)) {
             let detail =
                 format!("unknown host {}; add it to `hosts` to allow it", String::from_utf8_lossy(host).escape_debug());
             return Some(problem(StatusCode::MISDIRECTED_REQUEST, detail));
         }
 
-        if method.is_safe() || !self.is_foreign(host, headers) {
+        let is_allowed = |origin| self.origins.contains(origin);
+        if method.is_safe() || is_same_origin(uri, headers) || headers.get(ORIGIN).is_some_and(is_allowed) {
             return None;
         }
         let detail = "cross-origin request rejected; add the origin to `cors` to allow it";
         Some(problem(StatusCode::FORBIDDEN, detail))
     }
+}
 
-    /// Returns whether a request comes from a disallowed origin. Clients other than browsers send neither header.
-    fn is_foreign(&self, host: Option<&[u8]>, headers: &HeaderMap) -> bool {
-        let origin = headers.get(ORIGIN);
-        if origin.is_some_and(|origin| self.origins.contains(origin)) {
-            return false;
-        }
-        if let Some(site) = headers.get(FETCH_SITE) {
-            return site != "same-origin" && site != "none";
-        }
-        let of_page = |origin: &HeaderValue| {
-            let origin = origin.to_str().ok()?;
-            Some(origin.split_once("://")?.1.as_bytes().to_vec())
-        };
-        origin.is_some_and(|origin| of_page(origin).as_deref().is_none_or(|page| Some(page) != host))
+fn host_of<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a [u8]> {
+    let host = uri.authority().map(|authority| authority.as_str().as_bytes());
+    host.or_else(|| headers.get(HOST).map(HeaderValue::as_bytes))
+}
+
+/// Returns `false` if a request comes from a page of another origin. Clients other than browsers send neither header.
+pub(crate) fn is_same_origin(uri: &Uri, headers: &HeaderMap) -> bool {
+    if let Some(site) = headers.get(FETCH_SITE) {
+        return site == "same-origin" || site == "none";
     }
+    let Some(origin) = headers.get(ORIGIN) else { return true };
+    let parts = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    parts.is_some_and(|(_, host)| Some(host.as_bytes()) == host_of(uri, headers))
 }
 
 /// Adds the host and origin checks, and CORS, to a router.
@@ -108,7 +125,8 @@ async fn check(State((pages, gateway)): State<(Arc<Pages>, Arc<Gateway>)>, reque
     };
     if may_be_shown {
         response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
-        response.headers_mut().insert(CONTENT_SECURITY_POLICY, POLICY);
+        // The console's page has its own policy.
+        response.headers_mut().entry(CONTENT_SECURITY_POLICY).or_insert(POLICY);
     }
     response
 }

@@ -20,7 +20,7 @@ const STALE: &str = "tollgate-stale";
 const REJECTED: [&str; 8] = ["alerts", "audit", "mode", "prices", "providers", "routes", "silences", "tokens"];
 
 /// Routes that describe only the node itself.
-const ALWAYS_CURRENT: [&str; 5] = ["/health", "/healthcheck", "/ready", "/metrics", "/openapi.json"];
+const ALWAYS_CURRENT: [&str; 6] = ["/", "/health", "/healthcheck", "/ready", "/metrics", "/openapi.json"];
 
 /// Adds the stale read check to a router.
 pub(crate) fn guard(router: Router, gateway: Arc<Gateway>) -> Router {

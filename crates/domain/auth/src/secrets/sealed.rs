@@ -80,7 +80,7 @@ impl SealedSecret {
 }
 
 /// Returns `nonce | ciphertext`. The nonce has 192 random bits, so collisions are negligible.
-fn seal(key: &[u8; 32], name: &str, text: &[u8], bits: &mut impl FnMut() -> u128) -> Vec<u8> {
+pub(crate) fn seal(key: &[u8; 32], name: &str, text: &[u8], bits: &mut impl FnMut() -> u128) -> Vec<u8> {
     let mut nonce = [0; NONCE_BYTES];
     nonce[..16].copy_from_slice(&bits().to_le_bytes());
     nonce[16..].copy_from_slice(&bits().to_le_bytes()[..8]);
@@ -89,7 +89,7 @@ fn seal(key: &[u8; 32], name: &str, text: &[u8], bits: &mut impl FnMut() -> u128
     [&nonce[..], &sealed.expect("encrypting into a Vec cannot fail")].concat()
 }
 
-fn open(key: &[u8; 32], name: &str, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
+pub(crate) fn open(key: &[u8; 32], name: &str, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
     let (nonce, sealed) = sealed.split_first_chunk::<NONCE_BYTES>().ok_or(UnsealError::Damaged)?;
     let payload = Payload { msg: sealed, aad: name.as_bytes() };
     let text = XChaCha20Poly1305::new(key.into()).decrypt(&XNonce::from(*nonce), payload);

@@ -24,7 +24,7 @@ pub(crate) fn scope(scope: TokenScope) -> Scope {
     }
 }
 
-fn written(scope: Scope) -> TokenScope {
+pub(crate) fn written(scope: Scope) -> TokenScope {
     match scope {
         Scope::Acquire => TokenScope::Acquire,
         Scope::Read => TokenScope::Read,

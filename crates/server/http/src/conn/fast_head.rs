@@ -15,7 +15,7 @@ use crate::conn::fast_forward_auth;
 use crate::conn::output::Ending;
 use crate::limits::deciding::Format;
 use crate::llm::call_paths::{deployment_of, operation_of};
-use crate::pages::Pages;
+use crate::pages::{CONSOLE_HEADER, Pages};
 use crate::proxies::FORWARDED_FOR;
 
 /// Maximum header count and head size on the fast path. Hyper serves larger requests.
@@ -192,6 +192,7 @@ fn body_bytes(headers: &[Header<'_>], Rules { pages, is_open }: Rules<'_>) -> Op
             || is("upgrade")
             || is("origin")
             || is("sec-fetch-site")
+            || is(CONSOLE_HEADER)
             || is("host") && is_open && !pages.know_host(value)
             || is("connection") && !value.eq_ignore_ascii_case(b"keep-alive")
         {

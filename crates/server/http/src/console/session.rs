@@ -1,0 +1,151 @@
+//! Handlers for `/v1/session`: signing in and out, and the caller's permissions.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, FromRequest, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, SET_COOKIE};
+use axum::response::{IntoResponse, Response};
+use tollgate_api::{SessionAnswer, SessionRequest};
+use tollgate_auth::{Credential, Scope, Scopes};
+use tollgate_gateway::{Caller, Gateway};
+
+use crate::access::{caller_of, credential_of, refusal};
+use crate::admin::tokens::written;
+use crate::body::{self, Json};
+use crate::console::cookie;
+use crate::pages::{Console, is_same_origin};
+use crate::proxies::TrustedProxies;
+use crate::respond::{FullResponse, ProblemResponse, bad_field, not_found, problem};
+
+/// Maximum size of a sign-in request. It is small, because the sender is not authenticated yet.
+const MAX_BODY_BYTES: usize = 4_096;
+
+/// The settings that sessions depend on.
+#[derive(Clone)]
+pub(crate) struct Sessions {
+    pub(crate) console: Console,
+    pub(crate) proxies: Arc<TrustedProxies>,
+}
+
+impl Sessions {
+    /// Checks that a request may set or remove the cookie. Origins in `cors` may not.
+    fn check(&self, request: &Request) -> Result<(), ProblemResponse> {
+        if !self.console.is_enabled {
+            return Err(not_found("the console is disabled on this node; see the setting `console`"));
+        }
+        if !is_same_origin(request.uri(), request.headers()) {
+            return Err(problem(StatusCode::FORBIDDEN, "only this node's own pages can start or end a session").into());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the browser uses TLS, to this node or to a proxy. A client that lies restricts only its own cookie.
+    fn is_secure(&self, request: &Request) -> bool {
+        let is_https =
+            |name: &str| request.headers().get(name).is_some_and(|value| value.as_bytes().starts_with(b"https"));
+        self.console.uses_tls || ["origin", "x-forwarded-proto"].into_iter().any(is_https)
+    }
+}
+
+/// Returns the caller's identity and permissions.
+///
+/// Without a token or a valid session, the response has the scopes of anonymous clients.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/session",
+    responses(
+        (status = 200, description = "The caller's permissions", body = SessionAnswer),
+        (status = 401, description = "The token is unknown, expired or revoked"),
+        (status = 429, description = "This address has failed authentication too often"),
+    )
+))]
+pub(crate) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(sessions): Extension<Sessions>,
+    request: Request,
+) -> Result<Response, FullResponse> {
+    describe(&gateway, caller_of(&request, credential_of(request.headers()), &sessions.proxies))
+}
+
+/// Signs a browser in to the console.
+///
+/// Sets a cookie that has the token's permissions for a week, or until the token ends. It applies only to same-origin
+/// requests, and to changes only with the header `Tollgate-Console: 1`.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/session", request_body = SessionRequest,
+    responses(
+        (status = 200, description = "The session has started", body = SessionAnswer),
+        (status = 400, description = "The request is invalid"),
+        (status = 401, description = "The token is unknown, expired or revoked"),
+        (status = 403, description = "The request comes from another origin"),
+        (status = 404, description = "The console is disabled"),
+        (status = 413, description = "The request body is too large"),
+        (status = 429, description = "This address has failed authentication too often"),
+    )
+))]
+pub(crate) async fn create(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(sessions): Extension<Sessions>,
+    request: Request,
+) -> Result<Response, ProblemResponse> {
+    sessions.check(&request)?;
+    let is_secure = sessions.is_secure(&request);
+    let Caller::Client { address, .. } = caller_of(&request, None, &sessions.proxies) else {
+        return Err(problem(StatusCode::BAD_REQUEST, "the admin socket needs no session").into());
+    };
+
+    let (request, _held) = body::receive(request, MAX_BODY_BYTES, gateway.in_flight()).await?;
+    let Json(SessionRequest { token }) = Json::from_request(request, &()).await?;
+    let credential = token.expose().trim();
+    if !Credential::is_claimed(credential) {
+        return Err(bad_field("token", "must be a Tollgate token or key, which starts with `tg_`"));
+    }
+
+    let described = describe(&gateway, Caller::Client { credential: Some(credential), address });
+    let cookie = || cookie::set(&gateway, Some(&gateway.start_session(credential)), is_secure);
+    Ok(described.map(|response| ([(SET_COOKIE, cookie())], response)).into_response())
+}
+
+/// Signs a browser out of the console.
+///
+/// Removes the cookie. To end every session of a token, revoke the token.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/session",
+    responses(
+        (status = 204, description = "The cookie was removed"),
+        (status = 403, description = "The request comes from another origin"),
+        (status = 404, description = "The console is disabled"),
+    )
+))]
+pub(crate) async fn delete(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(sessions): Extension<Sessions>,
+    request: Request,
+) -> Result<Response, ProblemResponse> {
+    sessions.check(&request)?;
+    let cookie = cookie::set(&gateway, None, sessions.is_secure(&request));
+    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response())
+}
+
+fn describe(gateway: &Gateway, caller: Caller<'_>) -> Result<Response, FullResponse> {
+    let grant = gateway.identify(caller).map_err(|error| refusal(&error))?;
+    let token = grant.token();
+    let scopes = match (caller, token) {
+        (Caller::Operator, _) => Scopes::from_iter([Scope::Admin]),
+        (_, Some(token)) => token.scopes,
+        (_, None) => gateway.open_scopes(),
+    };
+    let answer = SessionAnswer {
+        signed_in: token.is_some(),
+        name: grant.token_name().map(str::to_owned),
+        token_id: grant.author(caller).token,
+        scopes: Scope::ALL.into_iter().filter(|scope| scopes.allow(*scope)).map(written).collect(),
+        prefix: grant.prefix().to_owned(),
+        prefixes: token.map(|token| token.prefixes.clone()).unwrap_or_default(),
+        labels: token.map(|token| token.labels.clone()).unwrap_or_default(),
+        bound: grant.is_bound(),
+        node: gateway.node().number(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    Ok(([(CACHE_CONTROL, "no-store")], axum::Json(answer)).into_response())
+}
