@@ -48,7 +48,8 @@ pub(super) fn read_secret(file: &str) -> io::Result<String> {
     Ok(tollgate_text::decode_secret(&read_bytes(file)?)?)
 }
 
-fn read_bytes(file: &str) -> io::Result<Vec<u8>> {
+/// Reads a file, or standard input for `-`, without decoding it.
+pub(super) fn read_bytes(file: &str) -> io::Result<Vec<u8>> {
     if file != STANDARD_INPUT {
         return std::fs::read(file);
     }

@@ -17,11 +17,14 @@ pub struct Metrics {
     /// How long to retain the usage history that `tollgate analytics` reports, `1d` to `3650d`. Default: `30d`.
     #[serde(deserialize_with = "duration::deserialize")]
     pub retention: Duration,
+    /// Whether to keep up to 15 minutes (6 MiB) of decisions with their labels in memory, for the console and
+    /// `tollgate what-if`. Default: `true`.
+    pub record_decisions: bool,
 }
 
 impl Default for Metrics {
     fn default() -> Self {
-        Self { legacy_names: true, retention: 30 * DAY }
+        Self { legacy_names: true, retention: 30 * DAY, record_decisions: true }
     }
 }
 

@@ -106,32 +106,35 @@ impl ReplayArgs {
     /// # Errors
     /// Fails if the command-line labels are invalid.
     pub(super) fn mapping(&self) -> Result<Mapping, ReplayError> {
-        Ok(Mapping { endpoint: self.endpoint, user: self.by, fixed: self.fixed_labels()? })
-    }
-
-    fn fixed_labels(&self) -> Result<BTreeMap<String, String>, ReplayError> {
         let tier = self.tier.iter().map(|tier| ("tier", tier));
         let given = self.labels.iter().map(|label| (label.name.as_str(), &label.value));
-        let mut labels = BTreeMap::new();
-        for (name, value) in tier.chain(given) {
-            if name == "endpoint" {
-                return Err(ReplayError::label(name, "is derived from the path; use --endpoint"));
-            }
-
-            if labels.insert(name.to_owned(), value.clone()).is_some() {
-                return Err(ReplayError::label(name, "is given twice"));
-            }
-        }
-
-        // Apply the API's validation, so that a replay accepts only requests that the server would.
-        validate_labels(&labels).map_err(|error| ReplayError::Label { field: error.field, problem: error.problem })?;
-        if labels.len() > MAX_FIXED_LABELS {
-            return Err(ReplayError::Label {
-                field: "labels".to_owned(),
-                problem: format!("at most {MAX_FIXED_LABELS} can be added to the labels from the log"),
-            });
-        }
-
-        Ok(labels)
+        Ok(Mapping { endpoint: self.endpoint, user: self.by, fixed: fixed_labels(tier.chain(given))? })
     }
+}
+
+/// Validates the labels to set on all requests.
+pub(super) fn fixed_labels<'a>(
+    given: impl Iterator<Item = (&'a str, &'a String)>,
+) -> Result<BTreeMap<String, String>, ReplayError> {
+    let mut labels = BTreeMap::new();
+    for (name, value) in given {
+        if name == "endpoint" {
+            return Err(ReplayError::label(name, "is derived from the path; use --endpoint"));
+        }
+
+        if labels.insert(name.to_owned(), value.clone()).is_some() {
+            return Err(ReplayError::label(name, "is given twice"));
+        }
+    }
+
+    // Apply the API's validation, so that a replay accepts only requests that the server would.
+    validate_labels(&labels).map_err(|error| ReplayError::Label { field: error.field, problem: error.problem })?;
+    if labels.len() > MAX_FIXED_LABELS {
+        return Err(ReplayError::Label {
+            field: "labels".to_owned(),
+            problem: format!("at most {MAX_FIXED_LABELS} can be added to the labels from the log"),
+        });
+    }
+
+    Ok(labels)
 }

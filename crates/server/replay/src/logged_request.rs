@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_api::{DEFAULT_PREFIX, MAX_LABEL_VALUE_BYTES};
+use tollgate_api::MAX_LABEL_VALUE_BYTES;
 use tollgate_limiter::Grouping;
 
 use super::arguments::{EndpointStyle, UserSource};
@@ -30,11 +30,6 @@ pub(super) struct LoggedRequest {
 }
 
 impl LoggedRequest {
-    /// The namespace of all replayed requests.
-    pub(super) fn prefix(&self) -> &'static str {
-        DEFAULT_PREFIX
-    }
-
     /// Returns the value of a label, including `endpoint`.
     pub(super) fn label(&self, name: &str) -> Option<&str> {
         if name == "endpoint" { Some(&self.endpoint) } else { self.labels.get(name).map(String::as_str) }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tollgate_api::DEFAULT_PREFIX;
 use tollgate_limiter::{
     BucketId, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, Matched, Receipt, Refusal, ShardId, ShardTime,
 };
@@ -17,6 +18,30 @@ const FIRST_COMMIT_NS: i64 = 1_000_000;
 
 /// Units that every logged request costs.
 const COST: u64 = 1;
+
+/// A past request, from a log or from a node's recording.
+pub struct ReplayedRequest<'a> {
+    /// The namespace of its buckets.
+    pub prefix: &'a str,
+    /// Its labels, including `endpoint`.
+    pub labels: Vec<(&'a str, &'a str)>,
+    /// Its costs.
+    pub costs: Costs<'a>,
+    /// Restricts it to the budgets (`true`) or to the other limits (`false`), like the two decisions of an LLM call.
+    pub selects_budgets: Option<bool>,
+}
+
+impl<'a> ReplayedRequest<'a> {
+    pub(super) fn of_logged(request: &'a LoggedRequest) -> Self {
+        let mut labels = vec![("endpoint", request.endpoint.as_str())];
+        labels.extend(request.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        Self { prefix: DEFAULT_PREFIX, labels, costs: Costs::of_requests(COST), selects_budgets: None }
+    }
+
+    pub(super) fn label(&self, name: &str) -> Option<&'a str> {
+        self.labels.iter().find(|(other, _)| *other == name).map(|(_, value)| *value)
+    }
+}
 
 /// Settings of a node that its decisions depend on.
 #[derive(Clone, Debug)]
@@ -96,9 +121,16 @@ impl Replayer {
     /// # Errors
     /// Fails without charging anything if `max_buckets` is reached.
     pub(super) fn decide(&mut self, at: ShardTime, request: &LoggedRequest) -> Result<Ruling, NoRoom> {
+        self.decide_request(at, &ReplayedRequest::of_logged(request))
+    }
+
+    /// Like [`Replayer::decide`], with any prefix and costs.
+    pub(super) fn decide_request(&mut self, at: ShardTime, request: &ReplayedRequest<'_>) -> Result<Ruling, NoRoom> {
         self.advance(at);
-        let matching = self.limits.matching(request.prefix(), Costs::of_requests(COST), |name| request.label(name));
-        let mut asks: Vec<Asked> = matching.map(Asked::new).collect();
+        let matching = self.limits.matching(request.prefix, request.costs, |name| request.label(name));
+        let is_selected =
+            |matched: &Matched| request.selects_budgets.is_none_or(|only| only == matched.limit.is_budget());
+        let mut asks: Vec<Asked> = matching.filter(is_selected).map(Asked::new).collect();
         self.ask_shards(&mut asks);
         let has_room = !asks.iter().any(|asked| matches!(asked.outcome, Some(Outcome::Refused(Refusal::NoRoom))));
         let allowed = has_room && !asks.iter().any(denies);
@@ -166,7 +198,8 @@ fn clocks(at: ShardTime) -> ClockReading {
 
 /// True if this limit blocks the request.
 fn denies(asked: &Asked) -> bool {
-    matches!(asked.outcome, Some(Outcome::Denied(_))) && !asked.matched.limit.shadow
+    matches!(asked.outcome, Some(Outcome::Denied(_) | Outcome::Refused(Refusal::NeverFits { .. })))
+        && !asked.matched.limit.shadow
 }
 
 fn receipt_of(asked: &Asked) -> Option<Receipt> {
@@ -176,7 +209,7 @@ fn receipt_of(asked: &Asked) -> Option<Receipt> {
 fn ruling_of(asked: Asked) -> Option<LimitRuling> {
     let allowed = match asked.outcome {
         Some(Outcome::Admitted(..)) => true,
-        Some(Outcome::Denied(_)) => false,
+        Some(Outcome::Denied(_) | Outcome::Refused(Refusal::NeverFits { .. })) => false,
         _ => return None,
     };
     Some(LimitRuling { bucket: asked.matched.bucket, limit: asked.matched.limit, allowed })

@@ -219,11 +219,11 @@ impl Caller {
 
         // A batch message can wait for its budget, so it is not shortened to the remainder.
         sizing.may_cap &= !plan.call.is_single();
-        let (telemetry, mut rounds) = (self.gateway.telemetry(), 0);
+        let (telemetry, calls, mut rounds) = (self.gateway.telemetry(), request.costs.requests(), 0);
         loop {
             let (requested, costs, started) = (sizing.worst, sizing.worst.reserved_costs(), Instant::now());
-            let mut verdict =
-                self.decide(&Request { costs: Costs::new(None, &costs), ..request }, plan.deadline).await?;
+            let request = Request { costs: Costs::new(None, &costs), ..request };
+            let mut verdict = self.decide(&request, plan.deadline).await?;
             // A local share rests on a remainder that may be stale, so it can overspend the budget.
             let is_local = |budget: &Matched| budget.limit.on_unavailable == OnUnavailable::Local;
             if verdict.degraded && budgets.iter().any(is_local) {
@@ -231,6 +231,7 @@ impl Caller {
                 return Err(undecided(AcquireError::Unavailable.into()));
             }
             if verdict.allowed {
+                telemetry.record_uncounted(&verdict, &request);
                 return Ok(verdict);
             }
 
@@ -258,7 +259,7 @@ impl Caller {
                     status.retry_after_ns = status.retry_after_ns.min(HELD_RETRY_NS);
                 }
             }
-            telemetry.decided(&verdict, &request, took);
+            telemetry.decided(&verdict, &Request { costs: Costs::new(Some(calls), &costs), ..request }, took);
             return Err(Failed::new(Failure::Limited, CallError::OverBudget(Box::new(verdict), advice)));
         }
     }

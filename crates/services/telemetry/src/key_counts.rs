@@ -120,9 +120,9 @@ impl Table {
 
 /// A request's key under one limit.
 #[derive(Clone, Copy)]
-struct RequestKey<'a> {
-    request: &'a Request<'a>,
-    limit: &'a Limit,
+pub(super) struct RequestKey<'a> {
+    pub(super) request: &'a Request<'a>,
+    pub(super) limit: &'a Limit,
 }
 
 impl<'a> RequestKey<'a> {
@@ -131,7 +131,7 @@ impl<'a> RequestKey<'a> {
     }
 
     /// Returns the labels that select the bucket. No other label may appear in an alert.
-    fn labels(self) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
+    pub(super) fn labels(self) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
         let Self { request, limit } = self;
         let by = limit.groupings().filter_map(move |by| Some((by.label, by.value(|name| request.label(name))?)));
 

@@ -4,14 +4,17 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::header::ETAG;
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use tollgate_api::{LimitDocument, LimitList, LimitSource, Problem};
-use tollgate_limiter::{Limit, LimitName};
+use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
+use tollgate_limiter::{Limit, LimitName, Limits};
 use tollgate_node::ChangeError;
 
+use super::preconditions::{self, entity_tag};
+use super::search::listed;
 use crate::body::Json;
-use crate::place::Name;
+use crate::place::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
 use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_gateway::{Gateway, Grant};
@@ -27,19 +30,13 @@ pub(crate) async fn list(
     State(gateway): State<Arc<Gateway>>,
     Extension(grant): Extension<Grant>,
 ) -> axum::Json<LimitList> {
-    let source = |limit: &Limit| match limit.name.provider() {
-        Some(_) => LimitSource::Provider,
-        None if gateway.node().is_from_file(limit) => LimitSource::File,
-        None => LimitSource::Api,
-    };
-    let document = |limit: &Limit| {
-        Some(LimitDocument { source: Some(source(limit)), ..document_from_limit(&grant.view_of(limit)?) })
-    };
-    let limits = gateway.node().limits().iter().filter_map(|(_, limit)| document(limit)).collect();
+    let limits = gateway.node().limits().iter().filter_map(|(_, limit)| listed(&gateway, &grant, limit)).collect();
     axum::Json(LimitList { limits })
 }
 
 /// Returns a limit.
+///
+/// The `ETag` header identifies the definition, for a later change with `If-Match`.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/limits/{name}", params(("name" = String, Path, description = "Name of the limit")),
     responses(
@@ -51,37 +48,103 @@ pub(crate) async fn get(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
     Extension(grant): Extension<Grant>,
-) -> Result<axum::Json<LimitDocument>, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let limits = gateway.node().limits();
     let limit = limits.get(&name).and_then(|(_, limit)| grant.view_of(limit)).ok_or_else(|| unknown(&name))?;
-    Ok(axum::Json(document_from_limit(&limit)))
+    let document = document_from_limit(&limit);
+    Ok(([(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
 }
 
 fn unknown(name: &str) -> ProblemResponse {
     not_found(format!("limit {name:?} not found"))
 }
 
-/// Keeps the existing `prefix`, `match` and `by` if the document omits all three. Otherwise, changing only a tier's
-/// rate would put all requests in one bucket.
-fn keep_scope(document: &mut LimitDocument, present: &Limit) {
-    if document.prefix.is_none() && document.matches.is_empty() && document.by.is_empty() {
+/// The meaning of a document that omits all of `prefix`, `match` and `by`.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum OmittedScope {
+    /// An existing limit keeps them. Otherwise, changing only a tier's rate would put all requests in one bucket.
+    Keep,
+    /// The limit has none.
+    Remove,
+}
+
+impl OmittedScope {
+    /// Parses the query parameter `replace`.
+    pub(super) fn parse(replace: Option<&str>) -> Result<Self, ProblemResponse> {
+        match replace {
+            None | Some("false") => Ok(Self::Keep),
+            Some("true") => Ok(Self::Remove),
+            Some(_) => Err(bad_field("replace", "must be true or false")),
+        }
+    }
+}
+
+/// Returns the limit that saving `document` would add to `limits`.
+pub(super) fn resolve(limits: &Limits, mut document: LimitDocument, scope: OmittedScope) -> Result<Limit, FieldError> {
+    let is_omitted = document.prefix.is_none() && document.matches.is_empty() && document.by.is_empty();
+    if is_omitted
+        && scope == OmittedScope::Keep
+        && let Some((_, present)) = limits.get(&document.name)
+    {
         let LimitDocument { prefix, matches, by, .. } = document_from_limit(present);
         (document.prefix, document.matches, document.by) = (prefix, matches, by);
     }
+    limit_from_document(&document)
+}
+
+/// Gives a document the name from the path.
+fn named(document: LimitDocument, name: &str) -> Result<LimitDocument, ProblemResponse> {
+    if !document.name.is_empty() && document.name != name {
+        let detail = format!("the name {:?} in the body differs from {name:?} in the path", document.name);
+        return Err(bad_field("name", detail));
+    }
+    Ok(LimitDocument { name: name.to_owned(), ..document })
+}
+
+/// Validates a limit without saving it.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/limits/{name}/check", request_body = LimitDocument,
+    params(
+        ("name" = String, Path, description = "Name of the limit"),
+        ("replace" = Option<bool>, Query, description = "As for `PUT /v1/limits/{name}`"),
+    ),
+    responses(
+        (status = 200, description = "The limit as it would be saved", body = LimitDocument),
+        (status = 400, description = "The limit is invalid"),
+        (status = 413, description = "The request body is too large"),
+    )
+))]
+pub(crate) async fn check(
+    State(gateway): State<Arc<Gateway>>,
+    Name(name): Name,
+    parameters: Parameters,
+    Json(document): Json<LimitDocument>,
+) -> Result<axum::Json<LimitDocument>, ProblemResponse> {
+    let scope = OmittedScope::parse(parameters.only(["replace"])?[0].as_deref())?;
+    let limit = resolve(&gateway.node().limits(), named(document, &name)?, scope).map_err(Problem::from)?;
+    Ok(axum::Json(document_from_limit(&limit)))
 }
 
 /// Creates or replaces a limit.
 ///
 /// The limit is persisted and applies from the next decision. If the body omits all of `prefix`, `match` and `by`, an
 /// existing limit keeps them.
+///
+/// `If-Match` with the limit's `ETag` rejects an edit of an outdated definition, and `If-None-Match: *` only creates.
+/// Each node checks its own copy, so simultaneous changes through different nodes can both succeed.
 #[cfg_attr(test, utoipa::path(
-    put, path = "/v1/limits/{name}", params(("name" = String, Path, description = "Name of the limit")),
+    put, path = "/v1/limits/{name}",
+    params(
+        ("name" = String, Path, description = "Name of the limit"),
+        ("replace" = Option<bool>, Query, description = "Whether to remove `prefix`, `match` and `by` if the body omits all three"),
+    ),
     request_body = LimitDocument,
     responses(
         (status = 200, description = "The limit was replaced", body = LimitDocument),
         (status = 201, description = "The limit was created", body = LimitDocument),
         (status = 400, description = "The limit is invalid"),
         (status = 409, description = "The maximum number of limits is reached"),
+        (status = 412, description = "`If-Match` or `If-None-Match` does not hold"),
         (status = 413, description = "The request body is too large"),
         (status = 503, description = "The change could not be committed"),
     )
@@ -89,25 +152,16 @@ fn keep_scope(document: &mut LimitDocument, present: &Limit) {
 pub(crate) async fn put(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
-    Json(mut document): Json<LimitDocument>,
+    uri: Uri,
+    headers: HeaderMap,
+    Json(document): Json<LimitDocument>,
 ) -> Result<Response, ProblemResponse> {
-    if document.name.is_empty() {
-        document.name.clone_from(&name);
-    }
+    // For compatibility, this route accepts unknown query parameters.
+    let replace = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("replace="));
+    let (scope, document) = (OmittedScope::parse(replace)?, named(document, &name)?);
+    let _turn = preconditions::check(gateway.node(), &name, &headers).await?;
 
-    if document.name != name {
-        return Err(bad_field(
-            "name",
-            format!("the name {:?} in the body differs from {name:?} in the path", document.name),
-        ));
-    }
-
-    // A document without a scope keeps the one that the limit has.
-    if let Some((_, present)) = gateway.node().limits().get(&name) {
-        keep_scope(&mut document, present);
-    }
-
-    let limit = limit_from_document(&document).map_err(Problem::from)?;
+    let limit = resolve(&gateway.node().limits(), document, scope).map_err(Problem::from)?;
     let mut document = document_from_limit(&limit);
     let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
 
@@ -119,7 +173,7 @@ pub(crate) async fn put(
     // Register the limit's metric series before its first request.
     gateway.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, axum::Json(document)).into_response())
+    Ok((status, [(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
 }
 
 /// Deletes a limit and its buckets.
@@ -128,13 +182,16 @@ pub(crate) async fn put(
     responses(
         (status = 204, description = "The limit was deleted"),
         (status = 404, description = "The limit does not exist"),
+        (status = 412, description = "`If-Match` does not hold"),
         (status = 503, description = "The change could not be committed"),
     )
 ))]
 pub(crate) async fn delete(
     State(gateway): State<Arc<Gateway>>,
     Name(name): Name,
+    headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
+    let _turn = preconditions::check(gateway.node(), &name, &headers).await?;
     let known = LimitName::new(name.as_str()).map_err(|_| unknown(&name))?;
     let deleted = gateway.node().delete_limit(known).await;
     deleted.map_err(|error| match error {

@@ -156,7 +156,7 @@ impl Live {
         let labels: Vec<_> =
             request.labels.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())).collect();
         let request = Request {
-            prefix: request.prefix(),
+            prefix: tollgate_api::DEFAULT_PREFIX,
             endpoint: &request.endpoint,
             labels: &labels,
             costs: Costs::of_requests(1),

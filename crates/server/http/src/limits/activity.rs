@@ -1,0 +1,122 @@
+//! Handlers that report the cluster's recorded decisions: `/v1/activity` and `/v1/decisions`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Extension, State};
+use tollgate_api::{ActivityAnswer, DecisionList, Problem, validate_labels, validate_prefix};
+use tollgate_gateway::{Gateway, Grant};
+use tollgate_telemetry::recorder::{ClusterRecording, DecisionFilter, Outcome, Viewer};
+
+use crate::place::Parameters;
+use crate::respond::{ProblemResponse, bad_field};
+
+const MAX_NAMES: usize = 100;
+const DEFAULT_DECISIONS: usize = 50;
+const MAX_DECISIONS: usize = 200;
+
+/// The start of a query parameter that names a label.
+const LABEL: &str = "label.";
+
+/// Returns the part of the cluster's recording that the caller may read.
+pub(super) fn recording<'a>(gateway: &'a Gateway, grant: &Grant) -> ClusterRecording<'a> {
+    let viewer = grant.token().filter(|token| token.is_bound()).map(|token| Viewer {
+        prefixes: token.prefixes.clone(),
+        labels: token.labels.clone(),
+        token: Some(token.name.clone()),
+    });
+    ClusterRecording { telemetry: gateway.telemetry(), node: gateway.node(), viewer: viewer.unwrap_or_default() }
+}
+
+/// Returns the recent verdicts and top keys of limits.
+///
+/// By default, the report covers the last minute of the 50 most active limits in the whole cluster. A bound token sees
+/// only its own requests. The report can be 2 seconds old.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/activity",
+    params(
+        ("names" = Option<String>, Query, description = "Up to 100 limits to report, separated by commas"),
+        ("limit" = Option<String>, Query, description = "One limit to report for 5 minutes, with 50 keys instead of 3"),
+    ),
+    responses(
+        (status = 200, description = "The limits that have recent decisions", body = ActivityAnswer),
+        (status = 400, description = "A query parameter is invalid"),
+    )
+))]
+pub(crate) async fn get(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    parameters: Parameters,
+) -> Result<Json<ActivityAnswer>, ProblemResponse> {
+    let [limit, names] = parameters.only(["limit", "names"])?;
+    let names: BTreeSet<_> = names.iter().flat_map(|names| names.split(',')).map(str::to_owned).collect();
+    if names.len() > MAX_NAMES {
+        return Err(bad_field("names", format!("must list at most {MAX_NAMES} limits")));
+    }
+    match limit {
+        Some(_) if !names.is_empty() => Err(bad_field("names", "cannot be combined with `limit`")),
+        Some(limit) => Ok(Json(recording(&gateway, &grant).limit_activity(limit).await)),
+        None => Ok(Json(recording(&gateway, &grant).activity(names).await)),
+    }
+}
+
+/// Lists the cluster's latest decisions.
+///
+/// To filter by labels, add parameters such as `label.user=42` or `label.endpoint=search`. A bound token sees only its
+/// own requests. The list can be 2 seconds old.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/decisions",
+    params(
+        ("limit" = Option<String>, Query, description = "Name of a limit that the requests matched"),
+        ("prefix" = Option<String>, Query, description = "Prefix of the requests. Defaults to all"),
+        ("outcome" = Option<String>, Query, description = "`allowed`, `denied` or `shadow_denied`. With `limit`, the verdict of that limit"),
+        ("count" = Option<u32>, Query, description = "Maximum number of decisions, 1 to 200. Defaults to 50"),
+    ),
+    responses(
+        (status = 200, description = "The decisions", body = DecisionList),
+        (status = 400, description = "A query parameter is invalid"),
+    )
+))]
+pub(crate) async fn decisions(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(grant): Extension<Grant>,
+    parameters: Parameters,
+) -> Result<Json<DecisionList>, ProblemResponse> {
+    let (mut filter, count) = parse_filter(parameters)?;
+
+    // As in a bucket lookup, any address of a network selects the network's bucket.
+    let limits = gateway.node().limits();
+    if let Some((_, limit)) = filter.limit.as_ref().and_then(|name| limits.get(name)) {
+        for by in limit.groupings() {
+            if let Some(value) = filter.labels.get_mut(by.label) {
+                *value = by.normalised(value).into_owned();
+            }
+        }
+    }
+    Ok(Json(recording(&gateway, &grant).decisions(filter, count).await))
+}
+
+fn parse_filter(Parameters(mut parameters): Parameters) -> Result<(DecisionFilter, usize), ProblemResponse> {
+    let labels: BTreeMap<_, _> = parameters
+        .iter()
+        .filter_map(|(name, value)| Some((name.strip_prefix(LABEL)?.to_owned(), value.clone())))
+        .collect();
+    parameters.retain(|name, _| !name.starts_with(LABEL));
+    let [limit, prefix, outcome, count, _] =
+        Parameters(parameters).only(["limit", "prefix", "outcome", "count", "label.NAME"])?;
+    validate_labels(&labels).map_err(Problem::from)?;
+    prefix.as_deref().map(validate_prefix).transpose().map_err(Problem::from)?;
+
+    let outcome = match outcome.as_deref() {
+        None => None,
+        Some("allowed") => Some(Outcome::Allowed),
+        Some("denied") => Some(Outcome::Denied),
+        Some("shadow_denied") => Some(Outcome::ShadowDenied),
+        Some(_) => return Err(bad_field("outcome", "must be allowed, denied or shadow_denied")),
+    };
+    match count.map_or(Ok(DEFAULT_DECISIONS), |count| count.parse()) {
+        Ok(count @ 1..=MAX_DECISIONS) => Ok((DecisionFilter { limit, prefix, labels, outcome }, count)),
+        _ => Err(bad_field("count", format!("must be a number from 1 to {MAX_DECISIONS}"))),
+    }
+}
