@@ -1,0 +1,85 @@
+// Converts the values of the upload form to a request, and to the equivalent command.
+
+import { ApiError, FieldError, api, command, option, route, toJson } from "../../kit.js";
+import { stopOptions, stopSettings } from "./actions.js";
+
+/** The settings that have the same name in the form, the API and the CLI. */
+const PLAIN = [
+  "prompt",
+  "id_column",
+  "format",
+  "sheet",
+  "header_row",
+  "delimiter",
+  "encoding",
+  "model",
+  "system_prompt",
+  "priority",
+  "skip_invalid",
+];
+
+/** Allows the largest file on a slow connection. */
+const UPLOAD_TIMEOUT_MS = 3_600_000;
+
+/**
+ * @param {"" | "/preview" | "/estimate"} action
+ * @param {any} values
+ * @param {{signal?: AbortSignal, headers?: Record<string, string>}} options
+ */
+export async function send(action, values, options) {
+  // A browser cannot read a file that was saved after it was chosen, and reports that as a network error.
+  await values.file
+    .slice(0, 1)
+    .arrayBuffer()
+    .catch(() => {
+      throw new FieldError("file", "The file has changed. Choose it again.");
+    });
+  try {
+    return await api.post(route`/v1/queues/${values.queue}/batches` + action, submissionBody(values), {
+      timeoutMs: UPLOAD_TIMEOUT_MS,
+      ...options,
+    });
+  } catch (error) {
+    if (error instanceof ApiError)
+      error.message = error.message.replace("use ?skip_invalid=true", "select “Skip invalid rows”");
+    throw error;
+  }
+}
+
+/** @param {any} values */
+const metadata = ({ name }) => name && toJson({ name });
+
+/** @param {any} values */
+function submissionBody(values) {
+  const { max_tokens, temperature } = values;
+  const settings = {
+    ...Object.fromEntries(PLAIN.map((name) => [name, values[name]])),
+    ...stopSettings(values),
+    parameters: (max_tokens ?? temperature) !== undefined && toJson({ max_tokens, temperature }),
+    metadata: metadata(values),
+  };
+  const body = new FormData();
+  for (const [name, value] of Object.entries(settings)) {
+    // Browsers rewrite the line breaks of a string part to CRLF, but leave a blob unchanged.
+    if (value || value === 0) body.append(name, new Blob([String(value)]));
+  }
+  body.append("file", values.file);
+  return body;
+}
+
+/** @param {any} values */
+export function submissionCommand(values) {
+  const file = values.file?.name.replace(/^-/, "./-") ?? "FILE";
+  const options = [...PLAIN, "max_tokens", "temperature"].flatMap((name) =>
+    option(`--${name.replace("_", "-")}`, values[name]),
+  );
+  return command(
+    "batches",
+    "submit",
+    file,
+    option("--queue", values.queue || "QUEUE"),
+    options,
+    stopOptions(values),
+    option("--metadata", metadata(values)),
+  );
+}
