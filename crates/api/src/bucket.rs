@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::LimitDocument;
+
 /// The response to `GET /v1/buckets/{limit}`: the state of a limit for one combination of label values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -25,6 +27,30 @@ pub struct BucketAnswer {
     pub retry_after_ms: Option<u64>,
     /// Milliseconds until the bucket is full, rounded up. It is 0 for a full bucket.
     pub reset_after_ms: u64,
+}
+
+/// The response to `GET /v1/buckets`: the buckets that requests with certain labels use.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(expecting = "a list of buckets")]
+pub struct BucketList {
+    /// Up to 50 buckets. Those with the fewest `conditions` come first.
+    pub buckets: Vec<ListedBucket>,
+    /// Number of buckets, including those that are not listed.
+    pub total: u64,
+}
+
+/// A bucket and its limit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(expecting = "a bucket and its limit")]
+pub struct ListedBucket {
+    /// The limit's definition.
+    pub definition: LimitDocument,
+    /// The state of the bucket.
+    pub bucket: BucketAnswer,
+    /// The labels of the limit's `match` that the query omits. A request uses the bucket only if these match, too.
+    pub conditions: Vec<String>,
 }
 
 /// The response to `POST /v1/reset`.

@@ -18,9 +18,9 @@ use crate::respond::{FullResponse, ProblemResponse, acquire_problem, bad_field, 
 use tollgate_gateway::{AccessError, Gateway, Grant, TOKEN_LABEL};
 
 /// The bucket key from a query string.
-struct BucketName {
-    prefix: String,
-    labels: BTreeMap<String, String>,
+pub(super) struct BucketName {
+    pub(super) prefix: String,
+    pub(super) labels: BTreeMap<String, String>,
 }
 
 impl BucketName {
@@ -77,18 +77,29 @@ pub(crate) async fn get(
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let bucket = BucketName::from_query(&limit, parameters)?;
+    read(&gateway, &grant, &limit, bucket).await.map(axum::Json)
+}
+
+/// Reads a bucket of a limit that the caller can see, unless the bucket belongs to another tenant.
+pub(super) async fn read(
+    gateway: &Gateway,
+    grant: &Grant,
+    limit: &Limit,
+    bucket: BucketName,
+) -> Result<BucketAnswer, ProblemResponse> {
+    let name = limit.name.to_string();
     grant
-        .check_bucket(&limit, &bucket.prefix, &bucket.labels)
+        .check_bucket(limit, &bucket.prefix, &bucket.labels)
         .map_err(|error| problem(StatusCode::FORBIDDEN, error.to_string()))?;
     if grant.is_bound()
-        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| gateway.is_other_token(&grant, &bucket.prefix, name))
+        && bucket.labels.get(TOKEN_LABEL).is_some_and(|name| gateway.is_other_token(grant, &bucket.prefix, name))
     {
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let status = gateway.node().bucket(&name, &bucket.prefix, &bucket.labels).await;
     let status = status.map_err(|error| refusal(&error))?;
     let status = status.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
-    Ok(axum::Json(BucketAnswer {
+    Ok(BucketAnswer {
         name,
         prefix: bucket.prefix,
         labels: bucket.labels,
@@ -96,7 +107,7 @@ pub(crate) async fn get(
         remaining: status.remaining,
         retry_after_ms: wait_ms(&status),
         reset_after_ms: millis(status.reset_after_ns),
-    }))
+    })
 }
 
 /// Resets a bucket to full.
