@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{GuardEvent, NodeMode};
 
-/// The response to `GET /v1/llm/stats`, which covers this node's calls since it started.
+/// The response to `GET /v1/llm/stats`, which covers the calls of this node or of all nodes since they started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LlmStatsAnswer {

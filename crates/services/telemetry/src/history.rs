@@ -6,6 +6,7 @@
 
 mod denied_recently;
 mod ring;
+mod timeline;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use denied_recently::DeniedRecently;
 use ring::{Ring, Rings};
 
 pub use ring::Window;
+pub use timeline::Timeline;
 
 /// A node's rolling statistics, held in memory.
 pub struct History {
@@ -24,6 +26,7 @@ pub struct History {
     batches: BTreeMap<Window, Ring<Batches>>,
     endpoints: BTreeMap<String, Rings>,
     denied: DeniedRecently,
+    disk_fill: Option<f64>,
 }
 
 /// Statistics of a window.
@@ -46,6 +49,7 @@ impl History {
             batches: Window::ALL.map(|window| (window, Ring::new(window))).into(),
             endpoints: BTreeMap::new(),
             denied: DeniedRecently::new(),
+            disk_fill: None,
         }
     }
 
@@ -58,6 +62,7 @@ impl History {
             self.add_endpoint(endpoint, requests);
         }
         self.denied.add(self.now_s, sample);
+        self.disk_fill = sample.disk.fill;
     }
 
     fn add_endpoint(&mut self, endpoint: &str, requests: &Requests) {
@@ -84,6 +89,11 @@ impl History {
                 Rolling { seconds, requests: sum(&self.node), batches }
             }
         }
+    }
+
+    /// Returns the fraction of disk space in use at the latest sample, if known.
+    pub fn disk_fill(&self) -> Option<f64> {
+        self.disk_fill
     }
 
     /// Returns the limits with the most denials in the last minute.

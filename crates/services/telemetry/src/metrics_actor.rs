@@ -62,6 +62,7 @@ impl MetricsActor {
         // Blocking is safe here, because the node has just read from this disk.
         let fill = fill(&data);
         let traffic = TrafficExchange::start(&telemetry, node, TrafficFile::new(&data));
+        telemetry.survey.listen(node);
         let node = Arc::downgrade(node);
         tokio::spawn(Arc::clone(&telemetry.provider_limits).watch(Weak::clone(&node)));
         let actor = Self { telemetry, node, data, started: Instant::now(), sampler, traffic, fill, filling: None };

@@ -68,16 +68,16 @@ impl Decider {
         items.granted.sort_unstable();
         let granted_ms = self.table.wall_ms();
         let permits = std::mem::take(&mut items.permits);
-        let (id, advice, calls_at_once, queued) = self.table.with(&lane_name, |lane, now| {
+        let (id, advice, max_size, calls_at_once, queued) = self.table.with(&lane_name, |lane, now| {
             lane.last_used = now;
 
             let granted = u32::try_from(items.granted.len()).unwrap_or(u32::MAX);
             let id = (granted > 0).then(|| lane.grant(&lane_name, (granted, kind, permits), granted_ms, now));
             lane.count(id.as_ref(), request.costs.items());
-            (id, lane.advice(), lane.calls_at_once(), lane.queue.len() as u64)
+            (id, lane.advice(), lane.max_size(), lane.calls_at_once(), lane.queue.len() as u64)
         });
 
-        let size = tiled(advice.size, request.tile, self.table.options.max_size);
+        let size = tiled(advice.size, request.tile, max_size);
         Ok(BatchGrant {
             granted: items.granted,
             id: id.map(|id| format!("{ID_PREFIX}{}", self.table.node.sign(&id))),

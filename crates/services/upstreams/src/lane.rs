@@ -9,8 +9,9 @@ use tollgate_adaptive::{
     Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, FairQueue, LaneLimits, Outcome,
     PenaltyRule, Reason, Sizing,
 };
-use tollgate_node::BreakerRecord;
+use tollgate_node::{BreakerRecord, SizeBounds};
 
+use crate::goodput::Goodput;
 use crate::request::{BatchCounts, CallReport, LaneName, ReportError};
 
 /// How long after its grant a batch accepts reports.
@@ -56,11 +57,16 @@ impl Default for LaneOptions {
 }
 
 impl LaneOptions {
-    fn controller(&self) -> Box<dyn Controller + Send> {
+    /// The size bounds of a lane that has none of its own.
+    pub fn bounds(&self) -> SizeBounds {
+        SizeBounds { min: 1, max: self.max_size.max(1) }
+    }
+
+    fn controller(&self, initial_size: u32, bounds: SizeBounds) -> Box<dyn Controller + Send> {
         let limits = LaneLimits {
             latency_s: self.latency.as_secs_f64(),
-            initial_size: self.initial_size,
-            max_size: self.max_size,
+            initial_size: bounds.nearest(initial_size),
+            max_size: bounds.max,
         };
         self.sizing.controller(limits)
     }
@@ -125,6 +131,7 @@ pub(crate) struct Lane<W> {
     advice: Advice,
     /// The last non-exploratory advice, used while sizes are frozen.
     settled: Advice,
+    bounds: SizeBounds,
     concurrency: Concurrency,
     /// Whether sizes are frozen, so that reports do not change the advice.
     pub(crate) has_frozen_size: bool,
@@ -139,6 +146,7 @@ pub(crate) struct Lane<W> {
     pub(crate) calls: u64,
     pub(crate) failed_calls: u64,
     pub(crate) unreported: u64,
+    pub(crate) goodput: Goodput,
     /// Time of the last request or report.
     pub(crate) last_used: Duration,
     /// Whether any batch has held permits.
@@ -153,11 +161,12 @@ pub(crate) struct Lane<W> {
 
 impl<W> Lane<W> {
     pub(crate) fn new(options: Arc<LaneOptions>, instance: u64) -> Self {
-        let mut controller = options.controller();
+        let mut controller = options.controller(options.initial_size, options.bounds());
         let advice = controller.next();
         Self {
             advice,
             settled: advice,
+            bounds: options.bounds(),
             controller,
             concurrency: Concurrency::new(1, options.latency),
             has_frozen_size: false,
@@ -170,6 +179,7 @@ impl<W> Lane<W> {
             calls: 0,
             failed_calls: 0,
             unreported: 0,
+            goodput: Goodput::default(),
             last_used: Duration::ZERO,
             uses_permits: false,
             instance,
@@ -199,7 +209,24 @@ impl<W> Lane<W> {
 
     /// Returns the advised size of the next call.
     pub(crate) fn advice(&self) -> Advice {
-        if self.has_frozen_size { self.settled } else { self.advice }
+        let advice = if self.has_frozen_size { self.settled } else { self.advice };
+        Advice { size: self.bounds.nearest(advice.size), ..advice }
+    }
+
+    /// Returns the largest size that the lane may advise.
+    pub(crate) fn max_size(&self) -> u32 {
+        self.bounds.max
+    }
+
+    /// Adopts an operator's bounds, or else the configured ones. A change restarts the search from the current size.
+    pub(crate) fn set_bounds(&mut self, bounds: Option<SizeBounds>) {
+        let bounds = bounds.unwrap_or(self.options.bounds());
+        if bounds != self.bounds {
+            let size = if self.options.sizing == Sizing::Fixed { self.options.initial_size } else { self.settled.size };
+            self.bounds = bounds;
+            self.controller = self.options.controller(size, bounds);
+            self.advice = self.controller.next();
+        }
     }
 
     /// Returns the advised number of concurrent calls across all callers.
@@ -293,6 +320,8 @@ impl<W> Lane<W> {
 
     /// Updates the circuit breaker and the advised size from a call. `is_over` is true for the last call of its batch.
     pub(crate) fn learn(&mut self, (kind, is_over): (CallKind, bool), report: &CallReport, now: Duration, chance: f64) {
+        self.goodput.add(report.succeeded, now);
+
         // The failure of an isolating call is due to a bad item, and its size was not advised.
         if !report.is_isolating {
             self.observe(report, now);
@@ -345,7 +374,7 @@ impl<W> Lane<W> {
         }
         let succeeded = if report.throttled == 0 { report.succeeded } else { 0 };
         self.concurrency.observe_items(report.latency, f64::from(succeeded) / f64::from(report.items().max(1)), now);
-        debug_assert!((1..=self.options.max_size.max(1)).contains(&self.advice.size), "{:?}", self.advice);
+        debug_assert!((1..=self.bounds.max).contains(&self.advice.size), "{:?}", self.advice);
     }
 
     /// Drops the batches whose reporting deadline has passed.

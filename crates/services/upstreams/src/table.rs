@@ -86,7 +86,8 @@ impl LaneTable {
     pub(crate) fn with<T>(&self, name: &LaneName, act: impl FnOnce(&mut OwnLane, Duration) -> T) -> T {
         let now = self.now();
         let mut lanes = self.lanes.lock();
-        let written = self.node.breaker(&name.to_string());
+        let key = name.to_string();
+        let written = self.node.breaker(&key);
         let has_frozen_size = self.node.are_sizes_frozen();
         if !lanes.contains(name) {
             let mut new = Lane::new(Arc::clone(&self.options), self.entropy.bits() as u64);
@@ -100,6 +101,7 @@ impl LaneTable {
             lane.follow(written, self.wall_ms(), now);
         }
         lane.has_frozen_size = has_frozen_size;
+        lane.set_bounds(self.node.size_bounds(&key));
         act(lane, now)
     }
 

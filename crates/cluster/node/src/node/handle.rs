@@ -14,7 +14,7 @@ mod quorums;
 mod slices;
 mod tokens;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -368,6 +368,18 @@ impl Node {
     /// Returns this node's view of the cluster.
     pub fn cluster_status(&self) -> ClusterStatus {
         self.reporter.cluster(self.is_ready())
+    }
+
+    /// Returns the nodes that should host a shard. They differ from its replicas during a move.
+    pub fn placement_of(&self, shard: ShardId) -> BTreeSet<NodeId> {
+        self.view.load().placement.replicas(shard).iter().copied().collect()
+    }
+
+    /// Returns the last applied log index of each hosted group, by group ID.
+    pub fn applied_indexes(&self) -> BTreeMap<u32, u64> {
+        let open = self.open.load();
+        let groups = open.values().map(|group| (group.id().0, group.applied_index()));
+        groups.chain([(self.meta.id().0, self.meta.applied_index())]).collect()
     }
 
     /// Hashes the state of each hosted group for which `is_wanted(group, log_index)` is true.

@@ -14,7 +14,7 @@ use tollgate_raft::{NodeId, RaftCall};
 use tollgate_shard::{ShardRequest, ShardResponse};
 
 /// The protocol revision: the number of message sets added since version 0.2.0.
-pub const REVISION: u32 = Feature::Counters as u32;
+pub const REVISION: u32 = Feature::Surveys as u32;
 
 /// A capability that older releases lack. Its value is the first [`REVISION`] that has it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,6 +35,8 @@ pub enum Feature {
     JobExtensions = 7,
     /// [`ShardRequest::Credit`], [`Notice::ExtendedSample`], and encoding extension 5, which includes counters.
     Counters = 8,
+    /// [`PeerPart::Survey`], and encoding extension 6, which holds batch size bounds.
+    Surveys = 9,
 }
 
 impl Feature {
@@ -219,11 +221,13 @@ pub enum PeerPart {
     Llm,
     /// Reports of traffic by key. Requires revision 4.
     Traffic,
+    /// Requests for statistics, sent to all members. Requires [`Feature::Surveys`].
+    Survey,
 }
 
 impl PeerPart {
     /// The number of variants.
-    pub const COUNT: usize = 3;
+    pub const COUNT: usize = 4;
 }
 
 /// A one-way message between nodes.

@@ -1,0 +1,37 @@
+//! Routes that report on the whole cluster from any node.
+//!
+//! A request surveys all members, and the rendered response is cached for about a second. Without requests, nothing is
+//! gathered.
+
+pub(crate) mod history;
+pub(crate) mod lanes;
+mod merge;
+mod node_report;
+pub(crate) mod overview;
+pub(crate) mod shared;
+
+use std::sync::Arc;
+
+use tollgate_llm_proxy::LlmProxy;
+use tollgate_node::encode;
+
+use node_report::NodeReport;
+use shared::ClusterStats;
+
+/// Builds this node's reply to a survey request.
+type Reporter = fn(&LlmProxy, &[u8], &'static str) -> Option<Vec<u8>>;
+
+/// Starts replying to the members' surveys, and returns the state of the routes. `scheme` is that of this node's URL.
+pub(crate) fn start(llm: &Arc<LlmProxy>, scheme: &'static str) -> ClusterStats {
+    let reporters: [(_, Reporter); 4] = [
+        (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.gateway(), scheme)))),
+        (history::TOPIC, |llm, request, _| history::report(llm.gateway(), request)),
+        (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.gateway()))),
+        (crate::llm::stats::TOPIC, |llm, _, _| crate::llm::stats::report(llm)),
+    ];
+    for (topic, report) in reporters {
+        let proxy = Arc::downgrade(llm);
+        llm.gateway().telemetry().survey().serve(topic, move |request| report(&*proxy.upgrade()?, request, scheme));
+    }
+    ClusterStats::new(Arc::clone(llm.gateway()), scheme)
+}

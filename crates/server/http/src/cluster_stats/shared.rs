@@ -1,0 +1,70 @@
+//! The caches that all readers of cluster-wide statistics share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use tollgate_api::OverviewHistory;
+use tollgate_gateway::Gateway;
+use tollgate_telemetry::{Cached, Gathered};
+
+/// Maximum wait for a member. Longer than the second after which a silent peer counts as down.
+const DEADLINE: Duration = Duration::from_millis(1_500);
+
+/// Maximum number of open event streams. Further ones are rejected with 503.
+pub(super) const MAX_STREAMS: usize = 256;
+
+/// The resolutions of the history, in seconds per point.
+pub(super) const STEPS_S: [usize; 4] = [1, 2, 5, 10];
+
+/// The state of the routes for cluster-wide statistics.
+pub(crate) struct ClusterStats {
+    pub(crate) gateway: Arc<Gateway>,
+    /// `http` or `https`.
+    pub(super) scheme: &'static str,
+    pub(super) streams: Arc<Semaphore>,
+    pub(super) overview: Cached<RenderedOverview>,
+    /// Indexed like [`STEPS_S`].
+    pub(super) histories: [Cached<OverviewHistory>; STEPS_S.len()],
+    pub(super) lanes: Cached<JsonBody>,
+    pub(crate) llm: Cached<JsonBody>,
+}
+
+#[derive(Clone)]
+pub(super) struct RenderedOverview {
+    pub(super) body: JsonBody,
+    pub(super) longest_uptime_s: u64,
+}
+
+impl ClusterStats {
+    pub(super) fn new(gateway: Arc<Gateway>, scheme: &'static str) -> Self {
+        let (overview, histories, lanes, llm) = Default::default();
+        Self { gateway, scheme, streams: Arc::new(Semaphore::new(MAX_STREAMS)), overview, histories, lanes, llm }
+    }
+
+    /// Surveys all members.
+    pub(crate) fn ask(&self, topic: &str, request: Vec<u8>) -> BoxFuture<'_, Gathered<Vec<u8>>> {
+        self.gateway.telemetry().survey().ask(self.gateway.node(), topic, request, DEADLINE)
+    }
+}
+
+/// A response body that is rendered once for many clients.
+#[derive(Clone)]
+pub(crate) struct JsonBody(pub(super) Bytes);
+
+impl JsonBody {
+    pub(crate) fn of(answer: &impl Serialize) -> Self {
+        Self(serde_json::to_vec(answer).expect("API types serialize").into())
+    }
+}
+
+impl IntoResponse for JsonBody {
+    fn into_response(self) -> Response {
+        ([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], self.0).into_response()
+    }
+}
