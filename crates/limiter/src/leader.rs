@@ -25,7 +25,6 @@ mod windowed;
 mod withheld;
 
 use std::collections::BTreeMap;
-use std::hint::black_box;
 
 pub use budget::Budget;
 pub use context::{AcquireOrigin, DecisionMode};
@@ -321,13 +320,16 @@ impl Leader {
     /// the misses overlap.
     pub fn fetch(&self, buckets: impl Iterator<Item = BucketId>) {
         let mut last: Option<(LimitId, &Spending)> = None;
-        let touched = buckets.fold(0, |touched, BucketId { limit, key }| {
+        for BucketId { limit, key } in buckets {
             if last.is_none_or(|(last, _)| last != limit) {
                 last = self.limits.get(&limit).map(|spending| (limit, spending));
             }
-            touched ^ last.map_or(0, |(_, spending)| spending.touch(key))
-        });
-        black_box(touched);
+            let Some((_, spending)) = last else { continue };
+            spending.prefetch(key);
+            if limit.is_inline() && matches!(spending, Spending::Paced(..)) {
+                self.inline_limits.prefetch(key);
+            }
+        }
     }
 
     /// Returns whether a reset of the bucket is not committed yet.

@@ -143,6 +143,8 @@ tollgate_planted_bugs::planted! {
     DenialsOutliveCredit = "denials-outlive-credit",
     /// A hit prolongs a counter's window beyond its committed grant.
     CounterOutlivesGrant = "counter-outlives-grant",
+    /// Freezing or resuming batch sizing removes the lanes' size bounds.
+    FreezeDropsBounds = "freeze-drops-bounds",
     /// Every request is admitted. The simulation plants this only for seeds divisible by 100.
     Canary = "canary",
 }

@@ -167,7 +167,9 @@ impl State {
     /// Prefetches the grant of a bucket. Calling it for a whole batch first overlaps the cache misses.
     #[inline]
     pub fn fetch(&self, bucket: BucketId) {
-        std::hint::black_box(self.limit(bucket.limit).map(|limit| limit.touch(bucket.key)));
+        if let Some(limit) = self.limit(bucket.limit) {
+            limit.prefetch(bucket.key);
+        }
     }
 
     /// Number of buckets that hold a grant.
@@ -181,6 +183,7 @@ impl State {
         self.limits.values().map(LimitState::bytes).sum()
     }
 
+    #[inline]
     pub(crate) fn limit(&self, id: LimitId) -> Option<&LimitState> {
         self.limits.get(&id)
     }

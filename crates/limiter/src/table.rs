@@ -1,5 +1,6 @@
 //! A compact hash table for buckets that resizes incrementally to avoid long pauses.
 
+use prefetch_index::prefetch_index;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Key;
@@ -11,6 +12,8 @@ const SEGMENTS: usize = 64;
 
 /// Minimum number of slots in a non-empty segment.
 const MIN_SLOTS: usize = 8;
+
+const CACHE_LINE_BYTES: usize = 64;
 
 /// A map from [`Key`] to `V`, in 64 segments with linear probing and no tombstones.
 ///
@@ -70,15 +73,15 @@ impl<V: Default> Table<V> {
         segment.find(key).map(|slot| &mut segment.slots[slot].1)
     }
 
-    /// Prefetches the slots where `key` would be. Unlike a lookup, it does not branch on their contents, so the CPU can
-    /// overlap many such reads.
-    pub(crate) fn touch(&self, key: Key) -> u64 {
-        let Some(Segment { slots, .. }) = self.segments.get(key.segment(SEGMENTS)) else { return 0 };
-        let Some(last) = slots.len().checked_sub(1) else { return 0 };
+    /// Starts loading the slots where `key` would be into the CPU cache, without waiting for them.
+    #[inline]
+    pub(crate) fn prefetch(&self, key: Key) {
+        let Some(Segment { slots, .. }) = self.segments.get(key.segment(SEGMENTS)) else { return };
         let home = key.slot(slots.len());
 
-        // A lookup typically probes two more slots and rarely more than five, which spans up to three cache lines.
-        [0, 2, 5].iter().fold(0, |read, ahead| read ^ slots[(home + ahead).min(last)].0.position())
+        // A lookup typically probes two more slots and rarely more than five. An index beyond the end is harmless.
+        let per_line = (CACHE_LINE_BYTES / size_of::<(Key, V)>()).max(1);
+        (0..3).for_each(|line| prefetch_index(slots, home + line * per_line));
     }
 
     /// Sets the value of `key` and returns the previous value.

@@ -221,8 +221,9 @@ impl<'a> Decisions<'a> {
             }
         }
 
-        // Buckets are scattered in memory, so prefetch all of them before the first decision.
-        if run.len() > 1 {
+        // Buckets are scattered in memory, so prefetch all of them before the first decision. Even one keyed bucket
+        // spans several tables.
+        if run.len() > 1 || !self.requests[run.start].keyed.is_empty() {
             let first_bucket = self.entries[run.start].buckets.start;
             for (resolved, verdict) in self.buckets[first_bucket..].iter().zip(&self.verdicts[first_bucket..]) {
                 shards.get(verdict.shard).inspect(|shard| shard.fetch(resolved.bucket));

@@ -27,7 +27,7 @@ const BUSY_REQUESTS: u64 = 32;
 const MAX_REQUESTS: u64 = 16;
 
 /// Units that a slow token bucket of a busy limit keeps granted, if it has no allowance.
-const TOP_UP_UNITS: u64 = 4;
+pub(super) const TOP_UP_UNITS: u64 = 4;
 
 /// The load of the limits that have needed commits lately, and their allowances.
 #[derive(Debug, Default)]

@@ -103,8 +103,9 @@ impl Arrivals {
     }
 
     /// Prefetches the bucket's slot.
-    pub(super) fn touch(&self, key: Key) -> u64 {
-        self.whole.touch(key)
+    #[inline]
+    pub(super) fn prefetch(&self, key: Key) {
+        self.whole.prefetch(key);
     }
 
     /// Memory used by the buckets, in bytes.

@@ -2,7 +2,7 @@
 
 use std::cell::LazyCell;
 
-use super::allowances::Headroom;
+use super::allowances::{Headroom, TOP_UP_UNITS};
 use super::arrivals::Arrivals;
 use super::context::DecisionContext;
 use super::options::LeaderOptions;
@@ -98,10 +98,10 @@ impl DecisionContext<'_> {
             return;
         };
         let ceiling = self.wanted.untrimmed(bucket, ceiling);
-        self.horizon = horizon.min(ceiling.plus(KEPT_NS));
+        self.horizon = inline_reach(horizon, ceiling);
         if self.takes() && self.now < self.horizon {
             self.note_load();
-            if horizon.since(self.now) < self.options.horizon_lead_ns / 2 || self.now.since(ceiling) > KEPT_NS / 2 {
+            if is_renewal_due(horizon, ceiling, self.options, self.now) {
                 self.wanted.ask_within(bucket, self.patience_ns());
             }
         }
@@ -217,6 +217,25 @@ pub(super) fn is_spare(arrival: ShardTime, start: ShardTime, now: ShardTime) -> 
 #[inline]
 pub(super) fn is_far_within(horizon: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64) -> bool {
     horizon.since(end) >= commit_ns.saturating_mul(COMMITS_PER_GRANT / 2).max(pace.interval_ns())
+}
+
+/// Returns whether a bucket that has spent up to `end` is so far below its `ceiling` that it requests no grant.
+/// This overestimates half of [`units_a_grant`], which avoids the divisions.
+#[inline]
+pub(super) fn has_ample_grant(ceiling: ShardTime, pace: Pace, end: ShardTime, commit_ns: i64, now: ShardTime) -> bool {
+    let by_usage_ns = end.since(now) / (2 * USED_PER_GRANT.cast_signed()) + 1;
+    let top_up_ns = pace.interval_ns().saturating_mul(TOP_UP_UNITS.cast_signed());
+    is_far_within(ceiling, pace, end, commit_ns) && ceiling.since(end) >= by_usage_ns.max(top_up_ns)
+}
+
+/// Returns the part of an inline limit's horizon that covers a bucket with this ceiling.
+pub(super) fn inline_reach(horizon: ShardTime, ceiling: ShardTime) -> ShardTime {
+    horizon.min(ceiling.plus(KEPT_NS))
+}
+
+/// Returns whether an inline limit's horizon or a bucket's ceiling expires soon.
+pub(super) fn is_renewal_due(horizon: ShardTime, ceiling: ShardTime, options: &LeaderOptions, now: ShardTime) -> bool {
+    horizon.since(now) < options.horizon_lead_ns / 2 || now.since(ceiling) > KEPT_NS / 2
 }
 
 /// Returns the size of a grant: the refill of 20 commit latencies, between one unit and a tenth of the burst.

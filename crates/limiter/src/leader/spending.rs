@@ -88,11 +88,12 @@ impl Spending {
     }
 
     /// Prefetches the bucket's slot.
-    pub(super) fn touch(&self, key: Key) -> u64 {
+    #[inline]
+    pub(super) fn prefetch(&self, key: Key) {
         match self {
-            Self::Paced(_, arrivals, _) => arrivals.touch(key),
-            Self::Windowed(_, uses) => uses.touch(key),
-            Self::Permitted => 0,
+            Self::Paced(_, arrivals, _) => arrivals.prefetch(key),
+            Self::Windowed(_, uses) => uses.prefetch(key),
+            Self::Permitted => {}
         }
     }
 

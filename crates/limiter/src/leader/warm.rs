@@ -2,10 +2,12 @@
 //! grants.
 
 use super::counted::{Counter, Cover, spendable};
-use super::paced::is_far_within;
+use super::paced::{has_ample_grant, inline_reach, is_far_within, is_renewal_due};
 use super::spending::Spending;
 use super::{DecisionMode, Leader};
-use crate::{Algorithm, BucketId, BucketStatus, Calendar, ShardTime, State};
+use crate::gcra::Ticks;
+use crate::state::LimitState;
+use crate::{Algorithm, BucketId, BucketStatus, Calendar, Pace, ShardTime, State};
 
 impl Leader {
     /// Admits `cost` units as [`Leader::decide_in`] would, but without a receipt. `None` changes nothing, and leaves the
@@ -26,7 +28,11 @@ impl Leader {
             return None;
         }
         if bucket.limit.is_inline() {
-            return self.admit_warm_counter(mode, state, now, bucket, cost);
+            let granted = state.limit(bucket.limit)?;
+            return match granted.algorithm {
+                Algorithm::TokenBucket(_) => self.admit_warm_inline(mode, granted, now, bucket, cost),
+                _ => self.admit_warm_counter(mode, state, now, bucket, cost),
+            };
         }
         let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
             return None;
@@ -40,12 +46,45 @@ impl Leader {
             is_admitted.then_some(if takes { end } else { arrival })
         })?;
         self.active |= takes;
-        Some(BucketStatus {
-            limit: pace.burst(),
-            remaining: pace.remaining(arrival, now),
-            retry_after_ns: 0,
-            reset_after_ns: pace.ceil_ns((arrival - now).max(0)),
-        })
+        Some(admitted(pace, arrival, now))
+    }
+
+    /// An inline token bucket is covered by its own ceiling, or by its limit's horizon.
+    fn admit_warm_inline(
+        &mut self,
+        mode: DecisionMode,
+        granted: &LimitState,
+        now: ShardTime,
+        bucket: BucketId,
+        cost: u64,
+    ) -> Option<BucketStatus> {
+        let Spending::Paced(Algorithm::TokenBucket(pace), arrivals, _) = self.limits.get_mut(&bucket.limit)? else {
+            return None;
+        };
+        if self.inline_limits.table_of(bucket.key)? != bucket.limit || self.wanted.is_removing(bucket.limit) {
+            return None;
+        }
+
+        let ceiling = self.wanted.untrimmed(bucket, granted.ceiling(bucket.key)?);
+        let horizon = granted.inline_horizon().filter(|horizon| now < inline_reach(*horizon, ceiling));
+        if horizon.is_some_and(|horizon| is_renewal_due(horizon, ceiling, &self.options, now)) {
+            return None;
+        }
+
+        let (pace, ticks, takes) = (*pace, pace.ticks(now), mode != DecisionMode::Check);
+        let commit_ns = self.options.commit_ns;
+        let is_covered = |end| {
+            horizon.is_some_and(|horizon| is_far_within(inline_reach(horizon, ceiling), pace, end, commit_ns))
+                || has_ample_grant(ceiling, pace, end, commit_ns, now)
+        };
+        let arrival = arrivals.update(pace, bucket.key, |arrival| {
+            let end = pace.end(arrival, ticks, cost);
+            (pace.wait_ns(end, ticks) == 0 && is_covered(pace.at(end))).then_some(if takes { end } else { arrival })
+        })?;
+        if takes && horizon.is_some() {
+            self.allowances.note(bucket, cost);
+        }
+        Some(admitted(pace, arrival, ticks))
     }
 
     fn admit_warm_counter(
@@ -78,5 +117,15 @@ impl Leader {
         let count = if mode == DecisionMode::Check { before } else { after };
         used.set_count(count);
         Some(counter.status(Some(count), now))
+    }
+}
+
+#[inline]
+fn admitted(pace: Pace, arrival: Ticks, now: Ticks) -> BucketStatus {
+    BucketStatus {
+        limit: pace.burst(),
+        remaining: pace.remaining(arrival, now),
+        retry_after_ns: 0,
+        reset_after_ns: pace.ceil_ns((arrival - now).max(0)),
     }
 }

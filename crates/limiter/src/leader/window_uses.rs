@@ -124,8 +124,9 @@ impl WindowUses {
     }
 
     /// Prefetches the bucket's slot.
-    pub(super) fn touch(&self, key: Key) -> u64 {
-        self.full.touch(key)
+    #[inline]
+    pub(super) fn prefetch(&self, key: Key) {
+        self.full.prefetch(key);
     }
 
     /// Estimate of the bytes that the buckets take outside their tables.

@@ -174,7 +174,11 @@ pub(super) fn units_by_rate(rule: WindowRule, commit_ns: i64) -> u64 {
     let quota = rule.quota();
     let rate = (i128::from(quota.units()) * COMMITS_PER_GRANT).saturating_mul(i128::from(commit_ns));
     let most = (quota.units() / 10).max(1);
-    (rate / i128::from(quota.window_ns())).clamp(1, i128::from(most)) as u64
+    // A 64-bit division is several times faster.
+    match u64::try_from(rate) {
+        Ok(rate) => (rate / quota.window_ns().unsigned_abs()).clamp(1, most),
+        Err(_) => (rate / i128::from(quota.window_ns())).clamp(1, i128::from(most)) as u64,
+    }
 }
 
 /// Returns the slice grants that a bucket needs. They cover the current slice, the next one if requested, and any in

@@ -148,14 +148,13 @@ impl LimitState {
         }
     }
 
-    /// Reads the slots of a bucket's grant, unless the table is small enough to stay in the CPU's cache.
+    /// Prefetches the slots of a bucket's grant.
     #[inline]
-    pub(crate) fn touch(&self, key: Key) -> u64 {
-        const CACHED_BUCKETS: usize = 2_048;
+    pub(crate) fn prefetch(&self, key: Key) {
         match &self.granted {
-            Granted::Ceilings(table) if table.len() > CACHED_BUCKETS => table.touch(key),
-            Granted::Slices(table) if table.len() > CACHED_BUCKETS => table.touch(key),
-            _ => 0,
+            Granted::Ceilings(table) => table.prefetch(key),
+            Granted::Slices(table) => table.prefetch(key),
+            Granted::Permits(_) => {}
         }
     }
 

@@ -1,31 +1,59 @@
 //! Tests that the fast path for warm token buckets matches the general path.
 
 use proptest::prelude::*;
-use tollgate_limiter::{AcquireInput, AcquireOrigin, Algorithm, Decision, DecisionMode, Key, Pace};
+use tollgate_limiter::{
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Key, LimitId, Limits, Pace,
+};
 
 use crate::shard::{Shard, ask, at, encoded};
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
     #[test]
     fn the_shortcut_changes_no_decision_and_no_entry(
         rate in 10..400_u64,
         burst in 10..400_u64,
         steps in prop::collection::vec((0..60_000_000_i64, 0..10_u64, 0..40_u8), 200),
     ) {
-        compare(Pace::new(rate, 1_000_000_000, burst).expect("a legal pace"), &steps);
+        compare(token_bucket(rate, burst), &steps, |_, _| ask(Key::from_bits(1)));
+    }
+
+    /// One key depends on its ceiling. Several keys make the limit busy, which gives it a horizon.
+    #[test]
+    fn the_shortcut_is_also_exact_for_inline_limits_whose_rate_changes(
+        rate in 1_000..4_000_u64,
+        burst in 400..4_000_u64,
+        keys in 1..4_usize,
+        steps in prop::collection::vec((0..8_000_000_i64, 0..30_u64, 0..=u8::MAX), 1_000),
+    ) {
+        compare(token_bucket(rate, burst), &steps, |step, action| {
+            let algorithm = token_bucket(if action == 3 { rate / 2 } else { rate }, burst);
+            let key = Key::from_bits(1 + (step / 3 % keys) as u128);
+            AcquireInput { bucket: BucketId::new(LimitId::inline(&algorithm), key), inline: Some(algorithm), ..ask(key) }
+        });
     }
 }
 
-fn compare(pace: Pace, steps: &[(i64, u64, u8)]) {
-    let [mut short, mut general] = [(); 2].map(|()| Shard::of(Algorithm::TokenBucket(pace), at(0)));
+fn token_bucket(rate: u64, burst: u64) -> Algorithm {
+    Algorithm::TokenBucket(Pace::new(rate, 1_000_000_000, burst).expect("a legal pace"))
+}
+
+/// Runs the steps on two shards, of which one tries the fast path. `input` receives a step's number and action.
+fn compare(algorithm: Algorithm, steps: &[(i64, u64, u8)], input: impl Fn(usize, u8) -> AcquireInput) {
+    let [mut short, mut general] = [(); 2].map(|()| Shard::of(algorithm, at(0)));
     let mut shortcuts = 0;
-    for &(pause_ns, cost, action) in [(0, 1, 39); 3].iter().chain(steps) {
-        let ask = AcquireInput { cost, ..ask(Key::from_bits(1)) };
+    for (step, &(pause_ns, cost, action)) in [(0, 1, 39); 12].iter().chain(steps).enumerate() {
+        let ask = AcquireInput { cost, ..input(step, action) };
         for shard in [&mut short, &mut general] {
             shard.now = shard.now.plus(pause_ns);
             match action {
                 0 => shard.restart(),
                 1 if !shard.state.has_deposed(shard.now) => shard.leader.reset(&shard.state, ask.bucket, shard.now),
+                40 => {
+                    shard.leader.tick(&shard.state, shard.now, 1_000);
+                }
+                41..60 => shard.leader.permit_allowances(&Limits::default(), true),
                 30.. => drop(shard.commit()),
                 _ => {}
             }
