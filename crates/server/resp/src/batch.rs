@@ -109,8 +109,11 @@ impl<'a> Batch<'a> {
     pub(crate) async fn decide(&self, buckets: &KeyedBuckets, replies: &mut Replies) {
         let (gateway, count) = (self.gateway, self.calls.len());
         let mut keyed = SmallVec::<[_; 1]>::with_capacity(count - self.acquires.len());
+        let mut previous = None;
         for (call, limit) in self.calls.iter().flatten() {
-            keyed.push([buckets.bucket(call, *limit)]);
+            // A hot key is hashed once for all its consecutive commands.
+            let same = previous.replace(call).filter(|previous| *previous == call).and_then(|_| keyed.last().copied());
+            keyed.push(same.unwrap_or_else(|| [buckets.bucket(call, *limit)]));
         }
 
         let tenant = if self.acquires.is_empty() { None } else { self.grant.tenant() };

@@ -8,7 +8,7 @@ pub(crate) const SECOND_NS: i64 = 1_000_000_000;
 pub(crate) const MILLISECOND_NS: i64 = 1_000_000;
 
 /// A parsed `CL.THROTTLE`, `THROTTLE` or `INCREX`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) struct KeyedCall<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) shape: Shape,

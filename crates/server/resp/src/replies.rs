@@ -73,11 +73,16 @@ impl Replies {
         if self.is_resp3 { self.number(b'%', entries as i64) } else { self.array(2 * entries) }
     }
 
-    #[inline]
+    #[inline(always)]
     fn number(&mut self, marker: u8, value: i64) {
-        if (0..10).contains(&value) {
-            return self.bytes.extend_from_slice(&[marker, b'0' + value as u8, b'\r', b'\n']);
+        match value {
+            -1 => self.bytes.extend_from_slice(&[marker, b'-', b'1', b'\r', b'\n']),
+            0..10 => self.bytes.extend_from_slice(&[marker, b'0' + value as u8, b'\r', b'\n']),
+            _ => self.long_number(marker, value),
         }
+    }
+
+    fn long_number(&mut self, marker: u8, value: i64) {
         self.bytes.push(marker);
         self.line(itoa::Buffer::new().format(value).as_bytes());
     }

@@ -23,7 +23,7 @@ pub(super) fn hashed(value: &[u8]) -> String {
 /// Returns the value as text, percent-encoded if it has control characters or is not UTF-8.
 pub(super) fn text(value: &[u8]) -> Cow<'_, str> {
     match str::from_utf8(value) {
-        Ok(text) if !text.contains(char::is_control) => text.into(),
+        Ok(text) if value.iter().all(u8::is_ascii_graphic) || !text.contains(char::is_control) => text.into(),
         _ => percent_encode(value, CONTROLS).into(),
     }
 }

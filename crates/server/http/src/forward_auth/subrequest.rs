@@ -103,7 +103,6 @@ impl<'a> Subrequest<'a> {
 
     /// Records a header. Repeated headers must be added in their original order.
     pub(crate) fn add_header(&mut self, name: &[u8], value: &'a [u8]) {
-        let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
         let value = value.trim_ascii();
         if value.is_empty() {
             return;
@@ -111,21 +110,21 @@ impl<'a> Subrequest<'a> {
 
         if matches!(name, [b'x' | b'X', b'-', ..]) {
             self.add_forwarding_header(name, value);
-        } else if is("host") {
+        } else if is_named(name, "host") {
             self.own_host = value;
-        } else if is("tollgate-token") {
+        } else if is_named(name, "tollgate-token") {
             self.token = Some(without_scheme(value));
-        } else if is("origin") || is("sec-fetch-site") {
+        } else if is_named(name, "origin") || is_named(name, "sec-fetch-site") {
             self.has_browser_headers = true;
         }
 
         for ((_, source), sent) in self.sources.iter().zip(&mut self.fields) {
             match source {
-                LabelSource::Header(field) if is(&field.name) => {
-                    sent.add(if is("authorization") { without_scheme(value) } else { value });
+                LabelSource::Header(field) if name.eq_ignore_ascii_case(field.name.as_bytes()) => {
+                    sent.add(if is_named(name, "authorization") { without_scheme(value) } else { value });
                 }
                 // Browsers can send several cookies of one name, with the most specific first (RFC 6265, 5.4).
-                LabelSource::Cookie(field) if is("cookie") && matches!(sent, Sent::Missing) => {
+                LabelSource::Cookie(field) if is_named(name, "cookie") && matches!(sent, Sent::Missing) => {
                     *sent = cookie(value, &field.name).map_or(Sent::Missing, Sent::Value);
                 }
                 _ => {}
@@ -134,17 +133,18 @@ impl<'a> Subrequest<'a> {
     }
 
     fn add_forwarding_header(&mut self, name: &[u8], value: &'a [u8]) {
-        let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
-        let is_uri = || is("x-forwarded-uri") || is("x-original-uri") || is("x-original-url");
+        let is_uri = || {
+            is_named(name, "x-forwarded-uri") || is_named(name, "x-original-uri") || is_named(name, "x-original-url")
+        };
         if !self.is_trusted {
-            self.has_ignored_headers |= is(FORWARDED_FOR) || is("x-real-ip") || is_uri();
-        } else if is(FORWARDED_FOR) {
+            self.has_ignored_headers |= is_named(name, FORWARDED_FOR) || is_named(name, "x-real-ip") || is_uri();
+        } else if is_named(name, FORWARDED_FOR) {
             self.forwarded_for.push(value);
-        } else if is("x-forwarded-method") || is("x-original-method") {
+        } else if is_named(name, "x-forwarded-method") || is_named(name, "x-original-method") {
             self.method.add(value);
-        } else if is("x-forwarded-host") {
+        } else if is_named(name, "x-forwarded-host") {
             self.forwarded_host = Some(value);
-        } else if is("x-real-ip") {
+        } else if is_named(name, "x-real-ip") {
             self.real_ip = Some(value);
         } else if is_uri() {
             let (host, uri) = split_url(value);
@@ -202,6 +202,14 @@ impl<'a> Subrequest<'a> {
         let (uri, _fragment) = split_at_first(self.uri.get()?.unwrap_or(b"/"), b'#');
         Ok(split_at_first(uri, b'?'))
     }
+}
+
+/// Compares a header name with a lowercase constant. Proxies send it in lowercase or with capitalized words, and
+/// comparing a known length without an early exit is fast for both.
+#[inline(always)]
+fn is_named(name: &[u8], lowercase: &'static str) -> bool {
+    let difference = |bits, (byte, other): (&u8, &u8)| bits | (byte.to_ascii_lowercase() ^ other);
+    name.len() == lowercase.len() && name.iter().zip(lowercase.as_bytes()).fold(0, difference) == 0
 }
 
 fn field_value<'a>(field: &RequestField, value: Cow<'a, [u8]>) -> Cow<'a, str> {

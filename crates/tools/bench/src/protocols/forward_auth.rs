@@ -37,9 +37,12 @@ pub(super) fn measure(binary: &Path, keys: u32, rounds: u32) -> Result<Vec<Row>>
         ensure!(sample.denials == 0, "{} requests were denied", sample.denials);
         Ok(sample.cpu_micros_per_decision())
     };
-    let mut row = Row::new("CPU µs per forward auth request", "`POST /v1/acquire`", Target::Ratio(1.0));
+    let [mut same_labels, mut one_label] = ["acquire with the same five labels", "acquire with one label"]
+        .map(|reference| Row::new("CPU µs per forward auth request", reference, Target::Ratio(1.0)));
     for _ in 0..rounds {
-        row.push(cpu_micros(requests::forward_auth())?, cpu_micros(requests::tollgate(&workload))?);
+        let result = cpu_micros(requests::forward_auth())?;
+        same_labels.push(result, cpu_micros(requests::acquire_like_forward_auth())?);
+        one_label.push(result, cpu_micros(requests::tollgate(&workload))?);
     }
-    Ok(vec![row])
+    Ok(vec![same_labels, one_label])
 }

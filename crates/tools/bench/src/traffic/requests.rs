@@ -53,6 +53,13 @@ pub(crate) fn forward_auth() -> Request {
     Request { template: Template::new(head.into_bytes()), response: Format::ForwardAuth }
 }
 
+/// An acquire with the labels that the node derives from [`forward_auth`].
+pub(crate) fn acquire_like_forward_auth() -> Request {
+    let (path, user) = (format!("/{ENDPOINT}"), value_template("user"));
+    let labels = json!({"host": "example.com", "ip": "192.0.2.1", "method": "GET", "path": path, "user": user});
+    post_json(ACQUIRE, &json!({"endpoint": ENDPOINT, "labels": labels}), Format::Json { limits: 1 })
+}
+
 /// A chat completion of 200 tokens. The number in the prompt prevents caching and coalescing.
 pub(super) fn completion(path: &str) -> Request {
     let message = json!({"role": "user", "content": format!("/tokens 200\nQuestion {USER}")});
