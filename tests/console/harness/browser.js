@@ -50,7 +50,7 @@ export async function serveFromSource(context) {
     const response = await route.fetch().catch(() => undefined);
     if (!response) return route.abort();
     const headers = {
-      "content-security-policy": response.headers()["content-security-policy"] ?? "default-src 'self'",
+      "content-security-policy": response.ok() ? response.headers()["content-security-policy"] : "default-src 'self'",
     };
     return route.fulfill({ path: join(ASSETS, "index.html"), headers });
   });

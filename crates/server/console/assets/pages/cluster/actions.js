@@ -1,0 +1,83 @@
+// Changes to the cluster's membership.
+
+import { actionDialog, api, codeBlock, command, fmt, h, notice, quote, secret } from "../../kit.js";
+
+/** @param {any} node @param {{quorum: boolean, members: any[], node: number}} overview */
+export function nodeActions(node, overview) {
+  const others = overview.members.filter(({ id, duty }) => id !== node.id && duty !== "leaving");
+  const blocked = !overview.quorum ? "Changes need a quorum." : node.duty === "leaving" ? "The node is leaving." : "";
+  const disabled = blocked || (others.length ? "" : "This is the only node.");
+  return [
+    node.duty === "draining"
+      ? { label: "Resume", scope: "admin", disabled: blocked, run: () => resume(node.id) }
+      : { label: "Drain", scope: "admin", disabled, run: () => drain(node.id) },
+    { label: "Remove", scope: "admin", danger: true, disabled, run: () => remove(node.id, others) },
+  ];
+}
+
+/** @param {number} id */
+const drain = (id) =>
+  actionDialog({
+    title: `Drain node ${id}`,
+    text: "Other nodes take over its shard leadership, so that you can stop it safely. It still stores replicas and serves requests.",
+    submit: "Drain",
+    command: () => command("cluster", "drain", id),
+    run: () => api.post(`/v1/cluster/nodes/${id}/drain`),
+    done: `Draining node ${id}`,
+  });
+
+/** @param {number} id */
+const resume = (id) =>
+  actionDialog({
+    title: `Resume node ${id}`,
+    text: "The node leads its share of the shards again.",
+    submit: "Resume",
+    command: () => command("cluster", "undrain", id),
+    run: () => api.delete(`/v1/cluster/nodes/${id}/drain`),
+    done: `Node ${id} resumed`,
+  });
+
+/** @param {number} id @param {any[]} others The members that stay. */
+function remove(id, others) {
+  const running = others.filter((node) => node.alive).length;
+  return actionDialog({
+    title: `Remove node ${id}`,
+    text: "Its shards move to the other nodes, and then its process exits. This cannot be undone, and its data directory cannot be reused.",
+    fields: [
+      running < 3 &&
+        notice(
+          "warn",
+          `This leaves ${fmt.count(running, "running node")}`,
+          "A cluster needs three to survive a failure.",
+        ),
+    ],
+    submit: "Remove",
+    danger: true,
+    confirm: `node ${id}`,
+    command: () => command("cluster", "remove", id),
+    run: () => api.delete(`/v1/cluster/nodes/${id}`),
+    done: `Removing node ${id}`,
+  });
+}
+
+/** @param {any[]} members */
+export function addNode(members) {
+  const id = members.reduce((next, member) => (member.id < next ? next : BigInt(member.id) + 1n), 2n);
+  return actionDialog({
+    title: "Add a node",
+    text: "A join token admits one new node within an hour. Shards then move to it automatically.",
+    submit: "Create join token",
+    command: () => command("cluster", "token"),
+    run: () => api.post("/v1/cluster/tokens"),
+    result: ({ token, peer }) => [
+      secret(token),
+      h(
+        "p",
+        "Save the token on the new machine as join.token, readable only by its owner. Replace HOST with an address that the other nodes can reach.",
+      ),
+      codeBlock(`tollgate serve --node ${id} --peer HOST:9101 --join ${quote(peer)} --join-token-file join.token`, {
+        title: "Start the new node",
+      }),
+    ],
+  });
+}
