@@ -163,4 +163,7 @@ async fn an_edit_can_be_checked_and_made_conditional() {
         let request = client().request(method, format!("{}/v1/limits/{name}", node.url)).header(header, value);
         assert_eq!(request.body(edit.to_string()).send().await.unwrap().status(), status, "{name} {header}: {value}");
     }
+
+    let banned = node.send(Method::PUT, "/v1/limits/api", r#"{"rate": 0, "per": "1s"}"#).await;
+    assert_eq!(banned.headers()["etag"], node.send(Method::GET, "/v1/limits/api", "").await.headers()["etag"]);
 }

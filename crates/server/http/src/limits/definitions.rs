@@ -166,14 +166,18 @@ pub(crate) async fn put(
     let created = gateway.node().put_limit(limit.clone()).await.map_err(|error| change_problem(&error))?;
 
     // If the set of `by` labels is unchanged, the stored limit keeps their original order.
+    let mut tag = entity_tag(&document);
     if let Some((_, held)) = gateway.node().limits().get(&name) {
         document.by.sort_by_key(|label| held.by.iter().position(|other| other == label));
+
+        // A stored ban inherits the period of the limit that it replaces.
+        tag = entity_tag(&document_from_limit(held));
     }
 
     // Register the limit's metric series before its first request.
     gateway.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, [(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
+    Ok((status, [(ETAG, tag)], axum::Json(document)).into_response())
 }
 
 /// Deletes a limit and its buckets.
