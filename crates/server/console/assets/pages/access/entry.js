@@ -1,0 +1,61 @@
+// Describes an audit log entry in words.
+import { dialog, facts, fmt, h, toJson } from "../../kit.js";
+
+/** Titles for the actions whose names do not explain them. */
+const TITLES = new Map([
+  ["answers_invalidated", "Response cache cleared"],
+  ["mode_chosen", "Mode overridden"],
+  ["node_undrained", "Node resumed"],
+  ["sizes_adapt", "Batch sizes unfrozen"],
+  ["sizes_frozen", "Batch sizes frozen"],
+]);
+
+/** @param {any} entry */
+export const actionOf = ({ action }) => TITLES.get(action) ?? fmt.words(action);
+
+/** A token's subject is its ID, but its name is more useful. @param {any} entry @returns {string} */
+export const subjectOf = ({ action, subject, before, after }) =>
+  (action.startsWith("token_") && (after ?? before)?.name) || subject || "–";
+
+/** Returns the fields that an entry changed, as text. @param {any} entry */
+export function changesOf({ before, after }) {
+  const names = Object.keys({ ...before, ...after }).filter(
+    (name) => toJson(before?.[name] ?? null) !== toJson(after?.[name] ?? null),
+  );
+  return names.map((name) => {
+    const isTime = name === "from_ms" || name === "until_ms";
+    const format = isTime ? fmt.dateTime : inWords;
+    const field = fmt.words(isTime ? name.replace("_ms", "") : name);
+    return { field, before: format(before?.[name]), after: format(after?.[name]) };
+  });
+}
+
+/** @param {any} value @returns {string} */
+function inWords(value) {
+  if (value == null) return "unset";
+  if (typeof value !== "object") return String(value);
+  if (Array.isArray(value)) return value.map(inWords).join(", ") || "none";
+  return (
+    Object.entries(value)
+      .map(([name, part]) => `${name}=${inWords(part)}`)
+      .join("; ") || "none"
+  );
+}
+
+/** @param {any} entry */
+export function showEntry(entry) {
+  /** @type {[string, string][]} */
+  const changes = changesOf(entry).map(({ field, before, after }) => [
+    field,
+    [entry.before && before, entry.after && after].filter(Boolean).join(" → "),
+  ]);
+  dialog(
+    { title: actionOf(entry), text: `Entry ${entry.number}, ${fmt.dateTime(entry.at_ms)}` },
+    facts([
+      entry.subject && ["Subject", h("bdi", entry.subject)],
+      ["By", h("bdi", entry.by)],
+      entry.address && ["Address", entry.address],
+    ]),
+    changes.length > 0 && [h("h3", entry.after ? "New values" : "Previous values"), facts(changes)],
+  );
+}
