@@ -1,0 +1,187 @@
+// The live state of a key's buckets, and resetting one.
+
+import {
+  actionDialog,
+  api,
+  badge,
+  card,
+  command,
+  commandBlock,
+  curl,
+  fmt,
+  h,
+  labelChips,
+  labelPairs,
+  notice,
+  option,
+  route,
+  table,
+  update,
+} from "../../kit.js";
+import {
+  DEFAULT_PREFIX,
+  allowance,
+  badges,
+  isStored,
+  keyText,
+  limitLink,
+  scope,
+  sharing,
+  usage,
+  usedShare,
+} from "../limits/describe.js";
+
+/** @typedef {import("../limits/describe.js").Key} Key */
+/** @typedef {{definition: any, bucket: any, conditions: string[]}} Row */
+
+/** An empty label value selects a bucket of its own, so it stays in the query. @param {Key} key @param {string} [limit] */
+export const bucketPath = ({ prefix, labels }, limit) =>
+  `${limit ? route`/v1/buckets/${limit}` : "/v1/buckets"}?${new URLSearchParams({ prefix, ...labels })}`;
+
+/** Returns the milliseconds until one unit is available. @param {Row} row */
+const waitOf = ({ bucket }) => Number(bucket.retry_after_ms ?? Infinity);
+
+/** @type {import("../../kit.js").Column<Row>[]} */
+const COLUMNS = [
+  {
+    id: "name",
+    title: "Limit",
+    width: "28%",
+    wrap: true,
+    value: ({ bucket }) => bucket.name,
+    cell: ({ definition }) => [
+      h("div.row", limitLink(definition.name), badges(definition)),
+      h("div.sub", `${allowance(definition)} ${sharing(definition)}`),
+    ],
+  },
+  { id: "scope", title: "Applies to", width: "20%", cell: ({ definition }) => scope(definition) },
+  {
+    id: "used",
+    title: "Usage",
+    width: "20%",
+    value: ({ bucket }) => usedShare(bucket),
+    cell: ({ bucket, definition }) => usage(bucket, definition.unit),
+  },
+  { id: "wait", title: "Passes", width: "13%", value: waitOf, cell: passes },
+  {
+    id: "full",
+    title: "Full again",
+    width: "11%",
+    value: ({ bucket }) => bucket.reset_after_ms,
+    cell: ({ bucket }) => (bucket.reset_after_ms ? `in ${fmt.duration(bucket.reset_after_ms)}` : null),
+  },
+];
+
+/** @param {import("../../kit.js").Page} page @param {Key} key @param {string} limit A limit to include in any case. */
+export function standing(page, key, limit) {
+  const summary = h("div.stack");
+  const list = table({
+    label: "Buckets",
+    key: (row) => row.bucket.name,
+    columns: COLUMNS,
+    filter: "Filter limits",
+    sort: "-used",
+    pageSize: 10,
+    actions: ({ bucket }) => [{ label: "Reset", danger: true, scope: "admin", run: () => reset(bucket) }],
+    empty: {
+      icon: "bucket",
+      title: "No stored limit counts this key",
+      text: "Check the spelling and letter case, or add an endpoint label.",
+    },
+  });
+  const outlook = card(
+    { title: "Next request", actions: labelChips(key.labels) },
+    summary,
+    commandBlock(curl("GET", bucketPath(key))),
+  );
+  const buckets = card(
+    { title: "Buckets", text: "Every limit that requests with these labels can match.", flush: true },
+    list,
+  );
+
+  page.poll(
+    () => load(key, limit),
+    ({ buckets, total }) => {
+      list.set(buckets);
+      const omitted = total - buckets.length;
+      update(
+        summary,
+        outlookOf(buckets),
+        omitted > 0 &&
+          notice(
+            "warn",
+            `${fmt.count(omitted, "more limit")} may apply`,
+            "Add labels, such as endpoint, to narrow the list.",
+          ),
+        !isStored(limit) &&
+          notice("neutral", `${limit} is not included`, "It has no stored definition. See the recent decisions."),
+      );
+    },
+    { into: [summary, list] },
+  );
+  return { outlook, buckets };
+}
+
+/** @param {Key} key @param {string} limit */
+async function load(key, limit) {
+  /** @type {{buckets: Row[], total: number}} */
+  const found = await api.get(bucketPath(key));
+  if (!limit || !isStored(limit) || found.buckets.some(({ bucket }) => bucket.name === limit)) return found;
+
+  const { status, data: definition } = await api.send("GET", route`/v1/limits/${limit}`, { allow: [404] });
+  if (status === 404) return found;
+  const by = (definition.by ?? []).map((/** @type {string} */ entry) => entry.split("/")[0]);
+  const labels = Object.fromEntries(Object.entries(key.labels).filter(([name]) => by.includes(name)));
+  const bucket = await api.get(bucketPath({ ...key, labels }, limit));
+  found.buckets.push({ definition, bucket, conditions: Object.keys(definition.match ?? {}) });
+  return found;
+}
+
+/** @param {Row} row */
+function passes(row) {
+  const wait = waitOf(row);
+  if (!wait) return badge("Now", "good");
+  if (row.definition.shadow) return badge("Would deny", "warn");
+  return badge(wait === Infinity ? "Never" : `In ${fmt.duration(wait)}`, "bad");
+}
+
+/** @param {Row[]} rows */
+function outlookOf(rows) {
+  const exhausted = rows
+    .filter((row) => waitOf(row) && !row.definition.shadow)
+    .sort((a, b) => waitOf(b) - waitOf(a) || 0);
+  if (!exhausted.length)
+    return [h("p.limits-verdict.text-good", "Passes now"), h("p.muted", "No enforced limit below is exhausted.")];
+
+  // A limit that every request matches takes precedence over one that needs further labels or another unit.
+  const certain = exhausted.find(({ conditions, definition }) => !conditions.length && !definition.unit);
+  const row = certain ?? exhausted[0];
+  const { name, algorithm } = row.definition;
+  const isBanned = waitOf(row) === Infinity;
+  return [
+    h("p.limits-verdict.text-bad", isBanned ? "Banned" : `Passes again in ${fmt.duration(waitOf(row))}`),
+    h(
+      "p.muted.prose",
+      `The limit ${name} ${isBanned ? "has a rate of 0" : "is exhausted"}. `,
+      !certain && "This affects only the requests that match it. ",
+      !isBanned && algorithm === "concurrency" && "A permit may be released sooner. ",
+      exhausted.length > 1 && `In all, ${exhausted.length} limits have no capacity.`,
+    ),
+  ];
+}
+
+/** @param {Key & {name: string}} bucket */
+function reset(bucket) {
+  const { name, prefix, labels } = bucket;
+  const options = [prefix !== DEFAULT_PREFIX && option("--prefix", prefix), option("--label", labelPairs(labels))];
+  const owner = Object.keys(labels).length ? h("bdi", keyText(bucket)) : "all callers that share this bucket";
+  actionDialog({
+    title: `Reset this bucket of ${name}?`,
+    text: ["This erases the usage of ", owner, ". The full allowance becomes available immediately."],
+    submit: "Reset bucket",
+    danger: true,
+    command: () => command("buckets", "reset", name.startsWith("-") ? [options, "--", name] : [name, options]),
+    run: () => api.delete(bucketPath(bucket, name)),
+    done: "Bucket reset",
+  });
+}

@@ -1,0 +1,105 @@
+// Converts between a limit's definition and the values of the editor's form.
+
+import { FieldError, parseJson, toJson } from "../../kit.js";
+
+export const FALLBACKS = [
+  ["local", "Each node admits its share"],
+  ["deny", "Deny requests"],
+  ["allow", "Allow requests"],
+];
+
+/** The fields that the form edits directly. A definition omits those that have these values. */
+const DEFAULTS = {
+  name: "",
+  prefix: "",
+  unit: "",
+  algorithm: "token_bucket",
+  rate: "",
+  per: "",
+  burst_limit: "",
+  calendar: "",
+  ttl: "",
+  max_debt: "",
+  max_loss: "",
+  consistency: "exact",
+  on_unavailable: "local",
+  shadow: false,
+  adaptive: false,
+  shared_strict: false,
+};
+
+/** @param {string} text */
+const split = (text) =>
+  text
+    .split(",")
+    .map((part) => part.trim())
+    .filter(Boolean);
+
+/** @param {Record<string, any>} object @param {(value: any) => unknown} convert */
+const mapValues = (object, convert) =>
+  Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value)]));
+
+/** Uses a JSON list if commas would change the patterns. @param {string | string[]} patterns */
+function formatPatterns(patterns) {
+  const list = [patterns].flat();
+  return list.some((pattern) => /^$|^[\s[]|[,\r\n]|\s$/.test(pattern)) ? toJson(list) : list.join(", ");
+}
+
+/** @param {string} text */
+function parsePatterns(text) {
+  let list;
+  try {
+    list = /^\s*\[\s*"/.test(text) ? parseJson(text) : split(text);
+  } catch {
+    throw new FieldError("match", 'Write a quoted list as JSON, such as ["a, b", "c"].');
+  }
+  if (!list.length) throw new FieldError("match", "Each condition needs a value. Use * for any value.");
+  return list.length === 1 ? list[0] : list;
+}
+
+/** @param {any} limit */
+export const toValues = (limit) => ({
+  ...DEFAULTS,
+  ...limit,
+  rate: limit.rate ?? limit.requests_per_minute,
+  per: limit.per ?? "1m",
+  permits: limit.rate === 0 ? 0 : limit.burst_limit,
+  match: mapValues(limit.match ?? {}, formatPatterns),
+  by: limit.by?.join(", "),
+  slices: Boolean(limit.slices),
+  "slices.max_share": limit.slices?.max_share,
+  "slices.ttl": limit.slices?.ttl,
+});
+
+/** @param {any} values @param {any} base Supplies the fields that the form lacks. */
+export function toLimit(values, base) {
+  const limit = { name: "", ...base, requests_per_minute: undefined };
+  limit.match = Object.keys(values.match).length ? mapValues(values.match, parsePatterns) : undefined;
+  limit.by = split(values.by).length ? split(values.by) : undefined;
+  for (const [name, fallback] of Object.entries(DEFAULTS)) {
+    const value = typeof values[name] === "string" ? values[name].trim() : values[name];
+    limit[name] = value === fallback ? undefined : value;
+  }
+
+  if (values.algorithm === "concurrency") {
+    limit.burst_limit = values.permits || base.burst_limit;
+    if (values.permits === 0) limit.rate = 0;
+  }
+  const slices = { ...base.slices, max_share: values["slices.max_share"], ttl: values["slices.ttl"] || undefined };
+  limit.slices = values.slices ? slices : undefined;
+  return limit;
+}
+
+/** @param {string} algorithm */
+const family = (algorithm) => algorithm.split("_").at(-1);
+
+/** Lists the side effects of replacing one validated definition with another. @param {any} before @param {any} after */
+export function sideEffects(before, after) {
+  const keyOf = (/** @type {any} */ { by = [] }) => [...by].sort().join();
+  return [
+    family(before.algorithm) !== family(after.algorithm) && "This change of algorithm resets all usage. ",
+    keyOf(before) !== keyOf(after) && "Counting by other labels selects different buckets. ",
+    before.match && !after.match && "Without conditions, the limit applies to every request. ",
+    !before.shadow && after.shadow && "In shadow mode, the limit stops denying requests. ",
+  ].filter(Boolean);
+}

@@ -1,0 +1,213 @@
+// Creates or edits a limit. The draft is stored in the URL, so it survives a reload and can be shared.
+
+import {
+  FieldError,
+  actionDialog,
+  api,
+  button,
+  can,
+  card,
+  fieldsIn,
+  form,
+  h,
+  href,
+  link,
+  navigate,
+  notice,
+  pageHeader,
+  parseJson,
+  query,
+  route,
+  textArea,
+  toJson,
+  toast,
+  update,
+} from "../../kit.js";
+import { readLimit, saveCommand, saveLimit, whyReadOnly } from "../limits/changes.js";
+import { summary } from "../limits/describe.js";
+import { sideEffects, toLimit, toValues } from "./draft.js";
+import { limitFields } from "./fields.js";
+import { replayPanel } from "./replay.js";
+
+/** @typedef {import("../../kit.js").Page} Page */
+/** @typedef {{limit: any, version: string}} Stored */
+
+/** A longer draft is left out of the URL, which proxies commonly limit to 8 KB. */
+const MAX_DRAFT_LENGTH = 4000;
+const CHECK_DELAY_MS = 400;
+
+/** @param {Page} page @param {string} name Empty for a new limit. */
+export function render(page, name) {
+  const title = name ? `Edit ${name}` : "Create limit";
+  const text = "Test the limit on real traffic before you save it. It applies from the next decision.";
+  const body = h("div.stack");
+  page.append(pageHeader({ title, text, parent: { page: "limits", title: "Limits" } }), body);
+  if (whyReadOnly(name))
+    return update(body, notice("info", whyReadOnly(name), link("providers", {}, "Open providers")));
+
+  const source = name || query.get("copy");
+  if (!source) return update(body, editor(page, {}));
+
+  const loading = () => Promise.all([readLimit(source), api.get("/v1/limit_search", { first: source, count: 1 })]);
+  let loaded = /** @type {any} */ (null);
+  page.poll(
+    async () => loaded ?? loading(),
+    (data) => {
+      if (loaded) return;
+      const [{ limit, version }, found] = (loaded = data);
+      if (!name) return update(body, editor(page, { ...limit, name: `${source}-copy` }));
+      update(
+        body,
+        found.limits[0]?.source === "file" &&
+          notice(
+            "neutral",
+            "The configuration file defines this limit",
+            "Your change overrides the file, even after a restart, until the limit is edited there.",
+          ),
+        editor(page, limit, { limit, version: query.get("version", version) }),
+      );
+    },
+    { every: 0, into: body },
+  );
+}
+
+/** @param {Page} page @param {any} initial @param {Stored} [stored] */
+function editor(page, initial, stored) {
+  let base = { ...(sharedDraft() ?? initial), ...(stored && { name: initial.name }) };
+  const status = h("div.stack", { role: "status" });
+  const draft = () => toLimit(body.values(), base);
+
+  /** @type {ReturnType<typeof form>} */
+  const body = form({
+    fields: [limitFields(!stored), status],
+    submit: stored ? "Save changes" : "Create limit",
+    scope: "admin",
+    actions: button("Cancel", { href: stored ? href("limit", { name: initial.name }) : href("limits") }),
+    command: (values) => values.name && saveCommand(toLimit(values, base), stored?.limit),
+    onInput: changed,
+    run: () => save(draft(), stored, status),
+  });
+  body.set(toValues(base));
+  const replay = replayPanel(body, draft);
+
+  let timer = 0;
+  function changed() {
+    replay.outdate();
+    remember(draft, stored);
+    clearTimeout(timer);
+    const own = (timer = window.setTimeout(async () => {
+      const isComplete = fieldsIn(body.el).every((field) => field.el.hidden || !field.check());
+      const result = isComplete && can("admin") && (await review(draft, stored));
+      if (own === timer) update(status, result);
+    }, CHECK_DELAY_MS));
+  }
+  const cancelCheck = () => {
+    clearTimeout(timer);
+    timer = 0;
+  };
+  body.el.addEventListener("submit", cancelCheck);
+  page.onLeave(cancelCheck);
+  if (query.get("draft")) changed();
+
+  /** @param {any} limit */
+  function apply(limit) {
+    base = limit;
+    body.set(toValues(limit));
+    changed();
+  }
+
+  const actions = button("Edit as JSON", {
+    small: true,
+    scope: "admin",
+    onclick: () => editText(draft(), stored, apply),
+  });
+  return h("div.grid.form-first.top", card({ title: "Definition", actions }, body), replay);
+}
+
+function sharedDraft() {
+  if (!query.get("draft")) return null;
+  try {
+    const limit = parseJson(query.get("draft"));
+    toValues(limit);
+    return limit;
+  } catch {
+    toast("The draft in this link is invalid, so it was not loaded.", "bad");
+    return null;
+  }
+}
+
+/** @param {() => any} draft @param {Stored} [stored] */
+function remember(draft, stored) {
+  try {
+    const text = toJson(draft());
+    query.set({ draft: encodeURIComponent(text).length <= MAX_DRAFT_LENGTH ? text : null, version: stored?.version });
+  } catch {
+    // The URL keeps the last complete draft.
+  }
+}
+
+/** A browser would resolve the names `.` and `..` as path segments. @param {unknown} name */
+function checkName(name) {
+  if (typeof name !== "string" || !/^[\w-][\w.-]{0,63}$/.test(name)) {
+    throw new FieldError("name", "The name must be 1 to 64 letters, digits or _ . - and cannot start with a dot.");
+  }
+}
+
+/** Returns the definition as the node would store it. @param {any} limit */
+function check(limit) {
+  checkName(limit?.name);
+  return api.post(route`/v1/limits/${limit.name}/check`, limit, { params: { replace: true } });
+}
+
+/** @param {() => any} draft @param {Stored} [stored] */
+async function review(draft, stored) {
+  try {
+    const limit = await check(draft());
+    const effects = stored ? sideEffects(stored.limit, limit) : [];
+    return notice(effects.length ? "warn" : "good", summary(limit), effects);
+  } catch (error) {
+    return notice("warn", "Not ready to save", /** @type {Error} */ (error).message);
+  }
+}
+
+/** @param {any} limit @param {Stored | undefined} stored @param {HTMLElement} status */
+async function save(limit, stored, status) {
+  const { name } = limit;
+  update(status);
+  checkName(name);
+  try {
+    await saveLimit(limit, stored?.version);
+  } catch (error) {
+    if (/** @type {any} */ (error).status !== 412) throw error;
+    if (!stored) throw new FieldError("name", "A limit with this name already exists.");
+    const reload = link("limit", { name, edit: 1 }, "Discard this draft and load the current version");
+    return update(status, notice("bad", "Not saved: the limit changed after you opened it", reload));
+  }
+  toast(stored ? "Limit saved" : "Limit created");
+  if (status.isConnected) navigate(href("limit", { name }));
+}
+
+/** @param {any} limit @param {Stored | undefined} stored @param {(limit: any) => void} apply */
+function editText(limit, stored, apply) {
+  actionDialog({
+    title: "Edit as JSON",
+    text: "The fields are those of the configuration file. Applying fills in the form, and saves nothing.",
+    fields: [
+      textArea({
+        name: "text",
+        label: "Definition",
+        mono: true,
+        rows: 16,
+        value: toJson({ ...limit, name: limit.name ?? "" }, 2),
+      }),
+    ],
+    submit: "Apply",
+    run({ text }) {
+      const edited = parseJson(text);
+      if (stored && edited?.name !== limit.name)
+        throw new FieldError("text", "A limit cannot be renamed. Duplicate it instead.");
+      return check(edited);
+    },
+    after: apply,
+  });
+}

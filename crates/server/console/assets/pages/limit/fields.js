@@ -1,0 +1,122 @@
+// The fields of the limit editor.
+
+import { checkField, disclosure, h, labelsField, numberField, selectField, textField } from "../../kit.js";
+import { COMMON_LABELS } from "../limits/describe.js";
+import { FALLBACKS } from "./draft.js";
+
+const ALGORITHMS = [
+  ["token_bucket", "Token bucket: a steady rate with bursts"],
+  ["sliding_window", "Sliding window: a quota in any period"],
+  ["fixed_window", "Fixed window: a quota that resets"],
+  ["leaky_bucket", "Leaky bucket: evenly paced"],
+  ["concurrency", "Concurrency: requests in progress"],
+];
+
+const UNITS = { integer: true, min: 0, half: true };
+
+/** @param {any} values */
+const hasRate = (values) => values.algorithm !== "concurrency";
+
+/** @param {boolean} isNew */
+export const limitFields = (isNew) => [
+  textField({ name: "name", label: "Name", required: true, disabled: !isNew, half: true }),
+  textField({
+    name: "by",
+    label: "Count separately by",
+    half: true,
+    placeholder: "One shared bucket",
+    suggestions: COMMON_LABELS,
+    hint: "Labels, such as user or team, model.",
+  }),
+  labelsField({
+    name: "match",
+    label: "Applies to requests with",
+    noun: "condition",
+    suggestions: ["endpoint", ...COMMON_LABELS],
+    hint: "For example, endpoint = search, reports/*. Leave empty for every request.",
+  }),
+  selectField({ name: "algorithm", label: "Algorithm", options: ALGORITHMS }),
+  numberField({
+    ...UNITS,
+    name: "rate",
+    label: "Rate",
+    required: true,
+    when: hasRate,
+    hint: "0 bans matching requests.",
+  }),
+  textField({
+    name: "per",
+    label: "Period",
+    half: true,
+    required: true,
+    when: hasRate,
+    hint: "Such as 1s, 5m, 1h or 1d.",
+  }),
+  numberField({
+    ...UNITS,
+    name: "permits",
+    label: "Permits",
+    required: true,
+    errors: ["burst_limit"],
+    when: (values) => !hasRate(values),
+  }),
+  numberField({
+    ...UNITS,
+    name: "burst_limit",
+    label: "Burst",
+    placeholder: "Same as the rate",
+    when: (values) => values.algorithm.endsWith("bucket"),
+  }),
+  textField({
+    name: "calendar",
+    label: "Calendar time zone",
+    half: true,
+    placeholder: "None",
+    hint: "Aligns 1d, 1w or 1mo to midnight.",
+    suggestions: ["utc", Intl.DateTimeFormat().resolvedOptions().timeZone],
+    when: (values) => values.algorithm === "fixed_window",
+  }),
+  textField({
+    name: "unit",
+    label: "Unit",
+    half: true,
+    placeholder: "requests",
+    suggestions: ["tokens", "cost_micros"],
+  }),
+  checkField({ name: "shadow", label: "Shadow mode", hint: "Count and report, but never deny." }),
+  disclosure("Advanced", h("div.fields", advancedFields())),
+];
+
+const advancedFields = () => [
+  textField({ name: "prefix", label: "Prefix", half: true, placeholder: "Every prefix" }),
+  textField({ name: "ttl", label: "Reservation lifetime", half: true, placeholder: "10m, or 1m for permits" }),
+  selectField({ name: "on_unavailable", label: "Without a quorum", half: true, options: FALLBACKS }),
+  selectField({
+    name: "consistency",
+    label: "Consistency",
+    half: true,
+    options: [
+      ["exact", "Exact"],
+      ["eventual", "Eventual"],
+    ],
+  }),
+  numberField({ ...UNITS, name: "max_debt", label: "Maximum debt", hint: "Units that a settlement may add." }),
+  numberField({ ...UNITS, name: "max_loss", label: "Maximum loss", hint: "Units that a failover may cost a bucket." }),
+  checkField({ name: "adaptive", label: "Adaptive", hint: "Lower the limit under load." }),
+  checkField({ name: "shared_strict", label: "Decide in Redis", hint: "Share counters with legacy rate limiters." }),
+  checkField({ name: "slices", label: "Client slices", hint: "Let busy clients take units in advance." }),
+  numberField({
+    name: "slices.max_share",
+    label: "Largest share",
+    half: true,
+    placeholder: "0.1",
+    when: (values) => values.slices,
+  }),
+  textField({
+    name: "slices.ttl",
+    label: "Slice lifetime",
+    half: true,
+    placeholder: "200ms",
+    when: (values) => values.slices,
+  }),
+];

@@ -1,0 +1,74 @@
+// Saves and deletes limits. A change fails if the limit was edited after it was read.
+
+import { actionDialog, api, command, curl, href, navigate, quote, route, toJson } from "../../kit.js";
+
+/** @param {string} name @returns {Promise<{limit: any, version: string}>} */
+export async function readLimit(name) {
+  const { data, headers } = await api.send("GET", route`/v1/limits/${name}`);
+  // A proxy that compresses the response marks its entity tag as weak.
+  return { limit: data, version: headers.get("ETag")?.replace(/^W\//, "") ?? "*" };
+}
+
+/** Replaces a version of a limit, or creates the limit. @param {any} limit @param {string} [version] */
+export const saveLimit = (limit, version) =>
+  api.put(route`/v1/limits/${limit.name}`, limit, {
+    params: { replace: true },
+    headers: version ? { "If-Match": version } : { "If-None-Match": "*" },
+  });
+
+/** Pipes a limit into a command. Unlike `printf`, some shells' `echo` alters backslashes. @param {any} limit @param {string} target */
+export const piped = (limit, target) => `printf %s ${quote(toJson(limit))} \\\n  | ${target}`;
+
+/** @param {any} limit */
+const hasScope = (limit) => Boolean(limit?.prefix || limit?.match || limit?.by);
+
+/** `limits put` keeps the stored scope if the new definition has none. @param {any} limit @param {any} [stored] */
+export const saveCommand = (limit, stored) =>
+  hasScope(stored) && !hasScope(limit)
+    ? curl("PUT", route`/v1/limits/${limit.name}?replace=true`, limit)
+    : piped(limit, command("limits", "put", "-"));
+
+/** @param {string} name */
+export const whyReadOnly = (name) =>
+  name.startsWith("provider/") ? "Change this limit in its provider's settings." : "";
+
+/** @param {string} name @param {boolean} shadow */
+async function setShadow(name, shadow) {
+  const { limit, version } = await readLimit(name);
+  actionDialog({
+    title: shadow ? `Switch ${name} to shadow mode?` : `Enforce ${name}?`,
+    text: shadow
+      ? "The limit keeps counting, but stops denying requests."
+      : "Requests over the limit are denied from the next decision.",
+    submit: shadow ? "Switch to shadow" : "Enforce",
+    command: () => saveCommand({ ...limit, shadow }),
+    run: () => saveLimit({ ...limit, shadow }, version),
+    done: shadow ? "Limit is in shadow mode" : "Limit is enforced",
+  });
+}
+
+/** @param {any} limit @param {() => unknown} [after] */
+function remove({ name, source }, after) {
+  const inFile = source === "file" ? " It stays deleted until you edit it in the configuration file." : "";
+  actionDialog({
+    title: `Delete ${name}?`,
+    text: `The limit stops applying, and the usage of all its buckets is lost.${inFile}`,
+    submit: "Delete limit",
+    danger: true,
+    command: () => command("limits", "delete", name.startsWith("-") && "--", name),
+    run: () => api.delete(route`/v1/limits/${name}`),
+    done: "Limit deleted",
+    after,
+  });
+}
+
+/** @param {any} limit @param {() => unknown} [onDeleted] */
+export function limitActions(limit, onDeleted) {
+  const { name, shadow } = limit;
+  return [
+    { label: "Edit", run: () => navigate(href("limit", { name, edit: 1 })) },
+    { label: "Duplicate", run: () => navigate(href("limit", { copy: name })) },
+    { label: shadow ? "Enforce" : "Switch to shadow", run: () => setShadow(name, !shadow) },
+    { label: "Delete", danger: true, run: () => remove(limit, onDeleted) },
+  ].map((item) => ({ ...item, scope: "admin", disabled: whyReadOnly(name) }));
+}

@@ -1,0 +1,113 @@
+// The live list of recent decisions.
+
+import { api, badge, card, fmt, h, labelPairs, segmented, table, update, userText } from "../../kit.js";
+import { amount, keyLink, limitLink, verdict } from "./describe.js";
+import { coverageNotice } from "./recording.js";
+
+const OUTCOMES = [
+  ["", "All"],
+  ["allowed", "Allowed"],
+  ["denied", "Denied"],
+  ["shadow_denied", "Would deny"],
+];
+
+/** Returns the limits that had no capacity, with shadow limits only if no other denied. @param {any} decision @returns {any[]} */
+const exceeded = ({ allowed, limits }) =>
+  limits.filter((/** @type {any} */ limit) => !limit.allowed && (allowed || !limit.shadow));
+
+/** @param {any} decision */
+const labelText = ({ labels }) => labelPairs(labels).join(", ") || "No labels";
+
+/** @type {import("../../kit.js").Column[]} */
+const COLUMNS = [
+  {
+    id: "time",
+    title: "Time",
+    width: "10%",
+    value: (row) => row.at_ms,
+    cell: (row) => h("span.num", fmt.time(row.at_ms)),
+  },
+  {
+    id: "result",
+    title: "Result",
+    width: "12%",
+    value: (row) => (row.allowed ? "allowed" : "denied"),
+    cell: (row) => h("div.row", verdict(row), row.degraded && badge("No quorum", "warn")),
+  },
+  {
+    id: "endpoint",
+    title: "Endpoint",
+    width: "18%",
+    value: (row) => row.endpoint,
+    cell: (row) => userText(row.endpoint),
+  },
+  {
+    id: "labels",
+    title: "Labels",
+    width: "28%",
+    value: labelText,
+    cell: (row) =>
+      keyLink({ prefix: row.prefix, labels: { ...row.labels, endpoint: row.endpoint } }, undefined, labelText(row)),
+  },
+  {
+    id: "cost",
+    title: "Cost",
+    width: "14%",
+    optional: true,
+    cell: (row) =>
+      userText(
+        Object.entries(row.costs)
+          .map(([unit, cost]) => amount(cost, unit))
+          .join(", "),
+      ),
+  },
+  {
+    id: "exceeded",
+    title: "Over limit",
+    value: (row) =>
+      exceeded(row)
+        .map(({ name }) => name)
+        .join(" "),
+    cell: (row) =>
+      exceeded(row).length
+        ? exceeded(row).map(({ name, shadow }) => h("div.row", limitLink(name), shadow && badge("Shadow", "warn")))
+        : null,
+  },
+];
+
+/**
+ * @param {import("../../kit.js").Page} page
+ * @param {Record<string, string>} filter Parameters of `GET /v1/decisions`.
+ */
+export function recentDecisions(page, filter) {
+  const coverage = h("div");
+  const outcome = segmented({ label: "Result", param: "outcome", options: OUTCOMES, onChange: () => page.refresh() });
+  const list = table({
+    id: "decisions",
+    label: "Recent decisions",
+    key: (row) => row.id,
+    columns: COLUMNS,
+    filter: "Filter decisions",
+    sort: "-time",
+    pageSize: 10,
+    toolbar: outcome,
+    empty: { icon: "clock", title: "No recent decisions", text: "Send a request, and it appears here within seconds." },
+  });
+  const el = h(
+    "div.stack",
+    coverage,
+    card({ title: "Recent decisions", text: "The last 50, from all nodes.", flush: true }, list),
+  );
+
+  // The query is built here because an empty label value is significant.
+  const load = () => api.get(`/v1/decisions?${new URLSearchParams(filter)}`, { outcome: outcome.value(), count: 50 });
+  page.poll(
+    load,
+    (data) => {
+      list.set(data.decisions);
+      update(coverage, !filter.limit && coverageNotice(data.coverage));
+    },
+    { into: list, every: 3000 },
+  );
+  return el;
+}
