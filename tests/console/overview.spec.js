@@ -1,13 +1,13 @@
 import { HOSTILE, expect, expectAccessible, screenshots, signIn, test } from "./harness/index.js";
 
-test("the commands of an empty overview create a limit and traffic", async ({ page, node }) => {
+test("the command of an empty overview creates traffic", async ({ page, node }) => {
   await page.goto(node.url);
-  await expect(page.getByText("Create your first limit")).toBeVisible();
+  await expect(page.getByText("No recent traffic")).toBeVisible();
   await expectAccessible(page);
   await screenshots(page, "overview-empty");
 
-  await node.shell(await page.locator("main code").innerText());
-  await expect(page.getByText("Create your first limit")).toBeHidden();
+  await node.shell(await page.locator(".command code").innerText());
+  await expect(page.getByText("No recent traffic")).toBeHidden();
   await expect(page.locator(".stat", { hasText: "Allowed" })).toContainText("1 in the last minute");
 });
 

@@ -48,19 +48,23 @@ export function watchSession() {
   async function check() {
     if (isChecking) return;
     isChecking = true;
-    // An open dialog may hold a secret that is shown only once.
     do await new Promise((resolve) => setTimeout(resolve, 250));
-    while (document.querySelector("dialog[open]"));
+    while (hasDialog());
 
     const current = await api.get("/v1/session").catch(() => session);
     isChecking = false;
-    if (identity(current) !== identity(session)) location.reload();
+    if (identity(current) !== identity(session) && !hasDialog()) location.reload();
   }
 
+  // On a node that allows anonymous reads, an expired session causes no 401.
+  setInterval(() => session.signed_in && !document.hidden && check(), 15_000);
   otherTabs.onmessage = check;
   addEventListener("console:unauthorized", check);
   addEventListener("pageshow", (event) => event.persisted && check());
 }
+
+/** An open dialog may hold a secret that is shown only once. */
+const hasDialog = () => document.querySelector("dialog[open]") !== null;
 
 /** @param {typeof session} caller */
 const identity = ({ signed_in, token_id, scopes }) => String([signed_in, token_id, scopes]);

@@ -68,12 +68,12 @@ function settings(look, current) {
   return {
     height: look.height,
     ms: 1,
-    padding: [8, 16, 0, 0],
+    padding: [8, 24, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, points: look.kind === "bars" ? { show: false } : { size: 7 } },
     scales: { x: { time: !look.days, range: () => timeRange(look, current()) }, y: { range: valueRange } },
     axes: [
-      { ...axis, ...timeAxis(look), size: 26, space: 64, grid: { show: false } },
+      { ...axis, ...timeAxis(look), size: 26, space: 76, grid: { show: false } },
       { ...axis, values: valueLabels, size: valueWidth, space: 36, grid: { stroke: themed("--border"), width: 1 } },
     ],
     series: [

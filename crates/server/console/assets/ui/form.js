@@ -56,7 +56,7 @@ export function form(options) {
   function showError(error) {
     const field = fieldAt(active(), error.field ?? "");
     if (field) {
-      field.report(error.message);
+      field.report(messageAt(field, error));
       reveal(field);
     } else {
       update(failure, notice("bad", h("span.sentence", String(error.message))));
@@ -106,6 +106,13 @@ function fieldAt(fields, path) {
     ({ el, name, options }) => (name === path || options.errors?.includes(path)) && !el.closest("[hidden]"),
   );
   return exact ?? fieldAt(fields, path.replace(/[.[]?[^.[]*$/, ""));
+}
+
+/** Removes the API's name for the field from a message. @param {Field} field @param {FieldError} error */
+function messageAt({ name, options }, { field: path, message }) {
+  const isOwn = name === path || (options.errors?.length === 1 && options.errors[0] === path);
+  if (!isOwn || !message.startsWith(`${path}: `)) return message;
+  return message.slice(path.length + 2).replace(/^(?=(is|has) )/, `${options.label} `);
 }
 
 /** @param {Field} field */

@@ -59,12 +59,8 @@ export function table(options) {
 
   const input = h("input", { type: "search", placeholder: filter, "aria-label": filter, value: view.q });
   input.addEventListener("input", () => change({ q: input.value }));
-  const toolbar = h(
-    "div.table-toolbar.row",
-    { hidden: !options.toolbar },
-    filter && h("div.search", icon("search"), input),
-    options.toolbar,
-  );
+  const search = filter && h("div.search", icon("search"), input);
+  const toolbar = h("div.table-toolbar.row", { hidden: !options.toolbar }, search, options.toolbar);
   const body = h("div");
 
   /** @type {ChangeView} */
@@ -111,11 +107,15 @@ export function table(options) {
   }
 
   return {
-    el: h("div.table", { class: options.columns.length > 3 && "stacking" }, toolbar, body),
+    el: h("div.table", { class: isWide(options) && "stacking" }, toolbar, body),
     set,
     rows: () => matching,
   };
 }
+
+/** Returns whether the columns need more than a phone's width. @param {TableOptions} options */
+const isWide = ({ columns }) =>
+  columns.reduce((sum, { optional, numeric }) => sum + (optional ? 0 : numeric ? 1 : 2), 0) > 4;
 
 /** Restores the previous order, unless a row is new. @param {any[]} previous @param {any[]} rows @param {(row: any) => unknown} key */
 function inOrderOf(previous, rows, key) {

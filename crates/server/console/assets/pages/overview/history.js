@@ -12,6 +12,7 @@ const RANGES = [
 export function historyPlots(page) {
   const decisions = plot({ label: "Decisions per second", kind: "area", height: 210 });
   const latency = plot({ label: "Latency", format: fmt.duration, height: 210, empty: "No decisions in this period" });
+  let isIdle = false;
   const coverage = h("div.sub");
   const el = h(
     "div.grid",
@@ -35,6 +36,7 @@ export function historyPlots(page) {
     ];
     if (degraded.some(Boolean)) rates.push({ label: "Degraded", values: degraded, tone: "warn" });
     if (failed.some(Boolean)) rates.push({ label: "Failed", values: failed, tone: "neutral" });
+    isIdle = !rates.some(({ values }) => values.some(Boolean));
     decisions.set(at_ms, rates);
     latency.set(at_ms, [
       { label: "p99", values: p99_ms },
@@ -53,5 +55,5 @@ export function historyPlots(page) {
     every: 3000,
     into: [decisions, latency],
   });
-  return { el, range };
+  return { el, range, isIdle: () => isIdle };
 }

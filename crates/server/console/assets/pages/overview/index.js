@@ -5,8 +5,8 @@ import {
   button,
   canReadCluster,
   card,
-  codeBlock,
   command,
+  commandBlock,
   fmt,
   h,
   href,
@@ -43,7 +43,12 @@ export default async function render(page) {
   page.live((overview) => {
     const tone = overview.mode === "normal" ? "good" : overview.mode === "reduced" ? "warn" : "bad";
     update(mode, overview.quorum && badge(`${fmt.words(overview.mode)} mode`, tone));
-    update(summary, modeNotice(overview), overview.limits === 0 && overview.quorum && firstSteps(), tiles(overview));
+    update(
+      summary,
+      modeNotice(overview),
+      plots.isIdle() && overview.quorum && !overview.missing.length && firstSteps(),
+      tiles(overview),
+    );
     update(lists, deniedCards(overview), nodesCard(overview), alertsCard(overview));
   });
 }
@@ -86,17 +91,17 @@ function tiles({ rates, last_minute: minute, members, missing, quorum, shards, l
 }
 
 function firstSteps() {
-  const actions = button("Go to limits", { kind: "primary", href: href("limits") });
-  const commands = [
-    `echo '{name: search, by: [user], rate: 5, per: 1s}' | ${command("limits", "put", "-")}`,
-    command("acquire", "search", "--label", "user=42"),
+  const actions = [
+    button("Review limits", { href: href("limits") }),
+    button("Send a request", { kind: "primary", href: href("try") }),
+  ];
+  const text = [
+    "Send a request to see it here. To explore with generated traffic, run ",
+    h("code", "tollgate demo"),
+    ".",
   ];
   return card(
-    {
-      title: "Create your first limit",
-      text: "Define a limit and send a request. To explore with generated traffic, run “tollgate demo”.",
-      actions,
-    },
-    codeBlock(commands.join("\n")),
+    { title: "No recent traffic", text, actions },
+    commandBlock(command("acquire", "search", "--label", "user=42", "--label", "tier=pro")),
   );
 }

@@ -1,6 +1,7 @@
 // The overview's short lists. Each links to the page with the details.
 
-import { badge, card, fmt, h, icon, labelChips, link, meter, timeAgo, userText } from "../../kit.js";
+import { badge, card, fmt, h, icon, labelPairs, link, meter, timeAgo, userText } from "../../kit.js";
+import { reading, severityBadge } from "../alerts/metrics.js";
 
 /** @typedef {import("../../kit.js").Child} Child */
 
@@ -66,7 +67,7 @@ function nodeBadge({ status, duty }, absence) {
   if (!status) return badge(absence === "down" ? "Down" : "Not responding", "bad");
   if (duty !== "serving") return badge(fmt.words(duty), "warn");
   return status.ready && !status.problem
-    ? badge("Healthy", "good")
+    ? badge("Serving", "good")
     : badge(status.ready ? "Degraded" : "Not ready", "warn");
 }
 
@@ -74,17 +75,16 @@ function nodeBadge({ status, duty }, absence) {
 export function alertsCard({ alerts, alerts_firing, quorum }) {
   const rows = alerts
     .slice(0, MAX_ROWS)
-    .map(({ rule, labels, severity, since_ms, silenced_by }) =>
+    .map((alert) =>
       h(
         "li",
-        h("span.row", link("alerts", {}, userText(rule)), labelChips(labels)),
-        h("span.muted.small", timeAgo(since_ms)),
-        silenced_by.length
-          ? badge("Silenced")
-          : badge(
-              fmt.words(severity ?? "firing"),
-              severity === "critical" ? "bad" : severity === "info" ? "info" : "warn",
-            ),
+        h(
+          "span",
+          link("alerts", {}, reading(alert)),
+          h("span.sub", userText([alert.rule, ...labelPairs(alert.labels)].join(" · "))),
+        ),
+        h("span.muted.small", timeAgo(alert.since_ms)),
+        alert.silenced_by.length ? badge("Silenced") : severityBadge(alert),
       ),
     );
   const actions = link("alerts", {}, alerts_firing > MAX_ROWS ? `All ${alerts_firing} alerts` : "All alerts");
