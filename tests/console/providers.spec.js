@@ -84,6 +84,7 @@ test("a reader sees the headroom, breakers and missing nodes of the cluster", as
   await expect(page.getByRole("main")).toContainText("3 of 50 · 47 free");
 
   for (let call = 0; call < 6; call++) await chat(cluster[1], { model: HOSTILE[0], content: `${call}\n/status 500` });
+  await page.goto("about:blank");
   await signIn(page, cluster[0], await cluster[0].token({ scopes: ["read"] }));
   await page.goto(`${cluster[0].url}/console/providers`);
   await expect(page.getByText("Breaker open")).toBeVisible();

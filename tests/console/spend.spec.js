@@ -61,6 +61,7 @@ test("each token sees its own spend and budgets", async ({ page, node, provider 
     calendar: "utc",
   };
   await node.call("PUT", "/v1/limits/per-team", perTeam);
+  await node.call("PUT", "/v1/limits/one-team", { ...perTeam, by: [], match: { team: "search" }, rate: 500 });
   const key = await twoTeams(node, provider);
   await signIn(page, node, await node.token({ scopes: ["read"] }));
   await page.goto(`${node.url}/console/spend`);
@@ -68,10 +69,12 @@ test("each token sees its own spend and budgets", async ({ page, node, provider 
   await expect(row(page, "Budgets", "888 output tokens")).toContainText("rivals");
 
   for (const token of [await node.token({ name: "lead", scopes: ["read"], labels: { team: "search" } }), key]) {
+    await page.goto("about:blank");
     await signIn(page, node, token);
     await page.goto(`${node.url}/console/spend`);
     await expect(row(page, "Spend", "search")).toContainText("$2.40");
     await expect(row(page, "Budgets", "876 output tokens")).toBeVisible();
+    await expect(row(page, "Budgets", "476 output tokens")).toBeVisible();
     await expect(page.getByRole("main")).not.toContainText("rivals");
     await expect(page.getByRole("button", { name: "Create key" })).toBeDisabled();
   }
@@ -130,4 +133,5 @@ test("the demo fills the LLM pages", async ({ page, demo }) => {
     await expectAccessible(page);
     await screenshots(page, name);
   }
+  await expect(page.getByRole("main")).toContainText(/Requests per minute\s*[1-9]\d* of 600/);
 });

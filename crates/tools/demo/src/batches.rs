@@ -62,10 +62,14 @@ async fn has_work(api: &Api, path: &str) -> bool {
 fn batch() -> Value {
     let message = |number: usize| {
         // A few messages fail, so that there are errors and dead letters to look at.
-        let script =
-            if number % 90 == 4 { "/status 400".to_owned() } else { format!("/delay {}", fastrand::u32(700..1100)) };
+        let script = match number % 150 {
+            4 => "/status 400".to_owned(),
+            30 => "/needs example-large".to_owned(),
+            _ => format!("/delay {}", fastrand::u32(700..1100)),
+        };
         let prompt = format!("Summarize review {number}: {}\n{script}", REVIEWS[number % REVIEWS.len()]);
         json!({"custom_id": format!("review-{number}"), "prompt": prompt})
     };
-    json!({"messages": (1..=MESSAGES).map(message).collect::<Vec<_>>()})
+    let messages: Vec<_> = (1..=MESSAGES).map(message).collect();
+    json!({"messages": messages, "metadata": {"name": "Summarize product reviews"}})
 }

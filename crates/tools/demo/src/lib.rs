@@ -18,10 +18,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use clap::Args;
-use futures::future::LocalBoxFuture;
 use rustix::process::{Signal, getpid, kill_process};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
+use tokio::task::{JoinSet, block_in_place};
 use tollgate_config::{Config, Flags};
 use tollgate_daemon::{ServeError, serve_embedded};
 use tollgate_llm_proxy::LlmProxy;
@@ -54,21 +55,27 @@ fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
     is_local.then_some(address).ok_or("must be a loopback address, because the demo has no authentication")
 }
 
-/// Runs the demo until it receives a stop signal, then deletes its data.
+/// Runs the demo until it receives a stop signal, then deletes its data. It blocks a thread of the runtime.
 ///
 /// # Errors
 /// Fails if the node cannot start or the example data cannot be created.
-pub fn run(arguments: &DemoArgs) -> LocalBoxFuture<'_, Result<(), DemoError>> {
-    Box::pin(async move {
-        let folder = tempfile::Builder::new().prefix("tollgate-demo-").tempdir().map_err(DemoError::Folder)?;
-        let address = arguments.http.map_or(DEFAULT_ADDRESS.to_owned(), |address| address.to_string());
-        match run_at(&address, folder.path()).await {
-            Err(DemoError::Serve(ServeError::Listen { .. })) if arguments.http.is_none() => {
-                run_at("127.0.0.1:0", folder.path()).await
-            }
-            result => result,
-        }
-    })
+pub async fn run(arguments: &DemoArgs) -> Result<(), DemoError> {
+    let folder = tempfile::Builder::new().prefix("tollgate-demo-").tempdir().map_err(DemoError::Folder)?;
+
+    // A stopped node still has tasks that write files. They end with their runtime.
+    let result = block_in_place(|| Runtime::new()?.block_on(Box::pin(run_in(folder.path(), arguments.http))));
+
+    // A storage thread can complete one last file during this deletion. Dropping `folder` then deletes the rest.
+    drop(std::fs::remove_dir_all(&folder));
+    result
+}
+
+async fn run_in(folder: &Path, http: Option<SocketAddr>) -> Result<(), DemoError> {
+    let address = http.map_or(DEFAULT_ADDRESS.to_owned(), |address| address.to_string());
+    match run_at(&address, folder).await {
+        Err(DemoError::Serve(ServeError::Listen { .. })) if http.is_none() => run_at("127.0.0.1:0", folder).await,
+        result => result,
+    }
 }
 
 async fn run_at(address: &str, folder: &Path) -> Result<(), DemoError> {
@@ -112,7 +119,7 @@ async fn play(url: &str, llm: &LlmProxy) -> Result<(), DemoError> {
     let api = Api::new(url)?;
     let applications = scenario::create(&api, llm, provider).await?;
 
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = JoinSet::new();
     tasks.spawn(traffic::requests(api.clone()));
     tasks.spawn(traffic::embeddings(api.clone()));
     for (application, api) in applications {

@@ -47,7 +47,7 @@ export function routeCard() {
         value: (route) => route.name,
         cell: (route) => [h("span.strong", route.name), h("div.sub", options(route))],
       },
-      { id: "providers", title: "Providers", cell: targets },
+      { id: "providers", title: "Providers", wrap: true, cell: targets },
       { id: "strategy", title: "Strategy", value: (route) => STRATEGIES.get(route.strategy) },
       { id: "limit", title: "At a limit", value: (route) => ON_LIMIT.get(route.on_limit) },
     ],

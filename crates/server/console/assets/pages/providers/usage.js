@@ -33,7 +33,7 @@ export const LIMITS = new Map([
 const MINUTE_MS = 60_000;
 
 /** Statistics are cached for a second, which would distort the pace over a shorter time. */
-const SHORTEST_SAMPLE_MS = 5000;
+const SHORTEST_SAMPLE_MS = 15_000;
 
 /** @param {any} model */
 export const errorCount = (model) => sum(Object.values(model.errors), Number);
@@ -66,7 +66,10 @@ export function usageLoader() {
         provider,
         models: modelsOf(latest, provider.id),
         lanes: lanes.filter((/** @type {any} */ lane) => lane.name.startsWith(`llm:${provider.id}/`)),
-        limits: await readLimits(provider, pace(samples[0], latest, provider.id)),
+        limits: await readLimits(
+          provider,
+          pace(samples[0], latest, provider.id) ?? (await estimatePace(latest, provider.id)),
+        ),
       });
     }
     return { usages, models: latest.models, missing };
@@ -84,14 +87,26 @@ const modelsOf = ({ models }, id) => models.filter((model) => model.provider ===
  * @param {Sample} first
  * @param {Sample} last
  * @param {string} id
- * @returns {Record<string, number>}
+ * @returns {Record<string, number> | null} Null if the samples are too close together.
  */
 function pace(first, last, id) {
   const elapsed = last.at - first.at;
-  if (elapsed < SHORTEST_SAMPLE_MS) return {};
+  if (elapsed < SHORTEST_SAMPLE_MS) return null;
   const rate = (/** @type {(model: any) => number} */ value) =>
     Math.round(((sum(modelsOf(last, id), value) - sum(modelsOf(first, id), value)) * MINUTE_MS) / elapsed);
   return { rpm: rate((model) => model.sources.provider), tpm: rate((model) => model.tokens) };
+}
+
+/**
+ * Estimates the pace from the last minute's recorded decisions and the average size of a call.
+ * @param {Sample} sample
+ * @param {string} id
+ */
+async function estimatePace(sample, id) {
+  const { limits } = await api.get("/v1/activity", { names: `provider/${id}/rpm,provider/${id}/tpm` });
+  const [rpm, models] = [Number(limits[0]?.total.allowed ?? 0), modelsOf(sample, id)];
+  const size = sum(models, (model) => model.tokens) / (sum(models, (model) => model.sources.provider) || 1);
+  return { rpm, tpm: Math.round(rpm * size) };
 }
 
 /**

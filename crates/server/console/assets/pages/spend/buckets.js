@@ -1,5 +1,5 @@
 // Reads many buckets without occupying all of the browser's connections.
-import { ApiError, api, route } from "../../kit.js";
+import { ApiError, api, route, session } from "../../kit.js";
 
 const CONCURRENT_READS = 3;
 
@@ -11,13 +11,26 @@ const CONCURRENT_READS = 3;
 export async function readBuckets(wanted) {
   const buckets = [];
   for (let start = 0; start < wanted.length; start += CONCURRENT_READS) {
-    const reads = wanted.slice(start, start + CONCURRENT_READS).map(({ name, params }) =>
-      api.get(route`/v1/buckets/${name}`, params).catch((error) => {
-        if (error instanceof ApiError && [400, 403, 404].includes(error.status)) return null;
-        throw error;
-      }),
-    );
+    const reads = wanted.slice(start, start + CONCURRENT_READS).map(({ name, params }) => read(name, params));
     buckets.push(...(await Promise.all(reads)));
   }
   return buckets;
+}
+
+/**
+ * A bound token cannot see which of its labels a limit is keyed by. This sends all, and drops those that are rejected.
+ * @param {string} name
+ * @param {Record<string, string>} [params]
+ */
+async function read(name, params) {
+  const bound = new Map(Object.entries(session.labels ?? {}));
+  if (session.prefix) bound.set("prefix", session.prefix);
+  for (;;) {
+    try {
+      return await api.get(route`/v1/buckets/${name}`, { ...Object.fromEntries(bound), ...params });
+    } catch (error) {
+      if (!(error instanceof ApiError) || ![400, 403, 404].includes(error.status)) throw error;
+      if (!bound.delete(error.field ?? "")) return null;
+    }
+  }
 }

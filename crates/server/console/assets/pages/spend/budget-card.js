@@ -1,5 +1,5 @@
 // The table of budgets, with what is left and when it runs out.
-import { badge, can, card, command, fmt, h, link, meter, notice, query, table, update, userText } from "../../kit.js";
+import { badge, can, card, command, fmt, h, link, meter, notice, query, table, userText } from "../../kit.js";
 import { allowance, amount, usedShare } from "./amounts.js";
 import { loadBudgets } from "./budgets.js";
 /** @import { Column, Page } from "../../kit.js" */
@@ -49,16 +49,14 @@ export function appendBudgets(page) {
       command: command("keys", "create", "--team", "search", "--budget", "$500/month"),
     },
   });
-  const warning = h("div");
+  const warning = notice("info", "Some budgets may be missing", link("limits", {}, "Search all limits"));
+  warning.hidden = true;
   const text = "Forecasts assume the pace of the last week, or of today for a daily budget.";
-  page.append(card({ title: "Budgets", text, flush: true }, list, warning));
+  page.append(card({ title: "Budgets", text, flush: true }, list), warning);
 
   const show = (/** @type {{budgets: Budget[], truncated: boolean}} */ { budgets, truncated }) => {
     list.set(selected(budgets));
-    update(
-      warning,
-      truncated && notice("info", "Some budgets may be missing", link("limits", {}, "Search all limits")),
-    );
+    warning.hidden = !truncated;
   };
   page.poll(loadBudgets, show, { every: 5000, into: list });
 }
@@ -82,7 +80,7 @@ function title({ key, team, name }) {
 function nameCell(budget) {
   const { key, team, name } = budget;
   const text = userText(title(budget));
-  const owner = key ? `Key${team ? ` of team ${team}` : ""}` : team ? "Whole team" : "Shared";
+  const owner = key ? `Key${team ? ` of team ${team}` : ""}` : team ? "Whole team" : "Limit";
   const isCustom = (key || team) && !/^(key|team)\./.test(name);
   return [
     can("read") ? link("limit", { name }, text) : text,
