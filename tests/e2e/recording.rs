@@ -1,5 +1,7 @@
 //! Recorded decisions, replays of a proposed limit, and conditional changes of limits.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::Method;
@@ -7,6 +9,7 @@ use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::http::client;
 use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::wait::until;
 
 const LIMITS: &str = "
 rate_limits: {}
@@ -58,6 +61,7 @@ async fn decisions_are_counted_and_listed() {
         ("prefix=shop", json!([true, true])),
         ("limit=trial&label.ip=192.0.3.7", json!([])),
         ("limit=unknown", json!([])),
+        ("label.password=hunter2", json!([])),
     ] {
         let list = node.get(&format!("/v1/decisions?{query}")).await.body;
         let allowed: Vec<_> = list["decisions"].as_array().expect("a list").iter().map(|one| &one["allowed"]).collect();
@@ -67,6 +71,30 @@ async fn decisions_are_counted_and_listed() {
     for query in ["decisions?user=ann", "decisions?count=201", "decisions?outcome=no", "activity?limit=a&names=b"] {
         assert_eq!(node.get(&format!("/v1/{query}")).await.status, 400, "{query}");
     }
+}
+
+#[tokio::test]
+async fn batch_items_are_recorded_and_replayed_one_by_one() {
+    let node = Home::with_config(LIMITS).start();
+    let batch = json!({"endpoint": "embed", "labels": {"user": "ann"}, "count": 3, "costs": {"tokens": 10}});
+    until("the batch is granted", Duration::from_secs(60), async || {
+        node.post("/v1/acquire_batch", batch.clone()).await.status == 200
+    })
+    .await;
+
+    assert_eq!(node.get("/v1/activity?limit=api").await.body["limits"][0]["total"], counts(3, 0, 0));
+    let limit = json!({"name": "new", "unit": "tokens", "rate": 25, "per": "1d"});
+    assert_eq!(node.post("/v1/replay", json!({"limit": limit})).await.body["proposed"]["total"], counts(2, 1, 0));
+}
+
+#[tokio::test]
+async fn the_overview_hides_a_denied_credential() {
+    let node = Home::with_config(LIMITS).start();
+    until("the key is listed as hidden", Duration::from_secs(60), async || {
+        decide(&node, 4, json!({"endpoint": "search", "labels": {"user": "sk-0123456789abcdefghij"}})).await;
+        node.get("/v1/overview").await.body["denied_keys"].to_string().contains("(hidden ")
+    })
+    .await;
 }
 
 #[tokio::test]

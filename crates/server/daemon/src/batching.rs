@@ -35,7 +35,11 @@ pub(crate) fn lane_options(config: &Config) -> LaneOptions {
 }
 
 /// Every second, updates the load factor of adaptive limits and exports queue and circuit breaker metrics.
+/// Also adds the decisions on batch items to the recording.
 pub(crate) fn watch(load: Option<Load>, telemetry: &Arc<Telemetry>, lanes: &Arc<Lanes>) {
+    let recording = Arc::clone(telemetry);
+    lanes.observe_items(Box::new(move |request, verdict, items| recording.record_uncounted(verdict, request, items)));
+
     let (mut samples, lanes) = (telemetry.subscribe("lanes"), Arc::downgrade(lanes));
     let telemetry = Arc::clone(telemetry);
     tokio::spawn(async move {

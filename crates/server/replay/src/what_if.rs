@@ -80,8 +80,11 @@ impl<'a> WhatIf<'a> {
             return false;
         };
 
-        self.requests += 1;
-        if current.limits.iter().chain(&proposed.limits).any(|ruling| ruling.limit.name == self.limit.name) {
+        // Of an LLM call's two decisions, count the one that concerns the limit.
+        let is_match = current.limits.iter().chain(&proposed.limits).any(|ruling| ruling.limit.name == self.limit.name);
+        self.requests +=
+            u64::from(is_match || request.selects_budgets.is_none_or(|only| only == self.limit.is_budget()));
+        if is_match {
             self.comparison.count(current.at, request, self.outcome(&current), self.outcome(&proposed));
         }
         true

@@ -1,7 +1,8 @@
 //! Grants slices: units that a client receives in advance and spends locally.
 
 use tollgate_api::AcquireRequest;
-use tollgate_node::{Slice, Verdict};
+use tollgate_limiter::{Costs, Unit};
+use tollgate_node::{Request, Slice, Verdict};
 
 use super::{Decided, Gateway, to_decide};
 use crate::Grant;
@@ -27,6 +28,11 @@ impl Gateway {
         if let Some(observer) = &self.observer {
             observer.on(&Decided { requests, admitted: requests, units, ..Decided::request(&request, verdict, None) });
         }
+
+        let total = |cost: u64| cost.saturating_mul(requests);
+        let others: Vec<_> = request.costs.others().iter().map(|(unit, cost)| (unit.clone(), total(*cost))).collect();
+        let costs = Costs::new(request.costs.of(&Unit::default()).map(total), &others);
+        self.telemetry().record_uncounted(verdict, &Request { costs, ..request }, requests);
         Some(slice)
     }
 }

@@ -231,7 +231,7 @@ impl Caller {
                 return Err(undecided(AcquireError::Unavailable.into()));
             }
             if verdict.allowed {
-                telemetry.record_uncounted(&verdict, &request);
+                telemetry.record_uncounted(&verdict, &request, 1);
                 return Ok(verdict);
             }
 

@@ -11,9 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tollgate_api::{MissingNode, MissingReason};
 use tollgate_node::{Feature, Node, NodeId, NodeStatus, PeerCalls, PeerMessage, PeerPart, PeerService, decode};
+
+/// Minimum wait for the local reply, so that a busy node does not report itself as missing.
+const MIN_LOCAL_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A topic and its request.
 type Question = (String, Bytes);
@@ -26,7 +29,8 @@ type Handler = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 /// A node's side of all surveys.
 pub struct Survey {
     calls: Arc<PeerCalls<Question, Reply>>,
-    handlers: Mutex<BTreeMap<&'static str, Handler>>,
+    /// Each topic's handler, and the permit that limits it to one blocking thread.
+    handlers: Mutex<BTreeMap<&'static str, (Handler, Arc<Semaphore>)>>,
     is_closed: watch::Sender<bool>,
 }
 
@@ -54,7 +58,8 @@ impl Survey {
     /// Sets the handler of a topic, which runs on a blocking thread. The node owns it, so it must hold only weak
     /// references to the node and its telemetry.
     pub fn serve(&self, topic: &'static str, handler: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static) {
-        self.handlers.lock().insert(topic, Arc::new(handler));
+        let handler: Handler = Arc::new(handler);
+        self.handlers.lock().insert(topic, (handler, Arc::new(Semaphore::new(1))));
     }
 
     /// Sends `request` to all members, and waits up to `within` for the peers that are alive.
@@ -101,7 +106,8 @@ impl Survey {
         within: Duration,
     ) -> Result<Bytes, MissingReason> {
         if member.id == node.number() {
-            return self.reply(question).await.ok_or(MissingReason::Timeout);
+            let reply = tokio::time::timeout(within.max(MIN_LOCAL_DEADLINE), self.reply(question)).await;
+            return reply.ok().flatten().ok_or(MissingReason::Timeout);
         }
         if !member.alive {
             return Err(MissingReason::Down);
@@ -117,8 +123,13 @@ impl Survey {
 
     #[expect(clippy::disallowed_methods, reason = "a large reply must not delay decisions, and is not simulated")]
     async fn reply(&self, (topic, request): Question) -> Reply {
-        let handler = self.handlers.lock().get(topic.as_str()).cloned()?;
-        tokio::task::spawn_blocking(move || handler(&request)).await.ok()?.map(Bytes::from)
+        let (handler, turns) = self.handlers.lock().get(topic.as_str()).cloned()?;
+        let turn = turns.acquire_owned().await.ok()?;
+        let work = move || {
+            let _turn = turn;
+            handler(&request)
+        };
+        tokio::task::spawn_blocking(work).await.ok()?.map(Bytes::from)
     }
 }
 
@@ -157,5 +168,29 @@ impl PeerService for Inbox {
             Ok(PeerMessage::Leave(number)) => calls.left(from, number),
             Err(error) => tracing::warn!(from, %error, "failed to decode survey message"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn waiting_requests_take_no_threads() {
+        let (survey, gate) = (Survey::new(), Arc::new(Mutex::new(0)));
+        let calls = Arc::clone(&gate);
+        survey.serve("topic", move |_| {
+            *calls.lock() += 1;
+            Some(Vec::new())
+        });
+        let reply = || survey.reply(("topic".to_owned(), Bytes::new()));
+        {
+            let _closed = gate.lock();
+            (0..60).for_each(|_| assert!(reply().now_or_never().is_none()));
+        }
+        reply().await;
+        assert_eq!(*gate.lock(), 2, "only the first abandoned request ran");
     }
 }

@@ -1,6 +1,6 @@
 //! Grants batch items and processes call reports on the leader of a lane's shard.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tollgate_adaptive::{CallKind, DEFAULT_PRIORITY, LOWEST_PRIORITY, Mode};
@@ -16,7 +16,7 @@ use crate::request::{
     BatchError, BatchGrant, BatchRequest, CallReport, Hold, LaneName, LaneStatus, ReportError, user_of,
 };
 use crate::table::{LaneTable, OwnLane, key_of};
-use crate::taking::{Items, Pass};
+use crate::taking::{ItemObserver, Items, Pass};
 use crate::turns::{Turn, TurnRequest, Turns};
 
 /// The label that selects a request's queue weight.
@@ -30,6 +30,7 @@ pub(crate) struct Decider {
     pub(crate) table: Arc<LaneTable>,
     pub(crate) turns: Turns,
     pub(crate) penalties: Option<Arc<Penalties>>,
+    pub(crate) observer: OnceLock<ItemObserver>,
     breakers: Breakers,
     modes: Arc<Modes>,
 }
@@ -43,6 +44,7 @@ struct Decided {
 impl Decider {
     pub(crate) fn new(table: Arc<LaneTable>, modes: Arc<Modes>) -> Self {
         Self {
+            observer: OnceLock::new(),
             penalties: Penalties::start(&table),
             turns: Turns::new(Arc::clone(&table)),
             breakers: Breakers::new(Arc::clone(&table)),
@@ -57,7 +59,7 @@ impl Decider {
         let lacks_quorum = self.table.node.lacks_quorum_for(key_of(&lane_name));
         let labels = request.plain_labels();
         let user = user_of(&labels);
-        let mut items = Items::new(request);
+        let mut items = Items::new(request, self.observer.get());
         let Decided { pass, kind } = self.take_in_turn(request, &lane_name, &user, &mut items).await?;
 
         if let (Some(penalties), Some(Hold::Limited), true) = (&self.penalties, pass.hold, items.granted.is_empty()) {

@@ -14,9 +14,13 @@ const MAX_DENIALS: usize = 1_000;
 /// Retry delay for the remaining items when the breaker admitted only a probe.
 const NEXT_PROBE: Duration = Duration::from_millis(100);
 
+/// Receives each decision on a group of items: their combined request, its verdict, and their number.
+pub type ItemObserver = Box<dyn Fn(&Request<'_>, &Verdict, u64) + Send + Sync>;
+
 /// A request's granted and pending items.
 pub(crate) struct Items<'a> {
     request: &'a BatchRequest,
+    observer: Option<&'a ItemObserver>,
     /// Indexes of the pending items, in ascending order.
     waiting: Vec<usize>,
     pub(crate) granted: Vec<usize>,
@@ -44,9 +48,10 @@ pub(crate) struct Pass {
 }
 
 impl<'a> Items<'a> {
-    pub(crate) fn new(request: &'a BatchRequest) -> Self {
+    pub(crate) fn new(request: &'a BatchRequest, observer: Option<&'a ItemObserver>) -> Self {
         Self {
             request,
+            observer,
             waiting: (0..request.costs.items()).collect(),
             granted: Vec::new(),
             permits: Vec::new(),
@@ -76,7 +81,15 @@ impl<'a> Items<'a> {
             let group = self.group(Room { items: room.items.min(left), ..room }, &blocked);
             let Some(first) = group.first().copied() else { break };
             let costs = self.request.cost_of(&group);
-            let decided = node.acquire(&self.request.to_decide(&labels, &inline, &costs)).await;
+            let request = self.request.to_decide(&labels, &inline, &costs);
+            let decided = node.acquire(&request).await;
+
+            // The denial of several items is not final, because a smaller group follows.
+            if let (Some(observe), Ok(verdict)) = (self.observer, &decided)
+                && (verdict.allowed || group.len() == 1)
+            {
+                observe(&request, verdict, group.len() as u64);
+            }
             self.is_degraded |= decided.as_ref().is_ok_and(|verdict| verdict.degraded);
             let (is_single, wait) = (group.len() == 1, decided.as_ref().ok().and_then(retry_after));
             let never_fits = matches!(decided, Err(AcquireError::NeverFits { .. }));

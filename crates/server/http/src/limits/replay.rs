@@ -10,8 +10,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tollgate_api::{FieldError, Problem, RecordingCoverage, ReplayAnswer, ReplayRequest, parse_json};
-use tollgate_gateway::{Gateway, Grant};
-use tollgate_limiter::{Limit, ShardTime};
+use tollgate_gateway::{Gateway, Grant, TOKEN_LABEL};
+use tollgate_limiter::{Costs, Limit, ShardTime};
 use tollgate_replay::{ReplayedRequest, WhatIf};
 use tollgate_telemetry::recorder::{RETENTION_S, Record, redact};
 
@@ -83,8 +83,9 @@ fn replay(
         (None, None | Some(1..=RETENTION_S)) => {
             let seconds = seconds.unwrap_or(RETENTION_S);
             let (records, coverage) = Handle::current().block_on(recording(gateway, grant).records(seconds));
+            let notes = recording_notes(&coverage, &records, &limit);
             let mut answer = replay_records(what_if, records);
-            answer.notes.extend(recording_notes(&coverage, &limit));
+            answer.notes.extend(notes);
             ReplayAnswer { coverage: Some(coverage), ..answer }
         }
         (Some(_), Some(_)) => return Err(FieldError::new("seconds", "cannot be combined with `log`").into()),
@@ -94,7 +95,8 @@ fn replay(
     // Proposing to key a limit by a secret must not reveal it.
     let present = limits.get(limit.name.as_str());
     for (name, value) in answer.keys.iter_mut().flat_map(|key| &mut key.labels) {
-        *value = redact(name, value, present.is_some_and(|(_, limit)| limit.counts_by(name)));
+        let names_token = name == TOKEN_LABEL && gateway.node().tokens().iter().any(|(_, token)| token.name == *value);
+        *value = redact(name, value, names_token || present.is_some_and(|(_, limit)| limit.counts_by(name)));
     }
     Ok(answer)
 }
@@ -102,11 +104,13 @@ fn replay(
 #[inline]
 fn replay_records(mut what_if: WhatIf<'_>, mut records: Vec<Record>) -> ReplayAnswer {
     records.sort_by_key(|record| record.at_us);
-    for record in records.iter().filter(|record| !record.is_denied_regardless()) {
+    let replayable = records.iter().filter(|record| !record.is_denied_regardless());
+    for (record, item) in replayable.flat_map(|record| (0..record.items).map(move |item| (record, item))) {
+        let (requests, others) = record.item_costs(item);
         let request = ReplayedRequest {
             prefix: record.prefix(),
             labels: record.labels().collect(),
-            costs: record.costs(),
+            costs: Costs::new(requests, &others),
             selects_budgets: record.selects_budgets,
         };
         if !what_if.decide(ShardTime::from_nanos(record.at_us.saturating_mul(1_000)), &request) {
@@ -116,7 +120,8 @@ fn replay_records(mut what_if: WhatIf<'_>, mut records: Vec<Record>) -> ReplayAn
     what_if.finish()
 }
 
-fn recording_notes(coverage: &RecordingCoverage, limit: &Limit) -> Vec<String> {
+fn recording_notes(coverage: &RecordingCoverage, records: &[Record], limit: &Limit) -> Vec<String> {
+    let has_estimates = limit.unit.shared().is_some() || records.iter().any(|record| record.selects_budgets.is_some());
     let notes = [
         (
             coverage.sampled,
@@ -128,7 +133,11 @@ fn recording_notes(coverage: &RecordingCoverage, limit: &Limit) -> Vec<String> {
             !coverage.disabled_nodes.is_empty(),
             "The requests of nodes with metrics.record_decisions turned off are missing.",
         ),
-        (limit.unit.shared().is_some(), "Reservations and LLM calls count with their estimates, without refunds."),
+        (
+            records.iter().any(|record| record.items > 1),
+            "Batches count their granted items and one item per denial. Client slices count in full when granted.",
+        ),
+        (has_estimates, "Reservations and LLM calls count with their estimates, without refunds."),
         (limit.is_budget(), "LLM calls count only if a budget already applied to them."),
     ];
     notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| (*note).to_owned()).collect()

@@ -23,6 +23,8 @@ const SURPLUS: usize = 2;
 pub(super) struct ActivityQuery {
     /// The limits to report; empty for the most active ones.
     pub(super) names: BTreeSet<String>,
+    /// The prefix under which every node reports a bucket that spans prefixes.
+    pub(super) shared_prefix: String,
     pub(super) steps: u32,
     pub(super) max_limits: usize,
     pub(super) max_keys: usize,
@@ -58,7 +60,7 @@ impl ActivityQuery {
                 total,
                 per_second: rates(&steps, known_s),
                 series: DecisionSeries::of_steps(&steps),
-                keys: top_keys(&entries, self.max_keys * SURPLUS),
+                keys: top_keys(&entries, &self.shared_prefix, self.max_keys * SURPLUS),
             }
         };
         limits.into_iter().map(describe).collect()
@@ -103,7 +105,7 @@ fn rates(steps: &[DecisionCounts], known_s: f64) -> VerdictRates {
     }
 }
 
-fn top_keys(entries: &[Entry<'_>], count: usize) -> Vec<KeyActivity> {
+fn top_keys(entries: &[Entry<'_>], shared_prefix: &str, count: usize) -> Vec<KeyActivity> {
     let mut keys = BTreeMap::new();
     for entry @ (record, limit) in entries {
         let prefix = if limit.spans_prefixes { "" } else { record.prefix() };
@@ -111,7 +113,7 @@ fn top_keys(entries: &[Entry<'_>], count: usize) -> Vec<KeyActivity> {
         total.include(limit.outcome.times(record.weight));
     }
     let describe = |(total, (record, limit)): (DecisionCounts, Entry<'_>)| KeyActivity {
-        prefix: record.prefix().to_owned(),
+        prefix: if limit.spans_prefixes { shared_prefix } else { record.prefix() }.to_owned(),
         labels: limit
             .labels()
             .map(|(name, value)| (name.to_owned(), redact(name, value, limit.is_configured())))

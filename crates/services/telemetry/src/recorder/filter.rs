@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::record::{LimitRecord, Outcome, Record};
+use super::redaction::is_secret;
 
 /// The binding of the caller's token. The default sees all requests.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -51,7 +52,9 @@ impl DecisionFilter {
         };
         let has_label = |(name, value): (&String, &String)| {
             let mut labels = record.labels().chain(limits().flat_map(LimitRecord::labels));
+            // A match on a hidden value would confirm a guess.
             labels.any(|label| label == (name.as_str(), value.as_str()))
+                && (record.is_key(name) || !is_secret(name, value))
         };
         has_outcome
             && self.prefix.as_ref().is_none_or(|prefix| prefix == record.prefix())

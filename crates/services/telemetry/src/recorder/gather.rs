@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use tollgate_api::{ActivityAnswer, DecisionList, RecordedDecision, RecordingCoverage};
+use tollgate_api::{ActivityAnswer, DEFAULT_PREFIX, DecisionList, RecordedDecision, RecordingCoverage};
 use tollgate_node::{Node, NodeId, decode};
 
 use super::activity::{ActivityQuery, STEP_S};
@@ -34,12 +34,18 @@ pub struct ClusterRecording<'a> {
 impl ClusterRecording<'_> {
     /// Reports the last minute of the named limits, or of the 50 most active ones if `names` is empty.
     pub async fn activity(&self, names: BTreeSet<String>) -> ActivityAnswer {
-        self.summarize(ActivityQuery { max_limits: names.len().max(50), names, steps: 60 / STEP_S, max_keys: 3 }).await
+        let (max_limits, shared_prefix) = (names.len().max(50), self.own_prefix());
+        self.summarize(ActivityQuery { max_limits, names, shared_prefix, steps: 60 / STEP_S, max_keys: 3 }).await
     }
 
     /// Reports the last five minutes of one limit.
     pub async fn limit_activity(&self, name: String) -> ActivityAnswer {
-        self.summarize(ActivityQuery { max_limits: 1, names: [name].into(), steps: 300 / STEP_S, max_keys: 50 }).await
+        let (names, shared_prefix) = ([name].into(), self.own_prefix());
+        self.summarize(ActivityQuery { max_limits: 1, names, shared_prefix, steps: 300 / STEP_S, max_keys: 50 }).await
+    }
+
+    fn own_prefix(&self) -> String {
+        self.viewer.prefixes.first().map_or(DEFAULT_PREFIX, String::as_str).to_owned()
     }
 
     async fn summarize(&self, query: ActivityQuery) -> ActivityAnswer {

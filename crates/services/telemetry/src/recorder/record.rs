@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::{DecisionCounts, MAX_LABEL_VALUE_BYTES, RecordedDecision, RecordedVerdict};
-use tollgate_limiter::{BucketStatus, Costs, LimitName, Unit, UnitCost};
+use tollgate_limiter::{BucketStatus, LimitName, Unit, UnitCost};
 use tollgate_node::{Request, VerdictView};
 
 use super::redaction::redact;
@@ -20,9 +20,11 @@ pub struct Record {
     pub at_us: i64,
     /// An LLM call is decided twice: by its budgets (`true`) and by its other limits (`false`). `None` otherwise.
     pub selects_budgets: Option<bool>,
+    /// The number of requests that share its costs; above 1 for a batch or a slice.
+    pub items: u32,
     /// Position in its node's recording.
     pub(super) sequence: u64,
-    /// The number of decisions that it represents; above 1 if it is a sample.
+    /// The number of requests that it represents: `items`, or more if it is a sample.
     pub(super) weight: u32,
     pub(super) allowed: bool,
     degraded: bool,
@@ -98,6 +100,7 @@ impl Record {
         Self {
             at_us,
             selects_budgets: is_partial.then(|| verdict.limits.iter().any(|decided| decided.limit.is_budget())),
+            items: 1,
             sequence: 0,
             weight,
             allowed: verdict.allowed,
@@ -112,6 +115,11 @@ impl Record {
                 .collect(),
             limits: limits.into(),
         }
+    }
+
+    pub(super) fn of_items(self, items: u64) -> Self {
+        let items = u32::try_from(items).unwrap_or(u32::MAX);
+        Self { items, weight: self.weight.saturating_mul(items), ..self }
     }
 
     /// Returns the request's prefix.
@@ -129,9 +137,18 @@ impl Record {
         self.labels().find(|(other, _)| *other == name).map(|(_, value)| value)
     }
 
-    /// Returns the request's costs.
-    pub fn costs(&self) -> Costs<'_> {
-        Costs::new(self.requests, &self.other_costs)
+    /// Returns one item's even share of the costs, in requests and in other units.
+    pub fn item_costs(&self, item: u32) -> (Option<u64>, Vec<UnitCost<'_>>) {
+        let (item, items) = (u64::from(item), u64::from(self.items.max(1)));
+        let share = |cost: u64| cost / items + u64::from(item < cost % items);
+        let others = self.other_costs.iter().map(|(unit, cost)| (Cow::Borrowed(&**unit), share(*cost)));
+        (self.requests.map(share), others.collect())
+    }
+
+    /// Returns whether a label selects a configured limit's bucket, or holds the name of an LLM call's token.
+    pub(super) fn is_key(&self, name: &str) -> bool {
+        let mut keys = self.limits.iter().filter(|limit| limit.is_configured()).flat_map(LimitRecord::labels);
+        (name == "token" && self.selects_budgets.is_some()) || keys.any(|(other, _)| other == name)
     }
 
     /// Returns whether an inline limit, a breaker or a penalty denied the request. No configured limit changes that.
@@ -149,9 +166,7 @@ impl Record {
 
     /// Converts it to its API form, in which secrets are hidden.
     pub(super) fn document(&self, node: u64) -> RecordedDecision {
-        let configured = || self.limits.iter().filter(|limit| limit.is_configured());
-        let is_key = |name| configured().flat_map(LimitRecord::labels).any(|(other, _)| other == name);
-        let mut labels = self.labels().map(|(name, value)| (name.to_owned(), redact(name, value, is_key(name))));
+        let mut labels = self.labels().map(|(name, value)| (name.to_owned(), redact(name, value, self.is_key(name))));
         let requests = self.requests.map(|cost| (Unit::REQUESTS.to_owned(), cost));
         RecordedDecision {
             id: format!("{:016x}-{node}-{:012x}", self.at_us, self.sequence),

@@ -66,7 +66,6 @@ struct CachedReply {
 
 /// Serves queries for the recording of `node`, and starts recording if `is_enabled`.
 pub fn start(telemetry: &Arc<Telemetry>, node: NodeId, is_enabled: bool) {
-    // The lock also limits the scans to one core.
     let (weak, cache) = (Arc::downgrade(telemetry), Mutex::new(VecDeque::new()));
     telemetry
         .survey()

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use tollgate_api::LimitDocument;
 use tollgate_limiter::{BucketStatus, Costs};
-use tollgate_node::{LimitVerdict, Request, Verdict};
+use tollgate_node::{InlineLimit, KeyedBucket, LimitVerdict, Request, Verdict};
 
 use super::activity::ActivityQuery;
 use super::record::Record;
@@ -44,7 +44,7 @@ fn record(verdict: &Verdict, user: &str, at_s: i64) -> Record {
 fn second(recorder: &Recorder, users: &[&str], requests: usize) -> Vec<Record> {
     let (verdict, first) = (verdict("api", true), recorder.snapshot().added);
     for user in users.iter().cycle().take(requests) {
-        with_request(user, |request| verdict.view(|verdict| recorder.writer().decided(request, verdict)));
+        with_request(user, |request| verdict.view(|verdict| recorder.writer().decided(request, verdict, 1)));
     }
     recorder.tick(1);
     recorder.snapshot().since(0).filter(|record| record.sequence >= first).cloned().collect()
@@ -101,7 +101,8 @@ fn a_value_cannot_forge_a_label() {
 #[test]
 fn activity_is_summed_over_nodes_and_ranked_by_denials() {
     let (denied, busy) = (verdict("strict", false), verdict("busy", true));
-    let query = ActivityQuery { names: [].into(), steps: 3, max_limits: 1, max_keys: 1 };
+    let query =
+        ActivityQuery { names: [].into(), shared_prefix: "shop".to_owned(), steps: 3, max_limits: 1, max_keys: 1 };
     let nodes = [
         vec![record(&denied, "a", 100), record(&denied, "b", 88)],
         vec![record(&denied, "b", 99)],
@@ -117,6 +118,36 @@ fn activity_is_summed_over_nodes_and_ranked_by_denials() {
 }
 
 #[test]
+fn a_bucket_that_spans_prefixes_is_reported_once() {
+    let mut shared = verdict("api", true);
+    Arc::make_mut(&mut shared.limits[0].limit).spans_prefixes = true;
+    let query =
+        ActivityQuery { names: [].into(), shared_prefix: "shop".to_owned(), steps: 1, max_limits: 1, max_keys: 9 };
+    let reports = ["a", "b"].map(|prefix| {
+        let record = with_request("ann", |request| {
+            shared.view(|verdict| Record::new(&Request { prefix, ..*request }, verdict, 1, 1))
+        });
+        query.summarize(&mut [record].iter(), 1, 1.0)
+    });
+    let (limits, _) = query.merge(reports.into());
+    assert_eq!(Vec::from_iter(limits[0].keys.iter().map(|key| (&*key.prefix, key.total.allowed))), [("shop", 2)]);
+}
+
+#[test]
+fn keyed_requests_use_no_allowance() {
+    let (recorder, verdict) = (Recorder::default(), verdict("api", true));
+    recorder.enable(1);
+    let limit: InlineLimit = (*verdict.limits[0].limit).clone().into();
+    let keyed = &[KeyedBucket::new(&limit, 1, 1)];
+    for _ in 0..20_000 {
+        with_request("a", |request| {
+            verdict.view(|verdict| recorder.writer().decided(&Request { keyed, ..*request }, verdict, 1))
+        });
+    }
+    assert_eq!((recorder.snapshot().added, second(&recorder, &["a"], 3).len()), (0, 3));
+}
+
+#[test]
 fn secrets_are_hidden() {
     for (name, value, is_key, is_hidden) in [
         ("user", "tg_0123456789abcdef_0123", true, true),
@@ -125,7 +156,15 @@ fn secrets_are_hidden() {
         ("X-Api-Key", "abc", false, true),
         ("access_token", "abc", false, true),
         ("session", "abc", true, false),
-        ("token", "search-team", false, false),
+        ("token", "abc", false, true),
+        ("token", "ghp_0123456789abcdefghij", true, true),
+        ("user", "xoxb-0123456789abcdefghij", true, true),
+        ("client", "basic dXNlcjpwYXNz", false, true),
+        ("x-auth", "abc", false, true),
+        ("jwt", "abc", false, true),
+        ("path", "/a?b=1&password=c", false, true),
+        ("path", "/session?page=2", false, false),
+        ("author", "basic plan", false, false),
         ("locale", "sk-SK", false, false),
         ("job", "task-0123456789abcdefghij", false, false),
     ] {

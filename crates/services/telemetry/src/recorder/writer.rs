@@ -40,10 +40,14 @@ pub(crate) struct Writer<'a>(&'a Recorder, &'a Countdown);
 
 impl Writer<'_> {
     #[inline]
-    pub(crate) fn decided(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
+    pub(crate) fn decided(&self, request: &Request<'_>, verdict: VerdictView<'_>, items: u64) {
+        // Redis and Envoy requests have no labels and match no configured limit, so they must not use the allowance.
+        if !request.keyed.is_empty() {
+            return;
+        }
         let Self(recorder, countdown) = self;
         match countdown.left.load(Relaxed) {
-            0 => recorder.record(countdown, request, verdict),
+            0 => recorder.record(countdown, request, verdict, items),
             left => countdown.left.store(left - 1, Relaxed),
         }
     }
@@ -62,7 +66,7 @@ impl Recorder {
     }
 
     #[cold]
-    fn record(&self, countdown: &Countdown, request: &Request<'_>, verdict: VerdictView<'_>) {
+    fn record(&self, countdown: &Countdown, request: &Request<'_>, verdict: VerdictView<'_>, items: u64) {
         let (sampler, ring) = &mut *self.state.lock();
         if ring.extent.started_us.is_none() {
             return countdown.set(u32::MAX);
@@ -75,7 +79,7 @@ impl Recorder {
             ring.extent.sampled_us = at_us;
         }
         if !is_peek(request) {
-            ring.push(Record::new(request, verdict, at_us, weight));
+            ring.push(Record::new(request, verdict, at_us, weight).of_items(items));
         }
     }
 
@@ -99,8 +103,8 @@ impl Recorder {
     }
 }
 
-fn is_peek(Request { keyed, costs, .. }: &Request<'_>) -> bool {
-    keyed.is_empty() && costs.requests() == 0 && costs.others().iter().all(|(_, cost)| *cost == 0)
+fn is_peek(Request { costs, .. }: &Request<'_>) -> bool {
+    costs.requests() == 0 && costs.others().iter().all(|(_, cost)| *cost == 0)
 }
 
 /// Returns the wall clock time, in Unix microseconds.
