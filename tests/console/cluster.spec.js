@@ -1,5 +1,6 @@
 import { choose, menuItem, press, rows, submit } from "./harness/controls.js";
 import { expect, expectAccessible, screenshots, signIn, test } from "./harness/index.js";
+import { freePorts } from "./harness/servers.js";
 
 test("a node is drained, resumed and removed", async ({ page, cluster: [node] }) => {
   const third = rows(page, "Nodes", "Node 3");
@@ -34,7 +35,8 @@ test("a node is drained, resumed and removed", async ({ page, cluster: [node] })
 });
 
 test("a standalone node shows a join token once, and cannot be removed", async ({ page, servers }) => {
-  const node = await servers.node({ cluster: { peer: "127.0.0.1:0" } });
+  const [port] = await freePorts(1);
+  const node = await servers.node({ cluster: { peer: `127.0.0.1:${port}` } });
   await page.goto(`${node.url}/console/cluster`);
   await expect(await menuItem(rows(page, "Nodes"), "Remove")).toBeDisabled();
   await page.keyboard.press("Escape");

@@ -18,7 +18,7 @@ test("a lost node and a lost quorum show as such until they recover", async ({ p
   await cluster[1].kill();
   await expect(banner).toContainText(/quorum/i);
   await page.reload();
-  await expect(rows(page, "Shards", "No quorum")).toHaveCount(4);
+  await expect(rows(page, "Shards").getByText(/No (quorum|leader)/)).toHaveCount(4);
   await screenshots(page, "cluster-no-quorum");
   await expectAccessible(page);
   await expect(await menuItem(rows(page, "Nodes", "Node 2"), "Remove")).toBeDisabled();
@@ -53,6 +53,7 @@ test("the figures of a stopped standalone node are marked until it returns", asy
   await node.kill();
   await expect(page.locator("body")).toHaveAttribute("data-link", "lost");
   await expect(page.locator(".stale").first()).toBeVisible();
+  await expect(page.getByText("All reachable")).toBeHidden();
   await screenshots(page, "cluster-unreachable");
 
   await node.start();

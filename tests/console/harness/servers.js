@@ -64,7 +64,7 @@ export class Servers {
 }
 
 /** @param {number} count */
-async function freePorts(count) {
+export async function freePorts(count) {
   const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));
   const ports = servers.map((server) => /** @type {import("node:net").AddressInfo} */ (server.address()).port);

@@ -1,6 +1,7 @@
 // Dialogs that silence, test and explain alerts.
 
 import {
+  FieldError,
   actionDialog,
   api,
   command,
@@ -67,8 +68,10 @@ export const silence = (matchers) =>
       ];
       return command("alerts", "silence", options, pairs.some((pair) => pair.startsWith("-")) && "--", pairs);
     },
-    run: ({ matchers, duration, unit, comment, author }) =>
-      api.post("/v1/silences", { matchers, comment, author, duration_ms: Number(duration) * UNIT_MS[unit] }),
+    run: ({ matchers, duration, unit, comment, author }) => {
+      if (matchers.rule === "") throw new FieldError("matchers", "Enter a rule name, or * for all rules.");
+      return api.post("/v1/silences", { matchers, comment, author, duration_ms: Number(duration) * UNIT_MS[unit] });
+    },
     done: "Silence created",
   });
 

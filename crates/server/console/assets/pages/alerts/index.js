@@ -3,7 +3,7 @@
 import { api, button, card, fmt, h, link, notice, pageHeader, stats, tabs, update } from "../../kit.js";
 import { silence } from "./actions.js";
 import { firingTable, historyTable, silenceTable } from "./lists.js";
-import { outboxTable, receiverTable, routeTable, ruleTable } from "./routing.js";
+import { outboxTable, receiverTable, routeTable, ruleRows, ruleTable } from "./routing.js";
 
 /**
  * @typedef {Record<"firing" | "recent" | "waiting" | "undelivered" | "receivers", any[]>
@@ -65,8 +65,8 @@ export default function render(page) {
   );
   page.poll(
     () => api.get("/v1/alerts/rules"),
-    (/** @type {{rules: {rule: string, metrics: any[]}[], routes: any[]}} */ policy) => {
-      rules.set(policy.rules.flatMap(({ rule, metrics }) => metrics.map((metric) => ({ rule, ...metric }))));
+    (/** @type {{rules: any[], routes: any[]}} */ policy) => {
+      rules.set(policy.rules.flatMap(ruleRows));
       routes.set(policy.routes.map((route, index) => ({ name: `Route ${index + 1}`, ...route })));
     },
     { every: RULES_EVERY_MS, into: [rules, routes] },

@@ -5,6 +5,10 @@ import { matcherChips, receiverList, testReceiver } from "./actions.js";
 import { alertActions } from "./lists.js";
 import { firesWhen, severityBadge, severityRank } from "./metrics.js";
 
+/** One row for each metric of a rule. The label `signal` distinguishes them. @param {{rule: string, metrics: any[]}} rule */
+export const ruleRows = ({ rule, metrics }) =>
+  metrics.map((each) => ({ rule, ...each, labels: metrics.length > 1 ? { signal: each.metric } : {} }));
+
 export const ruleTable = () =>
   table({
     id: "rules",

@@ -1,8 +1,22 @@
 // Adaptive batching: the size, goodput and circuit breaker of each lane.
 
-import { api, button, card, fmt, h, notice, pageHeader, stats, table, timeAgo, update, userText } from "../../kit.js";
+import {
+  api,
+  button,
+  card,
+  fmt,
+  h,
+  notice,
+  pageHeader,
+  segmented,
+  stats,
+  table,
+  timeAgo,
+  update,
+  userText,
+} from "../../kit.js";
 import { setFrozen } from "./actions.js";
-import { laneRows, laneTable } from "./lanes.js";
+import { isHealthyProvider, laneRows, laneTable } from "./lanes.js";
 import { trends } from "./trends.js";
 
 /** @typedef {{lanes: any[], missing: any[], more: number, sizes_frozen: boolean}} LaneList */
@@ -11,7 +25,16 @@ import { trends } from "./trends.js";
 export default function render(page) {
   const [actions, summary] = [h("div.row"), h("div.stack")];
   const plots = trends();
-  const lanes = laneTable(plots.show);
+  const scope = segmented({
+    label: "Lanes to show",
+    param: "show",
+    options: [
+      ["endpoints", "Endpoints"],
+      ["all", "With providers"],
+    ],
+    onChange: () => page.refresh(),
+  });
+  const lanes = laneTable(plots.show, scope);
   const changes = changeTable();
   page.append(
     pageHeader({
@@ -39,7 +62,7 @@ export default function render(page) {
       );
       update(summary, tiles(list, bounds.length), omissions(list));
       plots.record(list.lanes, Date.now());
-      lanes.set(laneRows(list, bounds));
+      lanes.set(laneRows(list, bounds).filter((lane) => scope.value() === "all" || !isHealthyProvider(lane)));
     },
   );
   page.poll(

@@ -30,20 +30,21 @@ export function laneRows({ lanes, sizes_frozen }, bounds) {
   return [...rows.values()];
 }
 
-/** @param {(visible: any[]) => void} onView */
-export const laneTable = (onView) =>
+/** @param {(visible: any[]) => void} onView @param {import("../../kit.js").Child} toolbar */
+export const laneTable = (onView, toolbar) =>
   table({
     label: "Lanes",
     filter: "Filter lanes",
     sort: "lane",
     key: (lane) => lane.name,
     onView,
+    toolbar,
     columns: [
       {
         id: "lane",
         title: "Lane",
         value: (lane) => lane.name,
-        cell: (lane) => [h("span.strong", userText(lane.name)), lane.node && h("div.sub", `Node ${lane.node}`)],
+        cell: identity,
       },
       {
         id: "size",
@@ -113,6 +114,16 @@ export const laneTable = (onView) =>
       command: curl("POST", "/v1/acquire_batch", { endpoint: "embeddings", count: 10 }),
     },
   });
+
+/** @param {any} lane */
+function identity({ name, node }) {
+  const [plain, tenant] = name.split(/@(?=[0-9a-f]{16}$)/);
+  const details = [node && `Node ${node}`, tenant && `Tenant ${tenant}`].filter(Boolean);
+  return [h("span.strong", userText(plain)), h("div.sub", details.join(" · "))];
+}
+
+/** Whether a lane is an LLM provider's closed breaker. Each tenant has one for each model. @param {any} lane */
+export const isHealthyProvider = (lane) => lane.prefix === "llm" && !hasRange(lane) && lane.breaker.state === "closed";
 
 /** @param {any} lane */
 const hasRange = (lane) => lane.bounded || isSized(lane);

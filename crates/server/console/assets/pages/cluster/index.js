@@ -36,6 +36,15 @@ export default function render(page) {
       nodes.set(overview.members);
       shards.set(rows);
     },
+    {
+      onError: () => {
+        update(
+          summary,
+          stats([{ label: "Cluster health", value: "Unknown", hint: "The tables show the last known state" }]),
+        );
+        return false;
+      },
+    },
   );
 }
 
@@ -71,7 +80,7 @@ function tiles({ members, quorum, leader, moves, node }, shards) {
         spare > 0
           ? "Can fail without an outage"
           : members.length < 3
-            ? "Three nodes survive a failure"
+            ? "Needs at least three nodes"
             : "Too few replicas are up",
     },
   ]);

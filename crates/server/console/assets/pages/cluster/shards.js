@@ -7,7 +7,7 @@ import { badge, h, table } from "../../kit.js";
  * @property {number} id
  * @property {number} term
  * @property {number | null} leader
- * @property {number[]} replicas
+ * @property {number[]} replicas Empty if no leader has reported them.
  * @property {number[]} down The unreachable replicas.
  * @property {number} spare The replicas that can still fail. Negative without a majority.
  * @property {number[] | undefined} target The replicas after the move in progress.
@@ -38,14 +38,14 @@ export const shardTable = () =>
       { id: "state", title: "State", value: (shard) => state(shard)[0], cell: (shard) => badge(...state(shard)) },
       { id: "leader", title: "Leader", value: ({ leader }) => leader && `Node ${leader}` },
       { id: "replicas", title: "Replicas on nodes", cell: replicas },
-      { id: "term", title: "Term", numeric: true, optional: true, value: ({ term }) => term },
+      { id: "term", title: "Term", numeric: true, optional: true, value: ({ term }) => term || null },
     ],
     empty: { icon: "layers", title: "No shards yet", text: "They appear when the cluster has formed." },
   });
 
 /** @param {Shard} shard @returns {[string, import("../../kit.js").Tone]} */
 function state({ spare, leader, target, down }) {
-  if (spare < 0) return ["No quorum", "bad"];
+  if (spare < 0 && down.length) return ["No quorum", "bad"];
   if (leader === null) return ["No leader", "bad"];
   if (target) return ["Moving", "info"];
   return down.length ? ["Replica down", "warn"] : ["Healthy", "good"];
@@ -53,6 +53,7 @@ function state({ spare, leader, target, down }) {
 
 /** @param {Shard} shard */
 const replicas = ({ replicas, down, target }) => [
+  replicas.length === 0 && h("span.muted", "Unknown"),
   h(
     "span.chips",
     replicas.map((id) => (down.includes(id) ? badge(`${id} down`, "bad") : h("span.chip", String(id)))),
