@@ -76,7 +76,8 @@ function entry(section, { link, overview }) {
 function connection(state) {
   const tone = state.link === "connecting" ? "neutral" : (problemOf(state)?.tone ?? "good");
   const node = state.overview?.node ?? session.node;
-  const text = { connecting: "Connecting", live: "Live", lost: "Offline" }[state.link];
+  const live = tone === "good" ? "Live" : "Degraded";
+  const text = { connecting: "Connecting", live, lost: "Offline" }[state.link];
   return h(
     "div",
     h(`span.dot.${tone}`),
