@@ -29,6 +29,12 @@ test("a key shows when it passes again, and its decisions on other nodes", async
   await expect(page.getByText("Banned", { exact: true })).toBeVisible();
 });
 
+test("a ban on other requests is not reported as the key's", async ({ page, node }) => {
+  await node.call("PUT", "/v1/limits/blocked", { match: { tier: "blocked" }, by: ["user"], rate: 0 });
+  await page.goto(`${node.url}/console/bucket?label=user%3Dada`);
+  await expect(page.getByText("Depends on the request")).toBeVisible();
+});
+
 test("a reset and its command refill exactly the chosen bucket", async ({ page, node }) => {
   const users = [undefined, "", `<img src=x> 'a' & b=c+%20#/../שלום`];
   for (const user of users) await acquire(node, user);

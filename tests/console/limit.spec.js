@@ -47,6 +47,11 @@ test("creating a limit places errors at their field and never overwrites", async
   await press(page, "Create limit");
   await expect(page.getByRole("heading", { name: "fresh" })).toBeVisible();
   expect(await node.get("/v1/limits/fresh")).toMatchObject({ match: { endpoint: ["a", "b/*"] }, rate: 7, per: "1h" });
+
+  await page.getByRole("link", { name: "Edit" }).click();
+  await input(page, "Rate").fill("3");
+  await save(page);
+  expect(await node.get("/v1/limits/fresh")).toMatchObject({ rate: 3, burst_limit: 3 });
 });
 
 test("saving an untouched form, or running its command, changes nothing", async ({ page, node }) => {

@@ -14,6 +14,7 @@ test("the list shows live traffic, with the most denied limit first", async ({ p
     await node.request("POST", "/v1/acquire", { endpoint: "export", limit: { rate: 9, per: "1s" } });
     await expect(first).toContainText(/search.*2 requests per week.*user=ada/, { timeout: 500 });
   }).toPass();
+  await screenshots(page, "limits");
   await expectAccessible(page);
 
   await page.getByRole("link", { name: "request/limit" }).click();

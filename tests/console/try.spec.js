@@ -57,8 +57,13 @@ test("a bound token acquires in its prefix and releases its permit", async ({ pa
   await signIn(page, node, await node.token({ scopes: ["acquire"], prefix: "shop" }));
   await page.goto(`${node.url}/console/try?endpoint=jobs`);
   await send(page, "Allowed");
-  expect(await remaining()).toBe(0);
+  await send(page, "Denied");
   await page.getByRole("button", { name: "Release permit" }).click();
   await page.getByRole("button", { name: "Release", exact: true }).click();
-  await expect.poll(remaining).toBe(1);
+  await expect(page.getByText("Permit released")).toBeVisible();
+
+  await send(page, "Allowed");
+  await page.getByRole("button", { name: "Release permit" }).click();
+  await node.shell(await page.locator("dialog .command code").innerText());
+  expect(await remaining()).toBe(1);
 });

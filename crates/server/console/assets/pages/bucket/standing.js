@@ -66,7 +66,6 @@ const COLUMNS = [
   {
     id: "full",
     title: "Full again",
-    width: "11%",
     value: ({ bucket }) => bucket.reset_after_ms,
     cell: ({ bucket }) => (bucket.reset_after_ms ? `in ${fmt.duration(bucket.reset_after_ms)}` : null),
   },
@@ -90,7 +89,8 @@ export function standing(page, key, limit) {
     },
   });
   const outlook = card(
-    { title: "Next request", actions: labelChips(key.labels) },
+    { title: "Next request" },
+    h("div", labelChips({ prefix: key.prefix, ...key.labels })),
     summary,
     commandBlock(curl("GET", bucketPath(key))),
   );
@@ -106,7 +106,7 @@ export function standing(page, key, limit) {
       const omitted = total - buckets.length;
       update(
         summary,
-        outlookOf(buckets),
+        isStored(limit) && outlookOf(buckets, limit),
         omitted > 0 &&
           notice(
             "warn",
@@ -145,8 +145,8 @@ function passes(row) {
   return badge(wait === Infinity ? "Never" : `In ${fmt.duration(wait)}`, "bad");
 }
 
-/** @param {Row[]} rows */
-function outlookOf(rows) {
+/** @param {Row[]} rows @param {string} chosen */
+function outlookOf(rows, chosen) {
   const exhausted = rows
     .filter((row) => waitOf(row) && !row.definition.shadow)
     .sort((a, b) => waitOf(b) - waitOf(a) || 0);
@@ -155,14 +155,21 @@ function outlookOf(rows) {
 
   // A limit that every request matches takes precedence over one that needs further labels or another unit.
   const certain = exhausted.find(({ conditions, definition }) => !conditions.length && !definition.unit);
-  const row = certain ?? exhausted[0];
+  const isOwn = (/** @type {Row} */ row) =>
+    !row.conditions.length || row.bucket.name === chosen || (row.definition.by && waitOf(row) < Infinity);
+  const row = certain ?? exhausted.find(isOwn);
+  if (!row) {
+    const text = `Requests pass, unless their other labels match a limit without capacity, such as ${exhausted[0].bucket.name}.`;
+    return [h("p.limits-verdict.text-warn", "Depends on the request"), h("p.muted.prose", text)];
+  }
+
   const { name, algorithm } = row.definition;
   const isBanned = waitOf(row) === Infinity;
   return [
     h("p.limits-verdict.text-bad", isBanned ? "Banned" : `Passes again in ${fmt.duration(waitOf(row))}`),
     h(
       "p.muted.prose",
-      `The limit ${name} ${isBanned ? "has a rate of 0" : "is exhausted"}. `,
+      ["The limit ", h("b", name), isBanned ? " has a rate of 0. " : " is exhausted. "],
       !certain && "This affects only the requests that match it. ",
       !isBanned && algorithm === "concurrency" && "A permit may be released sooner. ",
       exhausted.length > 1 && `In all, ${exhausted.length} limits have no capacity.`,

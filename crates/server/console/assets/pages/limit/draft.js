@@ -63,6 +63,8 @@ export const toValues = (limit) => ({
   ...limit,
   rate: limit.rate ?? limit.requests_per_minute,
   per: limit.per ?? "1m",
+  // A burst that equals the rate follows it. Otherwise, lowering the rate would leave the capacity unchanged.
+  burst_limit: limit.burst_limit === (limit.rate ?? limit.requests_per_minute) ? undefined : limit.burst_limit,
   permits: limit.rate === 0 ? 0 : limit.burst_limit,
   match: mapValues(limit.match ?? {}, formatPatterns),
   by: limit.by?.join(", "),

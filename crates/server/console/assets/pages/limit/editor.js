@@ -154,9 +154,12 @@ function checkName(name) {
 }
 
 /** Returns the definition as the node would store it. @param {any} limit */
-function check(limit) {
+function check(limit, text = toJson(limit)) {
   checkName(limit?.name);
-  return api.post(route`/v1/limits/${limit.name}/check`, limit, { params: { replace: true } });
+  return api.post(route`/v1/limits/${limit.name}/check`, text, {
+    headers: { "Content-Type": "application/json" },
+    params: { replace: true },
+  });
 }
 
 /** @param {() => any} draft @param {Stored} [stored] */
@@ -206,7 +209,7 @@ function editText(limit, stored, apply) {
       const edited = parseJson(text);
       if (stored && edited?.name !== limit.name)
         throw new FieldError("text", "A limit cannot be renamed. Duplicate it instead.");
-      return check(edited);
+      return check(edited, text).catch((error) => Promise.reject(new FieldError("text", error.message)));
     },
     after: apply,
   });

@@ -26,7 +26,7 @@ export const limitFields = (isNew) => [
     half: true,
     placeholder: "One shared bucket",
     suggestions: COMMON_LABELS,
-    hint: "Labels, such as user or team, model.",
+    hint: "Label names, with commas.",
   }),
   labelsField({
     name: "match",

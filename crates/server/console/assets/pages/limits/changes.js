@@ -16,8 +16,11 @@ export const saveLimit = (limit, version) =>
     headers: version ? { "If-Match": version } : { "If-None-Match": "*" },
   });
 
+/** Formats JSON with spaces, so that it wraps between fields. @param {any} limit */
+const oneLine = (limit) => toJson(limit, 1).replace(/,\n */g, ", ").replace(/\n */g, "");
+
 /** Pipes a limit into a command. Unlike `printf`, some shells' `echo` alters backslashes. @param {any} limit @param {string} target */
-export const piped = (limit, target) => `printf %s ${quote(toJson(limit))} \\\n  | ${target}`;
+export const piped = (limit, target) => `printf %s ${quote(oneLine(limit))} \\\n  | ${target}`;
 
 /** @param {any} limit */
 const hasScope = (limit) => Boolean(limit?.prefix || limit?.match || limit?.by);

@@ -96,7 +96,14 @@ export function recentDecisions(page, filter) {
   const el = h(
     "div.stack",
     coverage,
-    card({ title: "Recent decisions", text: "The last 50, from all nodes.", flush: true }, list),
+    card(
+      {
+        title: "Recent decisions",
+        text: "The last 50 of the cluster. Peeks, batch grants and client slices are not recorded.",
+        flush: true,
+      },
+      list,
+    ),
   );
 
   // The query is built here because an empty label value is significant.

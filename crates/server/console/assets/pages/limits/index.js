@@ -25,16 +25,16 @@ const DEFINITION = [
   {
     id: "rate",
     title: "Allows",
-    width: "21%",
+    width: "19%",
     wrap: true,
     cell: (row) => [allowance(row), !isBan(row) && h("div.sub", sharing(row))],
   },
-  { id: "scope", title: "Applies to", width: "18%", cell: scope },
+  { id: "scope", title: "Applies to", width: "18%", optional: true, cell: scope },
 ];
 
 /** @type {Column[]} */
 const TRAFFIC = /** @type {Column[]} */ ([
-  { id: "key", title: "Top key", width: "15%", cell: topKey },
+  { id: "key", title: "Top key's usage", width: "17%", cell: topKey },
   {
     id: "allowed",
     title: "Allowed",
@@ -54,7 +54,9 @@ const TRAFFIC = /** @type {Column[]} */ ([
 /** @param {any} row */
 function topKey({ name, traffic }) {
   const key = traffic?.keys[0];
-  return key && meter(usedShare(key), { label: "Used at its last decision", text: keyLink(key, name) });
+  if (!key) return null;
+  const text = h("span.limits-key", keyLink(key, name), h("span.muted", `${Math.round(usedShare(key) * 100)}%`));
+  return meter(usedShare(key), { label: "Used at its last decision", text });
 }
 
 /** @param {import("../../kit.js").Page} page */

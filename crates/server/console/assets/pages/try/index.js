@@ -43,6 +43,7 @@ export default function render(page) {
       const response = await api.send("POST", "/v1/acquire", { body: request, allow: [422, 429, 503] });
       result.set({ request, response, explanation, isPeek: values.mode === "peek" });
       update(output, result);
+      result.el.firstElementChild?.scrollIntoView({ block: "nearest" });
     } catch (error) {
       update(output, placeholder());
       throw error;

@@ -1,14 +1,11 @@
 // Shows a decision, the reasons for it, and the HTTP exchange.
 
 import {
-  actionDialog,
-  api,
   badge,
   button,
   can,
   card,
   codeBlock,
-  command,
   curl,
   fmt,
   h,
@@ -20,6 +17,7 @@ import {
   update,
 } from "../../kit.js";
 import { DEFAULT_PREFIX, bucketHref, limitLink, usage, verdict } from "../limits/describe.js";
+import { heldPermits } from "./permits.js";
 
 /** @typedef {{status: number, headers: Headers, data: any}} Reply */
 /** @typedef {{request: any, response: Reply, explanation: {limits: any[], warnings: string[]}, isPeek: boolean}} Exchange */
@@ -29,7 +27,46 @@ const reasonsOf = (limit) => limit.reasons.join("; ");
 
 export function resultView() {
   const [head, http] = [h("div.stack", { role: "status" }), h("div.stack")];
-  const matched = table({
+  const permits = heldPermits();
+  const matched = matchTable();
+  const others = mismatchTable();
+  const why = [
+    card({ title: "Matching limits", flush: true }, matched),
+    card({ title: "Limits that did not match", flush: true }, others),
+  ];
+  const details = tabs({
+    label: "Details",
+    tabs: [
+      { id: "why", title: "Why", content: why },
+      { id: "http", title: "Headers and curl", content: { el: http } },
+    ],
+  });
+
+  /** @param {Exchange} exchange */
+  function set(exchange) {
+    const { request, response, explanation } = exchange;
+    permits.add(request, response.data);
+    const states = new Map(response.data?.limits?.map((/** @type {any} */ state) => [state.name, state]));
+    matched.set(
+      explanation.limits.filter((limit) => limit.matched).map((limit) => ({ ...limit, state: states.get(limit.name) })),
+    );
+    others.set(explanation.limits.filter((limit) => !limit.matched).sort((a, b) => distance(a) - distance(b)));
+
+    const warnings = explanation.warnings.map((warning) => h("p.sentence", warning));
+    update(head, decision(exchange), warnings.length > 0 && notice("warn", "Check this request", warnings));
+    update(
+      http,
+      codeBlock(curl("POST", "/v1/acquire", request), { title: "Request" }),
+      codeBlock([...response.headers].map((header) => header.join(": ")).join("\n"), { title: "Response headers" }),
+      codeBlock(toJson(response.data, 2), { title: "Response body" }),
+    );
+  }
+
+  return { el: h("div.stack", head, permits, details), set };
+}
+
+const matchTable = () =>
+  table({
     id: "matched",
     label: "Matching limits",
     key: (limit) => limit.name,
@@ -59,7 +96,9 @@ export function resultView() {
     ],
     empty: { icon: "gauge", title: "No limit matches this request" },
   });
-  const others = table({
+
+const mismatchTable = () =>
+  table({
     label: "Limits that did not match",
     key: (limit) => limit.name,
     filter: "Filter limits",
@@ -76,39 +115,6 @@ export function resultView() {
     ],
     empty: { icon: "check", title: "There are no other limits" },
   });
-  const why = [
-    card({ title: "Matching limits", flush: true }, matched),
-    card({ title: "Limits that did not match", flush: true }, others),
-  ];
-  const details = tabs({
-    label: "Details",
-    tabs: [
-      { id: "why", title: "Why", content: why },
-      { id: "http", title: "Headers and curl", content: { el: http } },
-    ],
-  });
-
-  /** @param {Exchange} exchange */
-  function set(exchange) {
-    const { request, response, explanation } = exchange;
-    const states = new Map(response.data?.limits?.map((/** @type {any} */ state) => [state.name, state]));
-    matched.set(
-      explanation.limits.filter((limit) => limit.matched).map((limit) => ({ ...limit, state: states.get(limit.name) })),
-    );
-    others.set(explanation.limits.filter((limit) => !limit.matched).sort((a, b) => distance(a) - distance(b)));
-
-    const warnings = explanation.warnings.map((warning) => h("p.sentence", warning));
-    update(head, decision(exchange), warnings.length > 0 && notice("warn", "Check this request", warnings));
-    update(
-      http,
-      codeBlock(curl("POST", "/v1/acquire", request), { title: "Request" }),
-      codeBlock([...response.headers].map((header) => header.join(": ")).join("\n"), { title: "Response headers" }),
-      codeBlock(toJson(response.data, 2), { title: "Response body" }),
-    );
-  }
-
-  return { el: h("div.stack", head, details), set };
-}
 
 /** Ranks near misses first, so that a typo is visible among thousands of limits. @param {any} limit */
 const distance = (limit) => (/case-sensitive|did you mean/.test(reasonsOf(limit)) ? 0 : limit.reasons.length);
@@ -132,11 +138,7 @@ function decision({ request, response: { status, data }, isPeek }) {
         badge(`HTTP ${status}`),
         data?.degraded && badge("No quorum", "warn"),
       ),
-      h(
-        "div.row",
-        data?.reservation && button("Release permit", { small: true, onclick: () => release(data.reservation) }),
-        can("read") && button("Open bucket", { small: true, icon: "bucket", href: bucketHref(key) }),
-      ),
+      h("div.row", can("read") && button("Open bucket", { small: true, icon: "bucket", href: bucketHref(key) })),
     ),
     h("p.muted.sentence", consequence(data, isFree), ` Sent at ${fmt.time(Date.now())}.`),
   );
@@ -151,16 +153,4 @@ function consequence(data, isFree) {
       : `It matched ${fmt.count(data.limits.length, "limit")}.`;
   if (data.retry_after_ms == null) return "A ban matches this request, so a retry cannot succeed.";
   return `Retry after ${fmt.duration(data.retry_after_ms)}. Nothing was charged.`;
-}
-
-/** @param {string} reservation */
-function release(reservation) {
-  actionDialog({
-    title: "Release the permit?",
-    text: "This request holds a concurrency permit until you release it or it expires.",
-    submit: "Release",
-    command: () => command("settle", reservation),
-    run: () => api.post("/v1/settle", { reservation }),
-    done: "Permit released",
-  });
 }
