@@ -96,7 +96,7 @@ test("the audit log shows what changed, loads older entries and exports them", a
   await page.goto(`${node.url}/console/access?tab=audit`);
   await expect(page.getByText("Showing the latest 100")).toBeVisible();
   await put("route-7", 8);
-  await expect(page.getByRole("row").nth(1)).toContainText("Rate 5 → 8");
+  await expect(page.getByRole("row").nth(1)).toContainText("Requests per minute 5 → 8");
   await expectAccessible(page);
   await screenshots(page, "access-audit");
   await choose(page, "Limit changed", "Show details");

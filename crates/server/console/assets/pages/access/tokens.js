@@ -27,6 +27,7 @@ const COLUMNS = [
   {
     id: "scopes",
     title: "Scopes",
+    width: "15%",
     value: (token) => token.scopes.join(" "),
     cell: (token) => scopeBadges(token.scopes),
   },
