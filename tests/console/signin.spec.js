@@ -45,3 +45,9 @@ test("revoking the token returns an open console to sign-in", async ({ page, nod
   await node.call("DELETE", `/v1/tokens/${token_id}`);
   await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
 });
+
+test("sign-in explains a failover from another host", async ({ page, node }) => {
+  await node.secure();
+  await page.goto(`${node.url}/console/cluster#moved`);
+  await expect(page.getByText("The previous node stopped responding")).toBeVisible();
+});

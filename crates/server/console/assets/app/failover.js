@@ -1,5 +1,10 @@
 // Continues on another member when the node that served the page is lost.
 
+import { session } from "../lib/session.js";
+
+/** The URL fragment that makes the sign-in page explain a failover. */
+export const MOVED = "#moved";
+
 const PROBE_MS = 2000;
 
 /** @param {{hostname: string}} address */
@@ -16,6 +21,7 @@ export function alternatives(overview) {
     const url = Object.assign(new URL(origin), { pathname: location.pathname, search: location.search });
     // The session cookie belongs to a host name.
     if (isLoopback(url) && isLoopback(location)) url.hostname = location.hostname;
+    else if (session.signed_in && url.hostname !== location.hostname) url.hash = MOVED;
     return { id, origin, url };
   });
   const others = members.filter(({ url }) => url.origin !== location.origin);

@@ -21,7 +21,8 @@ export function startRouter(outlet) {
     visit.abort();
     const { signal } = (visit = new AbortController());
     for (const dialog of document.querySelectorAll("dialog")) if (!dialog.querySelector(".secret")) dialog.close();
-    if (!session.scopes.length && currentPage() !== "signin") history.replaceState(null, "", signInHref());
+    if (!session.scopes.length && currentPage() !== "signin")
+      history.replaceState(null, "", signInHref() + location.hash);
 
     const name = currentPage();
     const render = await load(name).catch(() => notLoaded);

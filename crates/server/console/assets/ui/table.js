@@ -40,6 +40,10 @@ import { emptyState } from "./states.js";
 /** @typedef {{q: string, sort: string, page: string}} View */
 /** @typedef {(change: Partial<View>) => void} ChangeView */
 
+/** How long after its last movement the pointer counts as aiming at a row. */
+const AIMING_MS = 1500;
+let aimedAt = -Infinity;
+
 const collator = new Intl.Collator("en", { numeric: true });
 
 /**
@@ -83,6 +87,7 @@ export function table(options) {
     if (visible.length) {
       const rows = h(
         "tbody",
+        { onpointermove: () => (aimedAt = performance.now()) },
         visible.map((row) => bodyRow(row, options)),
       );
       const grid = h("table", { "aria-label": label }, h("thead", headerRow(view.sort, change, options)), rows);
@@ -117,11 +122,15 @@ export function table(options) {
 const isWide = ({ columns }) =>
   columns.reduce((sum, { optional, numeric }) => sum + (optional ? 0 : numeric ? 1 : 2), 0) > 4;
 
-/** Restores the previous order, unless a row is new. @param {any[]} previous @param {any[]} rows @param {(row: any) => unknown} key */
+/**
+ * Restores the previous order. New rows go last while the pointer moves, and restore the sort order once it rests.
+ * @param {any[]} previous @param {any[]} rows @param {(row: any) => unknown} key
+ */
 function inOrderOf(previous, rows, key) {
   const ranks = new Map(previous.map((row, index) => [key(row), index]));
-  const rank = (/** @type {unknown} */ row) => ranks.get(key(row)) ?? -1;
-  return rows.every((row) => rank(row) >= 0) ? rows.toSorted((a, b) => rank(a) - rank(b)) : rows;
+  const rank = (/** @type {unknown} */ row) => ranks.get(key(row)) ?? previous.length;
+  const isHeld = performance.now() - aimedAt < AIMING_MS || rows.every((row) => ranks.has(key(row)));
+  return isHeld ? rows.toSorted((a, b) => rank(a) - rank(b)) : rows;
 }
 
 /** Filters and sorts rows. Missing values sort last. @param {any[]} rows @param {View} view @param {TableOptions} options */

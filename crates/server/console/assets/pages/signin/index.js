@@ -1,5 +1,6 @@
 // Exchanges a token for a session cookie. Scripts cannot read the cookie, and the console stores no token.
 
+import { MOVED } from "../../app/failover.js";
 import {
   FieldError,
   api,
@@ -10,6 +11,7 @@ import {
   form,
   h,
   href,
+  notice,
   pageHeader,
   query,
   restartAt,
@@ -26,6 +28,8 @@ export default function render(page) {
     codeBlock(command("tokens", "create", "--name", "console", "--scope", "read")),
   );
   page.append(
+    location.hash === MOVED &&
+      notice("warn", "The previous node stopped responding", "Sign in again to continue on this node."),
     card(
       {},
       pageHeader({ title: "Sign in", text: "Use an API token or an LLM key." }),
