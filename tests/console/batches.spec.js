@@ -106,6 +106,17 @@ test("submitting again after a lost response creates no second batch", async ({ 
   await expectState(node, "/v1/batches", { batches: [{ request_count: 2 }] });
 });
 
+test("closing the dialog aborts an upload", async ({ page, node }) => {
+  await addQueue(node);
+  await page.route("**/v1/queues/mail/batches", () => {});
+  await page.goto(`${node.url}/console/batches`);
+  await press(page, "New batch");
+  await choose(page, node, "slow.csv", "prompt\nWhy?\n");
+  await Promise.all([page.waitForRequest("**/mail/batches"), press(page, "Submit batch")]);
+  await press(page, "Cancel");
+  await expect(page.locator(".toast")).toContainText("Upload stopped");
+});
+
 for (const way of WAYS) {
   test(`a batch is cancelled, resumed, retried and deleted by ${way}`, async ({ page, node }) => {
     await addQueue(node, { parameters: { max_tokens: 50 } });
@@ -196,7 +207,7 @@ test("names, prompts and results stay text", async ({ page, node }) => {
 test("a bound token submits and sees only its own batches", async ({ page, node }) => {
   await addQueue(node);
   const foreign = await submit(node, "Payroll", ["Hello"]);
-  await signIn(page, node, await node.token({ scopes: ["jobs"], prefix: "app" }));
+  await signIn(page, node, await node.token({ scopes: ["jobs"], prefix: "sales" }));
   await page.goto(`${node.url}/console/batches`);
   await expect(page.getByRole("button", { name: "Create queue" })).toBeDisabled();
   await press(page, "Upload a file");

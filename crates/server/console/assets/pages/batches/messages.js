@@ -102,7 +102,7 @@ export function messageList(page, { label, path, onlyFailed = false, queue, vers
   const read = () => api.get(path, { ...filters(), ...pager.params() }, { timeoutMs: 60_000 });
   const scan = whenChanged(read);
   const poll = page.poll(
-    () => (Object.values(filters()).some(Boolean) ? scan(`${version()} ${location.search}`) : read()),
+    () => (isReusable(filters()) ? scan(`${version()} ${location.search}`) : read()),
     (/** @type {{messages: any[]}} */ { messages }) => {
       const isClean = onlyFailed && !query.get("after") && !Object.values(filters()).some(Boolean);
       empty.title = isClean ? "No dead letters" : "No matching messages";
@@ -120,6 +120,13 @@ export function messageList(page, { label, path, onlyFailed = false, queue, vers
   showChoices();
   return { el, showClass, refresh: poll.refresh };
 }
+
+/**
+ * Returns whether a read is reused until a message ends. Messages start without changing any count.
+ * @param {{search?: string, error_class?: string, state?: string}} filters
+ */
+const isReusable = ({ search, error_class, state }) =>
+  Boolean(search || error_class || (state && state !== "waiting" && state !== "running"));
 
 /**
  * @param {import("../../kit.js").Page} page

@@ -40,6 +40,7 @@ export async function send(action, values, options) {
       ...options,
     });
   } catch (error) {
+    if (options.signal?.aborted) throw new Error("Upload stopped. If it had finished, its batch is in the list.");
     if (error instanceof ApiError)
       error.message = error.message.replace("use ?skip_invalid=true", "select “Skip invalid rows”");
     throw error;

@@ -41,6 +41,7 @@ export async function upload(queue) {
     ? textField({ ...choice, suggestions: queues })
     : selectField({ ...choice, options: queues });
   const preview = livePreview(prompt);
+  const closing = new AbortController();
   let last = { file: undefined, name: "", settings: "", key: "" };
 
   /** @param {any} values */
@@ -73,11 +74,14 @@ export async function upload(queue) {
     submit: "Submit batch",
     onInput,
     command: submissionCommand,
-    run: (values) => send("", values, { headers: { "Idempotency-Key": last.key } }),
+    run: (values) => send("", values, { headers: { "Idempotency-Key": last.key }, signal: closing.signal }),
     done: "Batch submitted",
     after: (batch) => navigate(href("batch", { id: batch.id })),
   });
-  el.addEventListener("close", preview.stop);
+  el.addEventListener("close", () => {
+    preview.stop();
+    closing.abort();
+  });
 }
 
 /**
