@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_api::{ErrorClassCount, ErrorSummary};
+use tollgate_api::{ErrorClassCount, ErrorSummary, FieldError};
 use tollgate_job_workers::read_messages;
 use tollgate_jobs::query::{Found, MAX_PAGE, Query};
 use tollgate_jobs::{BatchId, DeadPlace, MessageId, QueueName};
@@ -16,6 +16,9 @@ use crate::message_result::MessageResult;
 /// Maximum number of failed messages that a summary counts: twice the size of the largest batch.
 const MAX_COUNTED: usize = 100_000;
 
+/// Maximum number of failed messages whose contents one search reads. A search that needs more is an error.
+const MAX_SEARCHED: usize = 10_000;
+
 /// Number of messages whose contents are in memory together during a search.
 const READ_TOGETHER: usize = 64;
 
@@ -23,7 +26,7 @@ impl JobDesk {
     /// Lists up to `most` matching failed messages after `after`, in batch order and with their contents.
     ///
     /// # Errors
-    /// Fails if the queue or the cursor's message does not exist.
+    /// Fails if the queue or the cursor's message does not exist, or if a search would read too many messages.
     pub async fn dead_letters(
         &self,
         queue: &str,
@@ -41,11 +44,16 @@ impl JobDesk {
         }
 
         let (group, most) = (self.node().job_group_of(&name)?, most.min(MAX_LISTED));
-        let mut messages = Vec::new();
+        let (mut messages, mut searched) = (Vec::new(), 0);
         loop {
             let page = self.next_failures(&name, &mut cursor).await?;
             let ids: Vec<_> = page.iter().filter(|(_, class)| filter.allows_class(class)).map(|(id, _)| *id).collect();
             for ids in ids.chunks(most.clamp(1, READ_TOGETHER)) {
+                searched += ids.len();
+                if searched > MAX_SEARCHED {
+                    let problem = format!("stopped after {MAX_SEARCHED} failed messages; search one batch or class");
+                    return Err(FieldError::new("search", problem).into());
+                }
                 let found = read_messages(self.node(), group, ids).await?;
                 messages.extend(found.iter().filter_map(|found| filter.select(found)).take(most - messages.len()));
                 if messages.len() == most {
