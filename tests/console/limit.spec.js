@@ -99,6 +99,7 @@ test("an outdated draft is rejected, even after a reload", async ({ page, node }
   await input(page, "Rate").fill("3");
   await node.call("PUT", "/v1/limits/search", { ...SEARCH, rate: 99 });
   await page.reload();
+  await expect(page.getByText("It changes rate.")).toBeVisible();
   await press(page, "Save changes");
   await page.getByRole("link", { name: "load the current version" }).click();
   await expect(input(page, "Rate")).toHaveValue("99");

@@ -67,3 +67,18 @@ test("a bound token acquires in its prefix and releases its permit", async ({ pa
   await node.shell(await page.locator("dialog .command code").innerText());
   expect(await remaining()).toBe(1);
 });
+
+test("a label value that looks like a secret stays out of page URLs", async ({ page, node }) => {
+  await page.goto(`${node.url}/console/try`);
+  await page.getByLabel("Label name 1").fill("user");
+  await page.getByLabel("Label value 1").fill("sk-example-0123456789abcdef");
+  await send(page, "Allowed");
+  const shared = page.url();
+  await page.getByRole("link", { name: "Open bucket" }).click();
+  await expect(page.getByRole("table", { name: "Buckets" })).toContainText("1 of 2 left");
+  expect(shared + page.url()).not.toContain("sk-example");
+
+  await page.goto(shared);
+  await page.getByRole("button", { name: "Send request" }).click();
+  await expect(page.getByText("Enter the hidden value again")).toBeVisible();
+});

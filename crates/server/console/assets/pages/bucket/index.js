@@ -9,11 +9,9 @@ import {
   form,
   h,
   href,
-  labelPairs,
   labelsField,
   navigate,
   pageHeader,
-  parseLabels,
   query,
   session,
   table,
@@ -25,6 +23,7 @@ import { COMMON_LABELS, DEFAULT_PREFIX, bucketHref, keyLink, keyText, limitLink 
 import { budgetPointer, hasOnlyBudget } from "../limits/own-budget.js";
 import { coverageNotice, denials, overLimit } from "../limits/recording.js";
 import { bucketPath, standing } from "./standing.js";
+import { hasHidden, labelsForUrl, labelsFromUrl, rejectHidden } from "../limits/secrets.js";
 
 /** @typedef {import("../../kit.js").Page} Page */
 /** @typedef {import("../limits/describe.js").Key} Key */
@@ -35,10 +34,10 @@ export const styles = ["limits"];
 export default function render(page) {
   const key = {
     prefix: query.get("prefix") || session.prefix || DEFAULT_PREFIX,
-    labels: parseLabels(query.all("label")),
+    labels: labelsFromUrl(),
   };
   const { endpoint, ...labels } = key.labels;
-  const request = href("try", { endpoint, prefix: key.prefix, label: labelPairs(labels) });
+  const request = href("try", { endpoint, prefix: key.prefix, label: labelsForUrl(labels) });
   const actions = button("Try a request", { icon: "play", scope: "acquire", href: request });
   page.append(
     pageHeader({
@@ -56,7 +55,8 @@ export default function render(page) {
   }
 
   const isChosen = session.bound || ["label", "limit", "prefix"].some((name) => query.get(name));
-  if (!isChosen) return page.append(h("div.grid.form-first.top", lookup(key), activeKeys(page)));
+  if (!isChosen || hasHidden(key.labels))
+    return page.append(h("div.grid.form-first.top", lookup(key), activeKeys(page)));
 
   const limit = query.get("limit");
   const { outlook, buckets } = standing(page, key, limit);
@@ -78,6 +78,7 @@ function lookup({ prefix, labels }) {
 
   /** @param {Key} key */
   async function run(key) {
+    rejectHidden(key.labels);
     // Reading first places an error at its field.
     await api.get(bucketPath(key));
     navigate(bucketHref(key));

@@ -106,7 +106,7 @@ export function standing(page, key, limit) {
       const omitted = total - buckets.length;
       update(
         summary,
-        isStored(limit) && outlookOf(buckets, limit),
+        outlookOf(buckets, limit, omitted > 0 || !isStored(limit)),
         omitted > 0 &&
           notice(
             "warn",
@@ -145,11 +145,12 @@ function passes(row) {
   return badge(wait === Infinity ? "Never" : `In ${fmt.duration(wait)}`, "bad");
 }
 
-/** @param {Row[]} rows @param {string} chosen */
-function outlookOf(rows, chosen) {
+/** @param {Row[]} rows @param {string} chosen @param {boolean} isPartial */
+function outlookOf(rows, chosen, isPartial) {
   const exhausted = rows
     .filter((row) => waitOf(row) && !row.definition.shadow)
     .sort((a, b) => waitOf(b) - waitOf(a) || 0);
+  if (!exhausted.length && isPartial) return h("p.limits-verdict", "Unknown");
   if (!exhausted.length)
     return [h("p.limits-verdict.text-good", "Passes now"), h("p.muted", "No enforced limit below is exhausted.")];
 

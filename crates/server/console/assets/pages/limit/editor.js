@@ -28,6 +28,7 @@ import { summary } from "../limits/describe.js";
 import { sideEffects, toLimit, toValues } from "./draft.js";
 import { limitFields } from "./fields.js";
 import { replayPanel } from "./replay.js";
+import { isSecret } from "../limits/secrets.js";
 
 /** @typedef {import("../../kit.js").Page} Page */
 /** @typedef {{limit: any, version: string}} Stored */
@@ -35,6 +36,7 @@ import { replayPanel } from "./replay.js";
 /** A longer draft is left out of the URL, which proxies commonly limit to 8 KB. */
 const MAX_DRAFT_LENGTH = 4000;
 const CHECK_DELAY_MS = 400;
+const OVERWRITES = "Unlike this form, tollgate limits put replaces a limit that has the same name.";
 
 /** @param {Page} page @param {string} name Empty for a new limit. */
 export function render(page, name) {
@@ -73,13 +75,19 @@ export function render(page, name) {
 
 /** @param {Page} page @param {any} initial @param {Stored} [stored] */
 function editor(page, initial, stored) {
-  let base = { ...(sharedDraft() ?? initial), ...(stored && { name: initial.name }) };
+  const shared = sharedDraft();
+  let base = { ...(shared ?? initial), ...(stored && { name: initial.name }) };
   const status = h("div.stack", { role: "status" });
   const draft = () => toLimit(body.values(), base);
 
   /** @type {ReturnType<typeof form>} */
   const body = form({
-    fields: [limitFields(!stored), status],
+    fields: [
+      shared && draftNotice(base, initial, stored),
+      limitFields(!stored),
+      status,
+      !stored && h("p.sub", OVERWRITES),
+    ],
     submit: stored ? "Save changes" : "Create limit",
     scope: "admin",
     actions: button("Cancel", { href: stored ? href("limit", { name: initial.name }) : href("limits") }),
@@ -124,6 +132,18 @@ function editor(page, initial, stored) {
   return h("div.grid.form-first.top", card({ title: "Definition", actions }, body), replay);
 }
 
+/** Names every field that a link changes, because some are collapsed. @param {any} draft @param {any} initial @param {Stored} [stored] */
+function draftNotice(draft, initial, stored) {
+  const [before, after] = [toValues(initial), toValues(draft)];
+  const changed = Object.keys(after).filter(
+    (name) => name !== "permits" && toJson(before[name]) !== toJson(after[name]),
+  );
+  const discard = link("limit", stored && { name: initial.name, edit: 1 }, "Discard it");
+  return (
+    changed.length > 0 && notice("info", "Unsaved draft from this link", `It changes ${changed.join(", ")}. `, discard)
+  );
+}
+
 function sharedDraft() {
   if (!query.get("draft")) return null;
   try {
@@ -140,7 +160,9 @@ function sharedDraft() {
 function remember(draft, stored) {
   try {
     const text = toJson(draft());
-    query.set({ draft: encodeURIComponent(text).length <= MAX_DRAFT_LENGTH ? text : null, version: stored?.version });
+    const canShare =
+      encodeURIComponent(text).length <= MAX_DRAFT_LENGTH && !Object.entries(draft().match ?? {}).some(isSecret);
+    query.set({ draft: canShare ? text : null, version: stored?.version });
   } catch {
     // The URL keeps the last complete draft.
   }

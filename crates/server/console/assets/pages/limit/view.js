@@ -9,7 +9,6 @@ import {
   facts,
   h,
   href,
-  labelPairs,
   link,
   menu,
   navigate,
@@ -21,6 +20,7 @@ import { recentDecisions } from "../limits/decisions.js";
 import { algorithm, allowance, amount, badges, isStored, scope, summary } from "../limits/describe.js";
 import { FALLBACKS } from "./draft.js";
 import { traffic } from "./traffic.js";
+import { labelsForUrl } from "../limits/secrets.js";
 
 const PARENT = { page: "limits", title: "Limits" };
 
@@ -102,7 +102,7 @@ function exampleRequest({ prefix, by = [], match = {}, unit }) {
     ...by.map((label) => (/^ip(\/|$)/.test(label) ? ["ip", "192.0.2.1"] : [label, "example"])),
     ...Object.entries(match).map(([label, patterns]) => [label, [patterns].flat()[0].replaceAll("*", "example")]),
   ]);
-  return href("try", { endpoint, prefix, label: labelPairs(labels), costs: unit && `${unit}=1` });
+  return href("try", { endpoint, prefix, label: labelsForUrl(labels), costs: unit && `${unit}=1` });
 }
 
 /** @param {any} limit */

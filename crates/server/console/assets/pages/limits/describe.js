@@ -1,6 +1,7 @@
 // Describes limits and buckets in plain words.
 
 import { badge, fmt, h, href, labelChips, labelPairs, link, meter, userText } from "../../kit.js";
+import { hasHidden, labelsForUrl } from "./secrets.js";
 
 /** @typedef {{prefix: string, labels: Record<string, string>}} Key */
 
@@ -89,10 +90,9 @@ export function keyText({ prefix, labels }) {
 }
 
 /** @param {Key} key @param {string} [limit] */
-export const bucketHref = ({ prefix, labels }, limit) => href("bucket", { limit, prefix, label: labelPairs(labels) });
+export const bucketHref = ({ prefix, labels }, limit) => href("bucket", { limit, prefix, label: labelsForUrl(labels) });
 
 /** Links to a key's buckets, unless the node has hidden a secret in it. @param {Key} key @param {string} [limit] */
 export function keyLink(key, limit, text = keyText(key)) {
-  const isHidden = Object.values(key.labels).some((value) => /^\(hidden( \w+)?\)$/.test(value));
-  return isHidden ? userText(text) : h("a", { href: bucketHref(key, limit) }, userText(text));
+  return hasHidden(key.labels) ? userText(text) : h("a", { href: bucketHref(key, limit) }, userText(text));
 }

@@ -24,6 +24,7 @@ import {
 } from "../../kit.js";
 import { COMMON_LABELS, DEFAULT_PREFIX } from "../limits/describe.js";
 import { resultView } from "./result.js";
+import { labelsForUrl, labelsFromUrl, rejectHidden } from "../limits/secrets.js";
 
 export const styles = ["limits"];
 
@@ -32,10 +33,11 @@ export default function render(page) {
   const text = "Send one to see the decision, its headers, and why each limit did or did not match.";
   const placeholder = () => card({}, emptyState({ icon: "play", title: "No response yet", text }));
   const output = h("div.stack", placeholder());
-  const result = resultView();
+  const result = resultView(page);
 
   /** @param {any} values */
   async function run(values) {
+    rejectHidden(values.labels);
     try {
       // Explaining first validates the request, so that no failure hides a decision that was charged.
       const request = toRequest(values);
@@ -96,7 +98,7 @@ function fields() {
     labelsField({
       name: "labels",
       label: "Labels",
-      value: parseLabels(query.all("label")),
+      value: labelsFromUrl(),
       suggestions: COMMON_LABELS,
       hint: bound || "For example, user = 42 and tier = pro.",
     }),
@@ -126,13 +128,13 @@ function fields() {
 
 /** @param {any} values */
 const remember = ({ endpoint, prefix, labels, mode, cost, costs }) =>
-  query.set({ endpoint, prefix, label: labelPairs(labels), mode, cost, costs: labelPairs(costs) });
+  query.set({ endpoint, prefix, label: labelsForUrl(labels), mode, cost, costs: labelPairs(costs) });
 
 /** @param {any} values */
 function toRequest({ endpoint, prefix, labels, mode, cost, costs }) {
   const amounts = Object.entries(costs).map(([unit, text]) => {
     if (!/^\s*\d+\s*$/.test(text)) throw new FieldError("costs", "Each amount must be a whole number.");
-    return [unit, mode === "peek" ? 0 : BigInt(text)];
+    return [unit, mode === "peek" ? 0 : Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text)];
   });
   return {
     endpoint: endpoint.trim(),

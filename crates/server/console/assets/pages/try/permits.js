@@ -4,7 +4,8 @@ import { actionDialog, api, button, command, fmt, h, notice, update } from "../.
 
 /** @typedef {{reservation: string, actual: number}} Settlement */
 
-export function heldPermits() {
+/** @param {import("../../kit.js").Page} page */
+export function heldPermits(page) {
   const el = h("div");
   /** @type {Settlement[]} */
   let held = [];
@@ -40,7 +41,8 @@ export function heldPermits() {
     if (!decision?.reservation) return;
     const settlement = { reservation: decision.reservation, actual: request.costs?.requests ?? request.cost ?? 1 };
     held.push(settlement);
-    if (decision.ttl_ms) setTimeout(() => forget(settlement), decision.ttl_ms);
+    const timer = decision.ttl_ms && setTimeout(() => forget(settlement), decision.ttl_ms);
+    page.onLeave(() => clearTimeout(timer));
     draw();
   }
 

@@ -25,9 +25,10 @@ import { heldPermits } from "./permits.js";
 /** @param {any} limit */
 const reasonsOf = (limit) => limit.reasons.join("; ");
 
-export function resultView() {
+/** @param {import("../../kit.js").Page} page */
+export function resultView(page) {
   const [head, http] = [h("div.stack", { role: "status" }), h("div.stack")];
-  const permits = heldPermits();
+  const permits = heldPermits(page);
   const matched = matchTable();
   const others = mismatchTable();
   const why = [
